@@ -112,8 +112,14 @@ pub struct CoordinatorFile {
     pub allow_fs: Vec<PathBuf>,
     /// Whether stages may access private addresses.
     pub allow_private_network: Option<bool>,
-    /// Whether S3 connections without keys use the identity of the machine.
+    /// Whether connections may use the identity of the machine.
     pub allow_ambient_credentials: Option<bool>,
+    /// The HTTP proxy for stores, token services and webhooks.
+    pub proxy: Option<String>,
+    /// Hosts, domains and CIDR ranges to reach without the proxy.
+    pub no_proxy: Vec<String>,
+    /// Additional CAs for stores, token services and webhooks (PEM).
+    pub ca_bundle: Option<PathBuf>,
     /// 32 bytes in base64. During a rotation, several keys, newest first.
     pub sealing_key: Option<String>,
     /// A shell command that prints the keys, instead of `sealing_key`.
@@ -202,6 +208,12 @@ pub struct WorkerFile {
     /// HTTP port.
     pub http: Option<String>,
     pub tls: TlsFile,
+    /// The HTTP proxy for stores, token services and webhooks.
+    pub proxy: Option<String>,
+    /// Hosts, domains and CIDR ranges to reach without the proxy.
+    pub no_proxy: Vec<String>,
+    /// Additional CAs for stores, token services and webhooks (PEM).
+    pub ca_bundle: Option<PathBuf>,
     /// On shutdown, how long to wait for running work before handing the rest back.
     pub stop_grace_seconds: Option<u32>,
 }

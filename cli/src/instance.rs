@@ -57,7 +57,7 @@ pub struct InstanceConfig {
     pub allowed_fs_roots: Vec<PathBuf>,
     /// Whether stages may access private addresses.
     pub allow_private_network: bool,
-    /// Whether S3 connections without keys use the identity of the machine.
+    /// Whether connections may use the identity of the machine.
     pub allow_ambient_credentials: bool,
     /// The location of table data.
     pub warehouse: Option<String>,
@@ -118,6 +118,14 @@ impl Instance {
     /// # Errors
     /// Fails if the data directory or a port cannot be used.
     pub async fn start(config: InstanceConfig, metrics: Metrics) -> Result<Self> {
+        Self::start_with(config, Vec::new(), metrics).await
+    }
+
+    pub(crate) async fn start_with(
+        config: InstanceConfig,
+        warehouse_options: Vec<(String, String)>,
+        metrics: Metrics,
+    ) -> Result<Self> {
         let shutdown = CancellationToken::new();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let node_id = NodeId(1);
@@ -152,7 +160,7 @@ impl Instance {
                 bootstrap: true,
                 takes_over_warehouse: true,
                 warehouse: config.warehouse,
-                warehouse_options: Vec::new(),
+                warehouse_options,
                 allowed_fs_roots: roots,
                 allow_private_network: config.allow_private_network,
                 allow_ambient_credentials: config.allow_ambient_credentials,

@@ -216,7 +216,7 @@ pub struct CoordinatorConfig {
     pub allowed_fs_roots: Vec<PathBuf>,
     /// Whether stages may use loopback and private network addresses.
     pub allow_private_network: bool,
-    /// Whether S3 connections without keys use the identity of the machine (of the coordinator and of workers).
+    /// Whether connections may use the identity of the machine (of the coordinator and of workers).
     pub allow_ambient_credentials: bool,
     /// The sealing keys that encrypt secrets (each base64 of 32 bytes), newest first. If `None`, a key is generated and stored
     /// in the data directory, which is allowed only for a one-node group.

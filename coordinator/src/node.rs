@@ -169,7 +169,7 @@ impl Coordinator {
         };
         let tokens = FlightTokens::new(keys.clone());
         let stores = Stores::new(
-            stores::warehouse(&config)?,
+            stores::connect_warehouse(&config).await?,
             keys.clone(),
             StoragePolicy {
                 allow_private_network: config.allow_private_network,

@@ -131,10 +131,20 @@ def sql(statements: str) -> str:
 
 
 def create_certificate(folder: Path) -> None:
-    """One for all pods, as a Secret."""
-    names = ["--cluster-id=stevedore", f"--coordinator=all=stevedore,{service()}", "--worker=all"]
+    """One for coordinators and one for workers, as Secrets."""
+    names = ["--cluster-id=stevedore", f"--coordinator=tls=stevedore,{service()}", "--worker=tls-workers"]
     run(os.environ["STEVEDORE_BIN"], "certs", f"--out={folder}", *names)
-    kubectl("create", "secret", "generic", "tls", f"--from-file={folder}/all")
+    for name in ("tls", "tls-workers"):
+        kubectl("create", "secret", "generic", name, f"--from-file={folder}/{name}")
+
+
+def run_hook_before_installation() -> None:
+    """Argo CD runs Helm's pre-upgrade hooks on its first sync too, before the chart's objects exist."""
+    values = json.dumps(VALUES | {"tls": {"secret": "not-issued-yet"}, "bootstrap": {}})
+    job = run("helm", "template", "stevedore", str(CHART), "--values=-", "--show-only=templates/jobs.yaml", text=values)
+    run("kubectl", "create", "--filename=-", text=job)
+    kubectl("wait", "job/stevedore-members", "--for=condition=Complete", "--timeout=3m")
+    kubectl("delete", "job/stevedore-members")
 
 
 class Files:
@@ -230,17 +240,19 @@ class Life:
 
     def live(self) -> None:
         with self.step("install"):
+            run_hook_before_installation()
             upgrade()
         self.client.start()
         with self.step("from no TLS to TLS for who wants it", is_rolling_restart=True):
             create_certificate(self.certificates)
-            VALUES["tls"] = {"secret": "tls", "optional": True}
+            VALUES["tls"] = {"secret": "tls", "workerSecret": "tls-workers", "optional": True}
             upgrade()
         with self.step("to TLS for all", is_rolling_restart=True):
             secured[:] = ["grpc+tls", str(self.certificates / "ca.crt")]
-            VALUES["tls"] = {"secret": "tls"}
+            VALUES["tls"] = {"secret": "tls", "workerSecret": "tls-workers"}
             del VALUES["insecure"]
             upgrade()
+            print(stevedore_in("stevedore-0", "doctor", "--config=/etc/stevedore/coordinator.toml"))
         # The same program under another tag: version 0.1.0 cannot join a cluster, so the chart cannot run it.
         with self.step("helm upgrade to another image tag", is_rolling_restart=True):
             VALUES["image"]["tag"] = "1"

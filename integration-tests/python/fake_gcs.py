@@ -1,7 +1,7 @@
 """A server of Google Cloud Storage's XML API on loopback, with one bucket in memory.
 
 It checks the tokens, JWTs that the service account of `credential()` signed with its key, and URLs that it signed. Listings come two
-objects a page.
+objects a page. Of the JSON API it has only what PyArrow needs to read an object.
 """
 
 import base64
@@ -10,6 +10,7 @@ import json
 import re
 import threading
 import urllib.parse
+import uuid
 from datetime import datetime, timezone
 from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -35,6 +36,7 @@ class FakeGcs:
         self.objects = {}
         self.key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
         self.generation = 0
+        self.uploads = {}
 
     def put(self, name, content):
         self.generation += 1
@@ -107,11 +109,17 @@ class FakeGcs:
                 signed = "X-Goog-Signature" in query and store.signed(self.command, self.headers["Host"], url)
                 if not signed and not store.trusts(self.headers.get("Authorization", "")):
                     return self.error(401, "AuthenticationRequired")
+                if bucket == "storage":
+                    return self.json_object(name.partition("/o/")[2], query)
                 if bucket != store.bucket:
                     return self.error(404, "NoSuchBucket")
+                if "uploads" in query or "uploadId" in query:
+                    return self.multipart(name, query, body)
                 if not name:
                     return self.list(query)
                 if self.command == "PUT":
+                    if self.headers.get("x-goog-if-generation-match") == "0" and name in store.objects:
+                        return self.error(412, "PreconditionFailed")
                     store.put(name, body)
                     return self.answer(200, headers={"ETag": f'"{hashlib.md5(body).hexdigest()}"'})
                 found = store.objects.get(name)
@@ -122,9 +130,41 @@ class FakeGcs:
                     return self.answer(204)
                 return self.content(query, *found)
 
+            def json_object(self, name, query):
+                if name not in store.objects:
+                    return self.answer(404, b"{}")
+                if query.get("alt") == "media":
+                    return self.content({}, *store.objects[name])
+                content, generation, _ = store.objects[name]
+                found = {"bucket": store.bucket, "name": name, "size": str(len(content)), "generation": str(generation)}
+                self.answer(200, json.dumps(found).encode())
+
+            def multipart(self, name, query, body):
+                upload = query.get("uploadId")
+                if self.command == "GET":
+                    found = "".join(
+                        f"<Upload><Key>{escape(key)}</Key><UploadId>{number}</UploadId></Upload>"
+                        for number, (key, _) in list(store.uploads.items()) if key.startswith(query["prefix"])
+                    )
+                    return self.answer(200, f"<Result>{found}</Result>".encode())
+                if not upload:
+                    upload = uuid.uuid4().hex
+                    store.uploads[upload] = (name, {})
+                    return self.answer(200, f"<Result><UploadId>{upload}</UploadId></Result>".encode())
+                if upload not in store.uploads:
+                    return self.error(404, "NoSuchUpload")
+                if self.command == "PUT":
+                    store.uploads[upload][1][int(query["partNumber"])] = body
+                    return self.answer(200, headers={"ETag": f'"{hashlib.md5(body).hexdigest()}"'})
+                _, parts = store.uploads.pop(upload)
+                if self.command == "DELETE":
+                    return self.answer(204)
+                store.put(name, b"".join(part for _, part in sorted(parts.items())))
+                self.answer(200, b"<Result><ETag>whole</ETag></Result>")
+
             def list(self, query):
                 after = query.get("continuation-token", "")
-                names = sorted(n for n in store.objects if n.startswith(query.get("prefix", "")) and n > after)
+                names = sorted(n for n in store.objects.copy() if n.startswith(query.get("prefix", "")) and n > after)
                 page, rest = names[:PAGE], names[PAGE:]
                 contents = "".join(
                     f"<Contents><Key>{escape(name)}</Key><Size>{len(content)}</Size>"
@@ -145,14 +185,14 @@ class FakeGcs:
                     "ETag": etag, "Last-Modified": format_datetime(at, usegmt=True),
                     "x-goog-generation": str(generation),
                 }
-                asked = re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range", ""))
+                asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
                 if self.command == "HEAD" or not asked:
                     return self.answer(200, content, headers)
-                part = content[int(asked[1]):int(asked[2]) + 1]
+                part = content[int(asked[1]):int(asked[2] or len(content)) + 1]
                 headers["Content-Range"] = f"bytes {asked[1]}-{int(asked[1]) + len(part) - 1}/{len(content)}"
                 self.answer(206, part, headers)
 
-            do_GET = do_HEAD = do_PUT = do_DELETE = serve
+            do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.endpoint = f"http://127.0.0.1:{self.server.server_address[1]}"

@@ -14,7 +14,7 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from stevedore_server import binary
+from stevedore_server import binary, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "deploy/helm/stevedore"
@@ -68,7 +68,27 @@ VALUES = {
         "serviceAccountAnnotations": {"example.com/role": "loader"},
         "env": {"STEVEDORE_LOG": "debug", "AWS_MAX_ATTEMPTS": 3},
     },
-}
+    "pod settings, IPv6 and a key command": {
+        "ipv6": True,
+        "warehouse": {"url": "gs://tables/", "secret": "google", "options": {"use_machine_identity": False}},
+        "image": {"digest": "sha256:" + "0" * 64},
+        "sealingKey": {"secret": "", "command": "/tools/kms decrypt"},
+        "commonLabels": {"team": "data"},
+        "nodeSelector": {"pool": "data"},
+        "tolerations": [{"key": "data", "operator": "Exists"}],
+        "priorityClassName": "high",
+        "podLabels": {"app.kubernetes.io/name": "not the selector", "tier": "a"},
+        "podAnnotations": {"note": "b"},
+        "coordinators": {
+            "replicas": 1,
+            "restore": "newest",
+            "extraVolumes": [{"name": "tools", "emptyDir": {}}],
+            "extraVolumeMounts": [{"name": "tools", "mountPath": "/tools"}],
+        },
+        "workers": {"spot": {"nodeSelector": {"spot": "true"}, "tolerations": []}},
+        "workerDefaults": {"resources": None},
+    },
+} | {path.name: yaml.safe_load(path.read_text()) for path in sorted(CHART.glob("examples/*.yaml"))}
 
 REFUSED = {
     "no warehouse": ({"warehouse": {"url": ""}}, "Set warehouse.url"),
@@ -88,6 +108,10 @@ REFUSED = {
     "half of an autoscaling": ({"workers": {"etl": {"autoscaling": {"min": 0}}}}, "autoscaling"),
     "an issuer without a Secret": ({"tls": {"secret": "", "issuer": {"name": "company"}}}, "cert-manager's Secret"),
     "optional TLS without a certificate": ({"tls": {"secret": "", "optional": True}}, "tls.secret is not"),
+    "a directory that is not mounted": ({"warehouse": {"url": "/data"}}, "nothing is mounted"),
+    "two sealing keys": ({"sealingKey": {"command": "kms"}}, "not both"),
+    "a misspelt kind": ({"overrides": [{"kind": "Deploymnet"}]}, "creates no Deploymnet, only ConfigMap"),
+    "a misspelt name": ({"overrides": [{"kind": "Service", "name": "x"}]}, "named x, only stevedore, stevedore-peers"),
     "a patch of what is not there": (
         {"overrides": [{"kind": "Service", "patch": [{"op": "remove", "path": "/spec/ports/7"}]}]},
         "there is no /spec/ports/7 to remove",
@@ -245,6 +269,49 @@ def test_members_leave_before_their_pods(chart):
     assert pod["containers"][0]["args"] == ["member", "shrink", "--to", "3"]
 
 
+def test_the_members_hook_succeeds_before_the_first_installation(chart):
+    pod = rendered(chart, {})["Job", "stevedore-members"]["spec"]["template"]["spec"]
+    assert "serviceAccountName" not in pod and all(volume["secret"]["optional"] for volume in pod["volumes"])
+    for container in containers(pod):
+        assert all(found["valueFrom"]["secretKeyRef"]["optional"] for found in container["env"] if "valueFrom" in found)
+        environment = {found["name"]: found["value"] for found in container["env"] if "value" in found}
+        # The first name is too long to be sent to a DNS server. The second exists, so its failure counts.
+        for address, code in [(f"{'a' * 64}.invalid:8900", 0), (f"127.0.0.1:{free_port()}", 1)]:
+            command, env = [binary(), *container["args"]], environment | {"STEVEDORE_ADDR": f"grpc+tls://{address}"}
+            assert subprocess.run(command, env=env, capture_output=True, timeout=60, check=False).returncode == code
+    assert ("Job", "stevedore-members") not in rendered(chart, {"coordinators": {"membersHook": False}})
+
+
+def test_only_coordinators_get_the_coordinators_key(chart):
+    objects = rendered(chart, VALUES["everything"])
+    issued = {found["spec"]["secretName"]: found["spec"]["uris"] for found in objects.values() if "uris" in str(found)}
+    roles = {"certificate": "coordinator", "certificate-workers": "worker"}
+    assert issued == {secret: [f"stevedore://stevedore/{role}"] for secret, role in roles.items()}
+    for pod in pods(objects):
+        secret = next(volume["secret"] for volume in pod["volumes"] if volume["name"] == "tls")
+        role = pod["containers"][0]["args"][0]
+        assert roles[secret["secretName"]] == role or secret["items"] == [{"key": "ca.crt", "path": "ca.crt"}]
+    names = [found["tlsConfig"]["serverName"] for found in objects["ServiceMonitor", "stevedore"]["spec"]["endpoints"]]
+    assert all(name in objects["Certificate", name]["spec"]["dnsNames"] for name in names) and len(names) == 2
+
+
+def test_components_add_to_the_settings_of_all_pods(chart):
+    optional = {"overrides": [{"kind": "Ingress", "optional": True}]}
+    objects = rendered(chart, VALUES["pod settings, IPv6 and a key command"] | optional)
+    for found in objects.values():
+        assert found["metadata"]["labels"]["team"] == "data"
+        if template := found.get("spec", {}).get("template"):
+            labels, pod = template["metadata"]["labels"], template["spec"]
+            assert (labels["tier"], labels["app.kubernetes.io/name"]) == ("a", "stevedore")
+            assert (pod["priorityClassName"], template["metadata"]["annotations"]["note"]) == ("high", "b")
+            is_spot = found["metadata"]["name"].endswith("spot")
+            assert pod["nodeSelector"] == {"pool": "data"} | ({"spot": "true"} if is_spot else {})
+            assert ("tolerations" in pod) != is_spot
+            assert ("/tools" in str(pod)) == (found["kind"] == "StatefulSet")
+            assert all(container["image"].endswith("@sha256:" + "0" * 64) for container in containers(pod))
+    assert "0.0.0.0" not in str(objects) and "http://[$(POD_IP)]:8903" in str(objects)
+
+
 def test_a_single_coordinator_lets_its_node_be_drained(chart):
     assert ("PodDisruptionBudget", "stevedore") in rendered(chart, {})
     assert ("PodDisruptionBudget", "stevedore") not in rendered(chart, {"coordinators": {"replicas": 1}})
@@ -253,8 +320,8 @@ def test_a_single_coordinator_lets_its_node_be_drained(chart):
 def test_no_secret_is_made_or_shown(objects):
     assert not [kind for kind, _ in objects if kind == "Secret"]
     environment = objects["StatefulSet", "stevedore"]["spec"]["template"]["spec"]["containers"][0]["env"]
-    key = next(variable for variable in environment if variable["name"] == "STEVEDORE_SEALING_KEY")
-    assert key["valueFrom"]["secretKeyRef"] == {"name": "keys", "key": "sealing-key"}
+    [key] = (variable for variable in environment if variable["name"].startswith("STEVEDORE_SEALING_KEY"))
+    assert key["name"].endswith("_COMMAND") or key["valueFrom"]["secretKeyRef"]["key"] == "sealing-key"
 
 
 def test_groups_take_from_the_defaults_what_they_do_not_say(chart):

@@ -51,7 +51,6 @@ impl Operation {
             Method::GET if asks("list-type") => Some(Self::List),
             Method::PUT if of_a_key && !asks("uploadId") => Some(Self::Write),
             Method::DELETE if of_a_key && !asks("uploadId") => Some(Self::Delete),
-            Method::POST if asks("delete") => Some(Self::Delete),
             _ => None,
         }
     }

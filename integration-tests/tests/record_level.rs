@@ -132,6 +132,8 @@ CREATE FILE FORMAT millis TYPE = NDJSON EPOCH_UNIT = MILLISECONDS ERROR_ON_UNKNO
 CREATE FILE FORMAT for_sheets TYPE = CSV ESCAPE_FORMULAS = TRUE
 COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
+CREATE CONNECTION paid STORAGE_TYPE = 's3'
+ALTER CONNECTION paid SET REQUESTER_PAYS = TRUE
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.

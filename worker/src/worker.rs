@@ -252,8 +252,25 @@ impl Worker {
     }
 }
 
+impl WorkerConfig {
+    /// Validates the addresses without binding or connecting.
+    ///
+    /// # Errors
+    /// Invalid input that names the address.
+    pub fn check(&self) -> Result<()> {
+        advertised(self, self.flight_listen).map(drop)
+    }
+}
+
 fn advertised(config: &WorkerConfig, bound: SocketAddr) -> Result<String> {
     match &config.flight_advertise {
+        Some(address)
+            if !address.contains('[')
+                && address.rsplit("//").next().is_some_and(|host| host.matches(':').count() > 1) =>
+        {
+            Err(Error::invalid(format!("flight_advertise '{address}' is not a valid URL"))
+                .hint("put an IPv6 address in brackets, as in http://[fd00::1]:8903"))
+        }
         Some(url) if url.contains("://") => Ok(url.clone()),
         Some(address) => Ok(format!("http://{address}")),
         None if bound.ip().is_unspecified() => {

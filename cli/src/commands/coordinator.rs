@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::account::password_in;
 use super::audit::AuditArgs;
 use super::issuer::IssuerArgs;
+use super::network::{NetworkArgs, WarehouseOptionArgs};
 use super::sealing_key::SealingKeyArgs;
 use super::tls::{ClusterTlsArgs, scheme};
 use super::{address, asked_to_stop, metrics, required, seconds, stop_pause};
@@ -66,13 +67,17 @@ pub(super) struct CoordinatorArgs {
     /// The location of table data [default: warehouse/ in the data directory]
     #[arg(long, env = "STEVEDORE_WAREHOUSE")]
     warehouse: Option<String>,
+    #[command(flatten)]
+    warehouse_options: WarehouseOptionArgs,
+    #[command(flatten)]
+    network: NetworkArgs,
     /// A local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", env = "STEVEDORE_ALLOW_FS", value_delimiter = ',')]
     allow_fs: Vec<PathBuf>,
     /// Allow URLs with loopback and private network addresses.
     #[arg(long, env = "STEVEDORE_ALLOW_PRIVATE_NETWORK")]
     allow_private_network: bool,
-    /// Let S3 connections without keys use the machine's identity (environment, web identity or instance role).
+    /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
     #[command(flatten)]
@@ -109,8 +114,21 @@ pub(super) struct CoordinatorArgs {
 }
 
 pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig> {
+    assemble_or(args, None).await
+}
+
+/// Uses `data_dir` if none is configured. Also applies the proxy and CAs to this process.
+pub(super) async fn assemble_or(
+    args: CoordinatorArgs,
+    data_dir: Option<PathBuf>,
+) -> Result<CoordinatorConfig> {
     let file: CoordinatorFile = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
     let audit = args.audit.or(&file);
+    args.network.install(NetworkArgs {
+        proxy: file.proxy,
+        no_proxy: file.no_proxy,
+        ca_bundle: file.ca_bundle,
+    })?;
     let node_id = NodeId(args.node_id.or(file.node_id).unwrap_or(1));
     let listen = args.listen.or(file.listen).unwrap_or_else(|| "127.0.0.1:8900".to_owned());
     let cluster_listen =
@@ -175,7 +193,7 @@ pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig>
         node_id,
         join,
         cluster_id: args.cluster_id.or(file.cluster_id).unwrap_or_else(|| "stevedore".to_owned()),
-        data_dir: required(args.data_dir.or(file.data_dir), "data_dir")?,
+        data_dir: required(args.data_dir.or(file.data_dir).or(data_dir), "data_dir")?,
         listen: address("listen", &listen)?,
         cluster_listen: address("cluster_listen", &cluster_listen)?,
         http_listen: args.http.or(file.http).map(|text| address("http", &text)).transpose()?,
@@ -184,7 +202,7 @@ pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig>
         takes_over_warehouse: false,
         peers,
         warehouse: args.warehouse.or(file.warehouse),
-        warehouse_options: file.warehouse_options.into_iter().collect(),
+        warehouse_options: args.warehouse_options.over(file.warehouse_options)?,
         allowed_fs_roots: if args.allow_fs.is_empty() { file.allow_fs } else { args.allow_fs },
         allow_private_network: args.allow_private_network || file.allow_private_network.unwrap_or(false),
         allow_ambient_credentials: args.allow_ambient_credentials

@@ -36,6 +36,14 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "worker",
         &["worker --config worker.toml", "worker --config worker.toml --group etl --memory-budget 8GiB"],
     ),
+    (
+        "doctor",
+        &[
+            "doctor --config coordinator.toml",
+            "doctor --warehouse s3://tables/stevedore/",
+            "doctor worker --config worker.toml",
+        ],
+    ),
     ("put", &["put 'orders/*.csv' @landing/2024/"]),
     ("get", &["get @landing/2024/ copies/ --pattern '.*[.]csv'"]),
     ("login", &["login --addr grpc+tls://db.example.com:8900 --user ada"]),
@@ -60,6 +68,7 @@ const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
 ];
 const SERVER_HEADINGS: &[(&str, &[&str])] = &[
     ("TLS", &["tls-", "insecure"]),
+    ("Outgoing connections", &["proxy", "no-proxy", "ca-bundle"]),
     ("Single sign-on", &["issuer"]),
     ("Audit log", &["audit"]),
     ("File limits", &["max-"]),
@@ -71,7 +80,7 @@ pub(super) fn arrange(program: Command) -> Command {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
             "sql" | "load" | "put" | "get" => CLIENT_HEADINGS,
-            "local" | "coordinator" | "worker" => SERVER_HEADINGS,
+            "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };
         with_examples(command, &name).mut_args(|arg| under_heading(arg, headings))

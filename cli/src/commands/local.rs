@@ -10,6 +10,7 @@ use super::account::password_in;
 use super::audit::AuditArgs;
 use super::issuer::IssuerArgs;
 use super::limits::LimitArgs;
+use super::network::{NetworkArgs, WarehouseOptionArgs};
 use super::tls::{TlsArgs, scheme};
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
@@ -32,13 +33,17 @@ pub(super) struct LocalArgs {
     /// A local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", env = "STEVEDORE_ALLOW_FS", value_delimiter = ',')]
     allow_fs: Vec<PathBuf>,
-    /// The location of table data: a directory, or s3://bucket/path/ with credentials from the environment.
+    /// The location of table data: a directory, or an s3://, gs:// or abfss:// URL.
     #[arg(long, env = "STEVEDORE_WAREHOUSE")]
     warehouse: Option<String>,
+    #[command(flatten)]
+    warehouse_options: WarehouseOptionArgs,
+    #[command(flatten)]
+    network: NetworkArgs,
     /// Allow URLs with loopback and private network addresses.
     #[arg(long, env = "STEVEDORE_ALLOW_PRIVATE_NETWORK")]
     allow_private_network: bool,
-    /// Let S3 connections without keys use the machine's identity (environment, web identity or instance role).
+    /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
     /// A file with the password of the administrator `admin`, which is created if there are no users.
@@ -61,6 +66,8 @@ pub(super) struct LocalArgs {
 }
 
 pub(super) async fn run(args: LocalArgs) -> Result<()> {
+    args.network.install(NetworkArgs::default())?;
+    let warehouse_options = args.warehouse_options.over(Default::default())?;
     let config = InstanceConfig {
         data_dir: args.data_dir,
         listen: address("--listen", &args.listen)?,
@@ -80,7 +87,7 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         audit: args.audit.or(&CoordinatorFile::default()),
     };
     let scheme = scheme(config.tls.as_ref());
-    let mut instance = Instance::start(config, metrics()?).await?;
+    let mut instance = Instance::start_with(config, warehouse_options, metrics()?).await?;
     println!("Stevedore is ready: {scheme}://{}", instance.client_address);
     tokio::select! {
         () = asked_to_stop() => instance.stop().await,

@@ -11,6 +11,9 @@ use super::server::AddressArgs;
 pub(super) struct MemberArgs {
     #[command(subcommand)]
     command: MemberCommand,
+    /// Do nothing if the server's host name does not exist, as before the first installation on Kubernetes.
+    #[arg(long, global = true, env = "STEVEDORE_IF_EXISTS")]
+    if_exists: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -46,6 +49,14 @@ enum MemberCommand {
 }
 
 pub(super) async fn run(args: MemberArgs) -> Result<()> {
+    let (MemberCommand::List { server }
+    | MemberCommand::Add { server, .. }
+    | MemberCommand::Remove { server, .. }
+    | MemberCommand::Shrink { server, .. }) = &args.command;
+    if args.if_exists && server.is_unknown_host().await {
+        println!("The cluster does not exist yet; nothing was changed");
+        return Ok(());
+    }
     match args.command {
         MemberCommand::List { server } => list(&server).await,
         MemberCommand::Add { names, server } => {

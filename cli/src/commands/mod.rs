@@ -5,6 +5,7 @@ mod audit;
 mod backup;
 mod certs;
 mod coordinator;
+mod doctor;
 mod help;
 mod issuer;
 mod limits;
@@ -12,6 +13,7 @@ mod load;
 mod local;
 mod login;
 mod member;
+mod network;
 mod restore;
 mod seal;
 mod sealing_key;
@@ -52,6 +54,8 @@ enum Command {
     Coordinator(coordinator::CoordinatorArgs),
     /// Run a cluster worker.
     Worker(worker::WorkerArgs),
+    /// Check a configuration before the first start: warehouse permissions, clock, certificates and other members.
+    Doctor(doctor::DoctorArgs),
     /// List or change the coordinators of a cluster.
     Member(member::MemberArgs),
     /// Back up the catalog and ledger of a cluster.
@@ -139,7 +143,8 @@ impl Cli {
             Command::Coordinator(_) => ("stevedore-coordinator", "info"),
             Command::Worker(_) => ("stevedore-worker", "info"),
             // Clients log only errors, to keep their own output readable.
-            Command::Member(_)
+            Command::Doctor(_)
+            | Command::Member(_)
             | Command::Backup(_)
             | Command::Restore(_)
             | Command::Seal(_)
@@ -160,6 +165,7 @@ impl Cli {
                 Command::Local(args) => local::run(args).await,
                 Command::Coordinator(args) => coordinator::run(args).await,
                 Command::Worker(args) => worker::run(args).await,
+                Command::Doctor(args) => doctor::run(args).await,
                 Command::Member(args) => member::run(args).await,
                 Command::Backup(args) => backup::run(args).await,
                 Command::Restore(args) => restore::run(args).await,

@@ -1,6 +1,6 @@
 //! A coordinator's sealing keys, either configured directly or printed by a command, such as a key service client.
 
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use clap::Args;
@@ -45,10 +45,28 @@ impl SealingKeyArgs {
     }
 }
 
+/// Runs a command with a shell or, where there is none, as in the container image, as a program with arguments.
+async fn output(shell: &str, command: &str) -> Result<Output> {
+    let run = |program: &str, arguments: &[String]| {
+        Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()
+    };
+    match run(shell, &["-c".to_owned(), command.to_owned()]).await {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        output => return Ok(output?),
+    }
+    let words = shlex::split(command).filter(|_| !command.contains(['|', '&', ';', '<', '>', '$', '`']));
+    let Some((program, arguments)) = words.as_deref().and_then(<[String]>::split_first) else {
+        return Err(Error::invalid(
+            "there is no shell, so the command must be one program with its arguments",
+        )
+        .hint("remove pipes, redirections and variables"));
+    };
+    run(program, arguments).await.map_err(|e| Error::from(e).context(format!("running '{program}'")))
+}
+
 /// Runs a command and returns the keys that it prints.
 async fn printed(command: &str, patience: Duration) -> Result<String> {
-    let run = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(patience, run)
+    let output = tokio::time::timeout(patience, output("sh", command))
         .await
         .map_err(|_| Error::unavailable(format!("timed out after {} seconds", patience.as_secs())))??;
     // Standard output may contain part of a key, so it is never reported.
@@ -70,6 +88,14 @@ mod tests {
 
     async fn failure(command: &str) -> String {
         printed(command, Duration::from_secs(1)).await.unwrap_err().to_string()
+    }
+
+    #[tokio::test]
+    async fn without_a_shell_a_program_runs_directly() {
+        let run = async |command| output("no-such-shell", command).await;
+        assert_eq!(run("echo 'a  b' c").await.unwrap().stdout, b"a  b c\n");
+        assert!(run("echo a | cat").await.unwrap_err().to_string().contains("no shell"));
+        assert!(run("no-such-program").await.unwrap_err().to_string().contains("'no-such-program'"));
     }
 
     #[tokio::test]

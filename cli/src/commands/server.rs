@@ -7,6 +7,7 @@ use stevedore_server::tls::Authorities;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::AccountArgs;
+use super::network::{NetworkArgs, ProcessArgs};
 use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
 use crate::profile::{DEFAULT_PROFILE, Profile, Profiles};
@@ -28,6 +29,19 @@ pub(super) struct AddressArgs {
 }
 
 impl AddressArgs {
+    /// Whether DNS reports that the server's host name does not exist. Other failures may be temporary.
+    pub(super) async fn is_unknown_host(&self) -> bool {
+        const NO_SUCH_NAME: [&str; 4] = [
+            "Name or service not known",
+            "No address associated",
+            "Name does not resolve",
+            "nodename nor servname",
+        ];
+        let address = ServerAddress::from_flags_or_env(self.addr.as_deref(), None).address;
+        let found = tokio::net::lookup_host(address.rsplit("://").next().unwrap_or_default()).await;
+        found.is_err_and(|error| NO_SUCH_NAME.iter().any(|text| error.to_string().contains(text)))
+    }
+
     pub(super) async fn connect(&self) -> Result<Client> {
         connect(self.addr.as_deref(), self.tls_ca.as_deref(), self.profile.as_deref(), &self.account).await
     }
@@ -161,7 +175,11 @@ impl ServerArgs {
             allow_private_network: self.allow_private_network,
             ..InstanceConfig::new(data_dir)
         };
-        let instance = Instance::start(config, no_metrics()).await?;
+        let ProcessArgs { network, warehouse_options } = ProcessArgs::of_environment()?;
+        network.install(NetworkArgs::default())?;
+        let options =
+            if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };
+        let instance = Instance::start_with(config, options, no_metrics()).await?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
             Ok(client) => run(client).await,

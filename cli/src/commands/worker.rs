@@ -13,6 +13,7 @@ use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio_util::sync::CancellationToken;
 
 use super::limits::LimitArgs;
+use super::network::NetworkArgs;
 use super::tls::ClusterTlsArgs;
 use super::{address, asked_to_stop, metrics, required, seconds};
 use crate::config::{WorkerFile, read};
@@ -57,6 +58,8 @@ pub(super) struct WorkerArgs {
     http: Option<String>,
     #[command(flatten)]
     tls: ClusterTlsArgs,
+    #[command(flatten)]
+    network: NetworkArgs,
     /// On shutdown, wait this many seconds for running work, then hand the rest back [default: 20]
     #[arg(long, env = "STEVEDORE_STOP_GRACE_SECONDS")]
     stop_grace_seconds: Option<u32>,
@@ -65,9 +68,15 @@ pub(super) struct WorkerArgs {
 /// By default, supervisors wait at least 30 seconds before they kill a process.
 const STOP_GRACE: Duration = Duration::from_secs(20);
 
-fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
+/// Also applies the proxy and CAs to this process.
+pub(super) fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
     let file: WorkerFile = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
     let limits = args.limits.or(&file);
+    args.network.install(NetworkArgs {
+        proxy: file.proxy,
+        no_proxy: file.no_proxy,
+        ca_bundle: file.ca_bundle,
+    })?;
     let coordinators = if args.coordinators.is_empty() { file.coordinators } else { args.coordinators };
     let listen = args.flight_listen.or(file.flight_listen).unwrap_or_else(|| "127.0.0.1:8903".to_owned());
     let http = args.http.or(file.http).map(|text| address("http", &text)).transpose()?;

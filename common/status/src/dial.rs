@@ -87,6 +87,14 @@ impl Dialer {
         Endpoint::from_shared(format!("http://{host}")).map_err(|e| wrong(format!("is not a valid URL: {e}")))
     }
 
+    /// Opens and closes a connection to a process with this role, including the TLS handshake.
+    ///
+    /// # Errors
+    /// Invalid input for a malformed address; unavailable; permission denied if its certificate is not trusted.
+    pub async fn probe(&self, to: Role, address: &str) -> Result<()> {
+        reach(self.endpoint(address)?.uri(), self.tls(to).as_ref()).await.map(drop)
+    }
+
     /// Returns a lazily connected channel to a process with this role.
     pub fn channel(&self, to: Role, endpoint: &Endpoint) -> Channel {
         let (tls, said) = (self.tls(to), self.said.clone());

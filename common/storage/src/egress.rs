@@ -1,9 +1,11 @@
 //! The egress policy, which restricts the addresses of stores, and the HTTP client that enforces it.
 //!
 //! A custom resolver drops addresses that the policy blocks, so the client connects only to addresses that were checked. Hosts
-//! given as IP addresses are checked before every request. Proxy settings in the environment are ignored, because a proxy would
-//! resolve names without these checks. A connection is attempted three times within about ten seconds. Requests to a busy store
+//! given as IP addresses are checked before every request. Only the operator's explicit [`Network`] settings select a proxy,
+//! never HTTP_PROXY. A connection is attempted three times within about ten seconds. Requests to a busy store
 //! are retried at the pace it asks for (`retry.rs`). Upload timeouts grow with the size, to allow for slow links.
+
+mod network;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -14,6 +16,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::HeaderValue;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH};
+pub use network::Network;
+pub(crate) use network::connection_hint;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -22,6 +26,7 @@ use rand::Rng as _;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use stevedore_types::error::{Error, Result};
 
+use super::failure::carried;
 use super::object::listing;
 use super::retry::{Attempts, Failure};
 
@@ -126,8 +131,17 @@ impl EgressPolicy {
         Ok(self.check_host(url.host_str().unwrap_or_default())?)
     }
 
-    /// Builds a client that enforces the policy and does not follow redirects. The caller must check hosts given as IP
-    /// addresses with [`EgressPolicy::check_url`].
+    /// Checks the host of a request just before it is sent, including what the client's resolver cannot see.
+    ///
+    /// # Errors
+    /// Permission denied; unavailable if a name that would be sent to a proxy does not resolve.
+    pub async fn check_target(self, host: &str) -> Result<()> {
+        self.check_host(host)?;
+        network::check_target(self, host).await
+    }
+
+    /// Builds a client that enforces the policy and does not follow redirects. The caller must pass the host of each request
+    /// to [`EgressPolicy::check_target`].
     ///
     /// # Errors
     /// Internal, if the client cannot be built.
@@ -140,11 +154,7 @@ impl EgressPolicy {
     /// # Errors
     /// Invalid input, if `authorities` does not contain valid certificates; internal, if the client cannot be built.
     pub fn client_trusting(self, authorities: &[u8]) -> Result<reqwest::Client> {
-        let authorities = reqwest::Certificate::from_pem_bundle(authorities)
-            .map_err(|e| Error::invalid(format!("the certificates cannot be read: {}", root_cause(&e))))?;
-        if authorities.is_empty() {
-            return Err(Error::invalid("no certificate found").hint("a PEM file is expected"));
-        }
+        let authorities = network::certificates(authorities)?;
         self.client_with(|builder| {
             let builder = builder.read_timeout(READ_TIMEOUT);
             authorities.into_iter().fold(builder, reqwest::ClientBuilder::add_root_certificate)
@@ -165,7 +175,9 @@ impl EgressPolicy {
             .pool_idle_timeout(Duration::from_secs(30))
             .tcp_keepalive(Duration::from_secs(30))
             .user_agent(concat!("stevedore/", env!("CARGO_PKG_VERSION")));
-        more(builder).build().map_err(|e| Error::internal(format!("building an HTTP client failed: {e}")))
+        more(network::configure(builder))
+            .build()
+            .map_err(|e| Error::internal(format!("building an HTTP client failed: {e}")))
     }
 }
 
@@ -210,6 +222,16 @@ fn is_public_v6(ip: Ipv6Addr) -> bool {
     }
 }
 
+async fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
+    let found = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, 0))).await;
+    let found = found.map_err(|_| format!("resolving the name '{host}' timed out"))?;
+    let found: Vec<_> = found.map_err(|e| format!("the name '{host}' does not resolve: {e}"))?.collect();
+    if found.is_empty() {
+        return Err(format!("the name '{host}' resolves to no address"));
+    }
+    Ok(found)
+}
+
 #[derive(Debug, Clone, Copy)]
 struct PolicyResolver(EgressPolicy);
 
@@ -218,19 +240,8 @@ impl Resolve for PolicyResolver {
         let policy = self.0;
         Box::pin(async move {
             let host = name.as_str().to_owned();
-            let found: Vec<SocketAddr> = match tokio::time::timeout(
-                RESOLVE_TIMEOUT,
-                tokio::net::lookup_host((host.as_str(), 0)),
-            )
-            .await
-            {
-                Ok(found) => found.map_err(|e| format!("the name '{host}' does not resolve: {e}"))?.collect(),
-                Err(_) => return Err(format!("resolving the name '{host}' timed out").into()),
-            };
-            if found.is_empty() {
-                return Err(format!("the name '{host}' resolves to no address").into());
-            }
-            let allowed: Vec<SocketAddr> = found.into_iter().filter(|a| policy.permits(a.ip())).collect();
+            let mut allowed = resolve(&host).await?;
+            allowed.retain(|address| policy.permits(address.ip()) || network::is_proxy(&host));
             if allowed.is_empty() {
                 return Err(Box::new(EgressRefused { host }) as Box<dyn StdError + Send + Sync>);
             }
@@ -239,17 +250,26 @@ impl Resolve for PolicyResolver {
     }
 }
 
-/// Provides `object_store` with clients that enforce the policy.
-#[derive(Debug)]
+/// Provides `object_store` with a client that enforces the policy. Clones share the client.
+#[derive(Debug, Clone)]
 pub(crate) struct PolicyConnector {
     policy: EgressPolicy,
     /// Default for requests without an Accept-Encoding header.
     accept_encoding: HeaderValue,
+    client: Arc<OnceLock<HttpClient>>,
 }
 
 impl PolicyConnector {
     pub(crate) fn new(policy: EgressPolicy) -> Self {
-        Self { policy, accept_encoding: HeaderValue::from_static("identity") }
+        Self { policy, accept_encoding: HeaderValue::from_static("identity"), client: Arc::default() }
+    }
+
+    pub(crate) fn client(&self) -> Result<HttpClient> {
+        if let Some(client) = self.client.get() {
+            return Ok(client.clone());
+        }
+        let service = PolicyService::new(self.policy, TIMEOUT, self.accept_encoding.clone())?;
+        Ok(self.client.get_or_init(|| HttpClient::new(service)).clone())
     }
 
     /// For stores that would otherwise decompress gzip-encoded objects when serving them.
@@ -260,9 +280,7 @@ impl PolicyConnector {
 
 impl HttpConnector for PolicyConnector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let service = PolicyService::new(self.policy, TIMEOUT, self.accept_encoding.clone())
-            .map_err(|e| object_store::Error::Generic { store: "http", source: Box::new(e) })?;
-        Ok(HttpClient::new(service))
+        self.client().map_err(carried)
     }
 }
 
@@ -333,7 +351,7 @@ impl HttpService for PolicyService {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default();
         // `object_store` does not retry errors of kind `Unknown`.
-        self.policy.check_host(host).map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
+        self.policy.check_target(host).await.map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
         let is_listing = listing::is_asked_for(request.method(), request.uri().query());
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert_with(|| self.accept_encoding.clone());
         let (started, mut busy_attempts) = (std::time::Instant::now(), Attempts::default());

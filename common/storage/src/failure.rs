@@ -3,7 +3,7 @@
 
 use stevedore_types::error::{Error, Result};
 
-use super::egress::{ConnectFailed, EgressRefused, StillBusy, find_source, root_cause};
+use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint, find_source, root_cause};
 use super::object::listing::CutOff;
 
 /// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
@@ -28,30 +28,33 @@ impl StoreLabel {
 
     /// Translates an `object_store` error. `path` is empty if the operation was on the whole store.
     pub(crate) fn explain(&self, error: object_store::Error, path: &str) -> Error {
+        self.describe(&error, path)
+    }
+
+    /// Like [`StoreLabel::explain`], for a caller that keeps the error.
+    pub(crate) fn describe(&self, error: &object_store::Error, path: &str) -> Error {
         use object_store::Error as E;
         let place = &self.place;
         let of_file = || if path.is_empty() { String::new() } else { format!(" for '{path}'") };
-        if let Some(Explained(known)) = find_source::<Explained>(&error) {
-            return known.clone();
+        if let Some(known) = known_failure(error, place) {
+            return known;
         }
-        if let Some(refused) = find_source::<EgressRefused>(&error) {
-            return Error::from(refused.clone()).context(format!("reaching {place}"));
+        let cause = root_cause(error);
+        if find_source::<ConnectFailed>(error).is_some() {
+            let usual = if self.keys.contains("ACCESS_KEY_SECRET") {
+                "check ENDPOINT_URL of the connection and the network; if the bucket has its own domain, \
+                 set CUSTOM_DOMAIN"
+            } else {
+                "check ENDPOINT_URL of the connection (for S3, REGION too) and the network"
+            };
+            return Error::unavailable(format!("cannot connect to {place}: {cause}"))
+                .hint(connection_hint(&cause).unwrap_or_else(|| usual.to_owned()));
         }
-        if find_source::<ConnectFailed>(&error).is_some() {
-            return Error::unavailable(format!("cannot connect to {place}: {}", root_cause(&error))).hint(
-                if self.keys.contains("ACCESS_KEY_SECRET") {
-                    "check ENDPOINT_URL of the connection and the network; if the bucket has its own domain, \
-                     set CUSTOM_DOMAIN"
-                } else {
-                    "check ENDPOINT_URL of the connection (for S3, REGION too) and the network"
-                },
-            );
-        }
-        if let Some(busy) = find_source::<StillBusy>(&error) {
+        if let Some(busy) = find_source::<StillBusy>(error) {
             return Error::unavailable(format!("{place} {busy}{}", of_file()))
                 .hint("run the statement again later");
         }
-        if find_source::<CutOff>(&error).is_some() {
+        if find_source::<CutOff>(error).is_some() {
             return Error::storage(format!(
                 "{place} returned a truncated listing without a continuation token"
             ))
@@ -60,8 +63,7 @@ impl StoreLabel {
                      files without listing them",
             );
         }
-        let cause = root_cause(&error);
-        let (status, code) = (status_of(&error), code_of(&cause));
+        let (status, code) = (status_of(error), xml_text(&cause, "Code").unwrap_or_default());
         if matches!(code, "NoSuchBucket" | "ContainerNotFound") {
             return Error::not_found(format!("{place} does not exist")).hint(MISSING_BUCKET_HINT);
         }
@@ -69,17 +71,20 @@ impl StoreLabel {
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))
                 .hint("restore it to a readable storage class, or exclude it with PATTERN");
         }
+        if let Some((reason, hint)) = setting_at_fault(status, code, &cause) {
+            return Error::denied(format!("{place} rejected the request{}: {reason}", of_file())).hint(hint);
+        }
         let credentials = |reason: &str| {
             let what = if path.is_empty() { String::new() } else { format!(" to '{path}'") };
             Error::denied(format!("access{what} was denied by {place}{reason}")).hint(self.keys_hint())
         };
-        match &error {
+        match error {
             E::NotFound { .. } if path.is_empty() => Error::not_found(format!("{place} does not exist")),
             E::NotFound { .. } => Error::not_found(format!("file '{path}' does not exist in {place}")),
-            E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(reason_of(&cause)),
+            E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(&reason_of(&cause)),
             // Listing and deletion failures have no specific error variant.
             _ if matches!(status, Some(401 | 403)) || code == "AccessDenied" => {
-                credentials(reason_of(&cause))
+                credentials(&reason_of(&cause))
             }
             _ if status == Some(404) && path.is_empty() => {
                 Error::not_found(format!("{place} does not exist"))
@@ -114,35 +119,70 @@ impl StoreLabel {
 }
 
 /// Carries one of our errors through `object_store`.
-#[derive(Debug)]
-pub(crate) struct Explained(pub(crate) Error);
+pub(crate) fn carried(error: Error) -> object_store::Error {
+    object_store::Error::Generic { store: "stevedore", source: Box::new(error) }
+}
 
-impl std::fmt::Display for Explained {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(f)
+/// Returns an error that was raised by our own code while reaching `place`.
+pub(crate) fn known_failure(error: &object_store::Error, place: &str) -> Option<Error> {
+    let reaching = |error: Error| error.context(format!("reaching {place}"));
+    match error {
+        object_store::Error::Generic { source, .. } if source.is::<Error>() => source.downcast_ref().cloned(),
+        _ if let Some(refused) = find_source::<EgressRefused>(error) => {
+            Some(reaching(refused.clone().into()))
+        }
+        _ => find_source::<Error>(error).cloned().map(reaching),
     }
 }
 
-impl std::error::Error for Explained {}
+/// Recognizes responses that blame encryption, a checksum or the proxy. Returns the reason and the remedy.
+fn setting_at_fault(status: Option<u16>, code: &str, cause: &str) -> Option<(String, String)> {
+    let permission = missing_permission(cause).filter(|permission| permission.starts_with("kms:"));
+    let kms_hint = "check SSE_KMS_KEY_ID or the bucket's default key, and allow kms:GenerateDataKey and kms:Decrypt \
+                    in its key policy";
+    let (reason, hint) = if status == Some(407) {
+        return Some(("the proxy requires authentication".to_owned(), connection_hint(cause)?));
+    } else if !matches!(status, Some(400 | 403)) {
+        return None;
+    } else if let Some(permission) = permission {
+        (format!("missing permission {permission}"), kms_hint)
+    } else if code.starts_with("KMS.") && !code.contains("Throttl") {
+        (format!("the KMS key cannot be used ({code})"), kms_hint)
+    } else if ["Server Side Encryption", "encryption parameters"].iter().any(|text| cause.contains(text)) {
+        let message = xml_text(cause, "Message").unwrap_or(code).trim_end_matches('.');
+        (
+            format!("{message:.200}"),
+            "MASTER_KEY must be the file's customer key (SSE-C), and needs an HTTPS endpoint",
+        )
+    } else if status == Some(400) && cause.contains("Object Lock") {
+        ("Object Lock requires a checksum".to_owned(), "set CHECKSUM_ALGORITHM = 'sha256'")
+    } else {
+        return None;
+    };
+    Some((reason, hint.to_owned()))
+}
 
-impl Explained {
-    pub(crate) fn wrap(error: Error) -> object_store::Error {
-        object_store::Error::Generic { store: "credentials", source: Box::new(Self(error)) }
-    }
+/// The permission that a response of AWS or Google Cloud names.
+fn missing_permission(cause: &str) -> Option<&str> {
+    let (_, rest) =
+        ["not authorized to perform: ", "does not have "].iter().find_map(|text| cause.split_once(text))?;
+    let word = rest.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, ':' | '.')).next()?;
+    Some(word.trim_end_matches('.')).filter(|word| word.contains([':', '.']))
+}
+
+const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
+
+/// Builds the error that the library returns for such a response.
+pub(crate) fn status_error(status: http::StatusCode, body: &str) -> object_store::Error {
+    object_store::Error::Generic { store: "http", source: format!("{STATUS_PREFIX}{status}: {body}").into() }
 }
 
 /// Returns the HTTP status of a failed request. The library's error type is private, so this parses the start of its message,
 /// which does not depend on file names.
 pub(crate) fn status_of(error: &object_store::Error) -> Option<u16> {
     let cause = root_cause(error);
-    let status = cause.strip_prefix("Server returned non-2xx status code: ")?;
+    let status = cause.strip_prefix(STATUS_PREFIX)?;
     status.get(..3)?.parse().ok()
-}
-
-/// Extracts the store's error code from the XML body, or from the end of the library's message for a failed deletion.
-fn code_of(cause: &str) -> &str {
-    let of_deletion = || cause.strip_suffix(')')?.rsplit_once(" (code: ").map(|(_, code)| code);
-    xml_text(cause, "Code").or_else(of_deletion).unwrap_or_default()
 }
 
 /// The error for a file that has changed since it was listed.
@@ -168,18 +208,78 @@ pub(crate) fn xml_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
 }
 
-fn reason_of(text: &str) -> &'static str {
-    if text.contains("SignatureDoesNotMatch") {
-        " (the signature does not match: wrong secret key)"
-    } else if text.contains("InvalidAccessKeyId") {
-        " (unknown access key)"
-    } else if text.contains("ExpiredToken") || text.contains("token has expired") {
-        " (the session token has expired)"
-    } else if text.contains("AuthenticationFailed") {
-        " (the account or its key is wrong)"
-    } else if text.contains("RequestTimeTooSkewed") {
-        " (this machine's clock is wrong)"
-    } else {
-        ""
+fn reason_of(text: &str) -> String {
+    const REASONS: [(&str, &str); 10] = [
+        ("SignatureDoesNotMatch", "the signature does not match: wrong secret key"),
+        ("InvalidAccessKeyId", "unknown access key"),
+        ("ExpiredToken", "the session token has expired"),
+        ("token has expired", "the session token has expired"),
+        ("Signed expiry time", "the SAS token has expired"),
+        ("Signature not valid in the specified time frame", "the SAS token has expired or is not valid yet"),
+        ("AuthenticationFailed", "the account or its key is wrong"),
+        (
+            "AuthorizationPermissionMismatch",
+            "missing permission: reading needs Storage Blob Data Reader, writing Contributor",
+        ),
+        ("AuthorizationFailure", "invalid SAS token, or the account's firewall blocks this address"),
+        ("RequestTimeTooSkewed", "this machine's clock is wrong"),
+    ];
+    let known =
+        REASONS.iter().find(|(sign, _)| text.contains(sign)).map(|(_, reason)| format!(" ({reason})"));
+    known.or_else(|| Some(format!(" (missing permission {})", missing_permission(text)?))).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use stevedore_types::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn a_denial_names_its_cause_or_permission() {
+        let label = StoreLabel { place: "bucket 'b'".into(), keys: "" };
+        for (status, code, message, expected) in [
+            (
+                403,
+                "AccessDenied",
+                "User: u is not authorized to perform: s3:PutObject on resource",
+                "permission s3:PutObject)",
+            ),
+            (
+                403,
+                "AccessDenied",
+                "User: u is not authorized to perform: kms:Decrypt on resource",
+                "key policy",
+            ),
+            (
+                403,
+                "AccessDenied",
+                "u does not have storage.objects.list access to the bucket.",
+                "storage.objects.list)",
+            ),
+            (403, "AuthorizationPermissionMismatch", "", "Storage Blob Data Reader"),
+            (400, "KMS.DisabledException", "", "(KMS.DisabledException); check SSE_KMS_KEY_ID"),
+            (
+                400,
+                "InvalidRequest",
+                "The object was stored using a form of Server Side Encryption.",
+                "MASTER_KEY",
+            ),
+            (
+                400,
+                "InvalidRequest",
+                "Content-MD5 is required with Object Lock parameters",
+                "CHECKSUM_ALGORITHM",
+            ),
+        ] {
+            let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
+            let error =
+                label.explain(status_error(http::StatusCode::from_u16(status).unwrap(), &body), "a.csv");
+            assert!(
+                error.kind() == ErrorKind::PermissionDenied && error.to_string().contains(expected),
+                "{error}"
+            );
+        }
     }
 }

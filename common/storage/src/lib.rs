@@ -22,6 +22,7 @@ mod list;
 mod object;
 mod pinned;
 mod retry;
+mod table_uri;
 #[cfg(test)]
 mod tests;
 mod warehouse;
@@ -57,6 +58,7 @@ use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
 use sha2::{Digest, Sha256};
+use stevedore_types::connection_options::{self, USE_MACHINE_IDENTITY};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::{Location, check_store_path};
@@ -71,7 +73,7 @@ pub struct StoragePolicy {
     pub allow_private_network: bool,
     /// The directories under which `fs://` may read and write.
     pub allowed_fs_roots: Vec<PathBuf>,
-    /// Whether S3 connections without keys use the identity of the machine.
+    /// Whether connections may use the identity of the machine.
     pub allow_ambient_credentials: bool,
 }
 
@@ -150,7 +152,9 @@ impl StorageSpec {
                 self.params.entry(key.into()).or_insert(value);
             }
         }
-        if self.value("access_key_id").is_none() {
+        if self.value("access_key_id").is_none()
+            && self.value(USE_MACHINE_IDENTITY).as_deref() != Some("true")
+        {
             for (key, name) in [
                 ("access_key_id", "AWS_ACCESS_KEY_ID"),
                 ("secret_access_key", "AWS_SECRET_ACCESS_KEY"),
@@ -162,6 +166,14 @@ impl StorageSpec {
             }
         }
         self
+    }
+
+    /// Checks a spec whose options a user chose.
+    ///
+    /// # Errors
+    /// Permission denied if it would disclose the machine's access token.
+    pub fn check_untrusted(&self) -> Result<()> {
+        object::identity::check_token_endpoint(self)
     }
 
     /// Returns a parameter or secret. Empty values count as absent.
@@ -232,6 +244,8 @@ pub struct Store {
     backend: Arc<dyn Backend>,
     object: Option<ObjectBackend>,
     root: Arc<Location>,
+    /// The top of the bucket or file system, as written in Iceberg metadata.
+    top_uri: Arc<str>,
 }
 
 impl fmt::Debug for Store {
@@ -249,26 +263,24 @@ impl Store {
         if !spec.root.is_folder() {
             return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
         }
-        let root = Arc::new(spec.root.clone());
-        match spec.root.storage_type() {
-            StorageType::S3 if spec.value("region").is_some() => Ok(Self::of_object(object::s3(spec)?, root)),
-            StorageType::S3 => Ok(Self { backend: object::s3_of_any_region(spec)?, object: None, root }),
-            StorageType::Azblob => Ok(Self::of_object(object::azblob(spec)?, root)),
-            StorageType::Gcs => Ok(Self::of_object(object::gcs(spec)?, root)),
-            StorageType::Oss => Ok(Self::of_object(object::oss(spec)?, root)),
-            StorageType::Cos => Ok(Self::of_object(object::cos(spec)?, root)),
-            StorageType::Hf => Ok(Self { backend: Arc::new(HubBackend::new(spec)?), object: None, root }),
-            StorageType::Ipfs => Ok(Self { backend: Arc::new(IpfsBackend::new(spec)?), object: None, root }),
-            StorageType::Fs => {
-                let backend = FsBackend::new(&spec.policy.allowed_fs_roots)?;
-                Ok(Self { backend: Arc::new(backend), object: None, root })
-            }
+        connection_options::check(spec.root.storage_type(), &|option| spec.value(option))?;
+        let of_object = |object| Ok(Self::of_object(object, spec));
+        let backend: Arc<dyn Backend> = match spec.root.storage_type() {
+            StorageType::S3 if spec.value("region").is_some() => return of_object(object::s3(spec)?),
+            StorageType::S3 => object::s3_of_any_region(spec)?,
+            StorageType::Azblob => return of_object(object::azblob(spec)?),
+            StorageType::Gcs => return of_object(object::gcs(spec)?),
+            StorageType::Oss => return of_object(object::oss(spec)?),
+            StorageType::Cos => return of_object(object::cos(spec)?),
+            StorageType::Hf => Arc::new(HubBackend::new(spec)?),
+            StorageType::Ipfs => Arc::new(IpfsBackend::new(spec)?),
+            StorageType::Fs => Arc::new(FsBackend::new(&spec.policy.allowed_fs_roots)?),
             StorageType::Http | StorageType::Https => {
-                let backend = HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?;
-                Ok(Self { backend: Arc::new(backend), object: None, root })
+                Arc::new(HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?)
             }
-            StorageType::Memory => Err(Error::not_supported("in-memory stores outside of tests")),
-        }
+            StorageType::Memory => return Err(Error::not_supported("in-memory stores outside of tests")),
+        };
+        Ok(Self::new(backend, spec))
     }
 
     /// Creates an in-memory store, for tests.
@@ -276,16 +288,26 @@ impl Store {
         let object = ObjectBackend {
             store: Arc::new(InMemory::new()),
             pages: None,
+            bucket: None,
             hides_prefix: false,
             copies_later: false,
             signing: Signing::NoKey,
             label: StoreLabel { place: "the in-memory store".into(), keys: "" },
         };
-        Self::of_object(object, Arc::new(Location::memory()))
+        Self::of_object(object, &StorageSpec::new(Location::memory(), StoragePolicy::default()))
     }
 
-    fn of_object(object: ObjectBackend, root: Arc<Location>) -> Self {
-        Self { backend: Arc::new(object.clone()), object: Some(object), root }
+    fn new(backend: Arc<dyn Backend>, spec: &StorageSpec) -> Self {
+        Self {
+            backend,
+            object: None,
+            root: Arc::new(spec.root.clone()),
+            top_uri: table_uri::of_store(spec).into(),
+        }
+    }
+
+    fn of_object(object: ObjectBackend, spec: &StorageSpec) -> Self {
+        Self { object: Some(object.clone()), ..Self::new(Arc::new(object), spec) }
     }
 
     pub fn root(&self) -> &Location {
@@ -336,13 +358,13 @@ impl Store {
     /// Returns the absolute URI of the root as written in Iceberg metadata, without a trailing slash: `s3://bucket/wh`,
     /// `file:///data/wh`.
     pub fn root_uri(&self) -> String {
-        let root = self.root.iceberg_uri();
+        let root = self.uri("");
         root.strip_suffix('/').map(str::to_owned).unwrap_or(root)
     }
 
     /// Returns the absolute URI of a path as written in Iceberg metadata.
     pub fn uri(&self, path: &str) -> String {
-        format!("{}{path}", self.root.iceberg_uri())
+        format!("{}{}{path}", self.top_uri, self.root.path())
     }
 
     /// Converts an absolute URI from Iceberg metadata to a path relative to the root.
@@ -350,15 +372,7 @@ impl Store {
     /// # Errors
     /// Invalid input for a URI outside the root.
     pub fn path_of_uri(&self, uri: &str) -> Result<String> {
-        let root = self.root.iceberg_uri();
-        let plain = uri
-            .strip_prefix("s3a://")
-            .map(|rest| format!("s3://{rest}"))
-            .or_else(|| uri.strip_prefix("fs://").map(|rest| format!("file://{rest}")))
-            .or_else(|| {
-                uri.strip_prefix("file:/").filter(|r| !r.starts_with('/')).map(|r| format!("file:///{r}"))
-            })
-            .unwrap_or_else(|| uri.to_owned());
+        let (root, plain) = (self.uri(""), table_uri::canonical(uri));
         let path = plain
             .strip_prefix(&root)
             .ok_or_else(|| Error::invalid(format!("'{uri}' is outside of '{root}'")))?;
@@ -507,6 +521,22 @@ impl Store {
             .buffer_unordered(8)
             .try_fold(0, |sum, one| std::future::ready(Ok(sum + one)))
             .await
+    }
+
+    /// Aborts the unfinished multipart uploads under a raw prefix in one of our own directories. Returns their number.
+    pub async fn abort_uploads(&self, prefix: &str) -> Result<u64> {
+        match self.object.as_ref().and_then(|object| object.bucket.as_ref()) {
+            Some(bucket) => bucket.abort_uploads(&self.full_prefix(prefix)?).await,
+            None => Ok(0),
+        }
+    }
+
+    /// Returns the time that the store reports when it is asked about a path, if it reports one.
+    pub async fn time(&self, path: &str) -> Result<Option<chrono::DateTime<chrono::Utc>>> {
+        match self.object.as_ref().and_then(|object| object.bucket.as_ref()) {
+            Some(bucket) => bucket.time(&self.full_path(path)?).await,
+            None => Ok(None),
+        }
     }
 
     /// Returns a time-limited URL with which anyone can download or upload a file.

@@ -19,7 +19,7 @@ use stevedore_types::error::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::backend::BackendFile;
-use super::egress::{EgressPolicy, EgressRefused, find_source, root_cause};
+use super::egress::{EgressPolicy, EgressRefused, connection_hint, find_source, root_cause};
 use super::failure::{StoreLabel, changed};
 use super::retry::{Attempts, Failure};
 
@@ -102,7 +102,7 @@ impl WebClient {
         let mut headers = request.headers.clone();
         let place = &self.label.place;
         for _ in 0..=MAX_REDIRECTS {
-            self.policy.check_host(url.host_str().unwrap_or_default())?;
+            self.policy.check_target(url.host_str().unwrap_or_default()).await?;
             let sent = self
                 .client
                 .request(request.method.clone(), url.clone())
@@ -143,8 +143,10 @@ impl WebClient {
             return Error::from(refused.clone()).context(format!("reading '{name}'"));
         }
         if e.is_connect() {
-            return Error::unavailable(format!("cannot connect to {place}: {}", root_cause(e)))
-                .hint("check the host and the network");
+            let cause = root_cause(e);
+            return Error::unavailable(format!("cannot connect to {place}: {cause}")).hint(
+                connection_hint(&cause).unwrap_or_else(|| "check the host and the network".to_owned()),
+            );
         }
         Error::storage(format!("reading '{name}' from {place} failed: {}", root_cause(e))).retryable(true)
     }

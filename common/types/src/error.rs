@@ -310,6 +310,7 @@ impl From<object_store::Error> for Error {
     fn from(e: object_store::Error) -> Self {
         use object_store::Error as E;
         match &e {
+            E::Generic { source, .. } if let Some(ours) = source.downcast_ref::<Self>() => ours.clone(),
             E::NotFound { path, .. } => Self::not_found(format!("object '{path}' does not exist")),
             E::PermissionDenied { path, .. } | E::Unauthenticated { path, .. } => {
                 Self::denied(format!("the object store denied access to '{path}'"))

@@ -6,6 +6,7 @@
 pub mod case_variants;
 pub mod clock;
 mod compat;
+pub mod connection_options;
 pub mod error;
 pub mod feature_level;
 pub mod file_format;

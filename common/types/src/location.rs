@@ -134,11 +134,11 @@ impl Location {
         let traits = location.storage_type.traits();
         if traits.is_read_only {
             return Err(Error::invalid(format!("'{}' is read-only", sanitized(text)))
-                .hint("use s3://bucket/path/ or a local directory"));
+                .hint("use S3, Google Cloud Storage, Azure Storage or a local directory"));
         }
         if !traits.holds_tables {
             return Err(Error::not_supported_yet(format!("tables in '{}'", sanitized(text)))
-                .hint("use s3://bucket/path/ or a local directory"));
+                .hint("use S3, Google Cloud Storage, Azure Storage or a local directory"));
         }
         if !location.path.is_empty() && !location.path.ends_with('/') {
             location.path.push('/');
@@ -151,10 +151,12 @@ impl Location {
         Self { storage_type: StorageType::Memory, authority: "test".into(), path: String::new() }
     }
 
-    /// This location as it appears in Iceberg metadata, where local files are `file:///…`.
+    /// This location as it appears in Iceberg metadata, where local files are `file:///…`. Azure URIs also need the account,
+    /// so the store builds them.
     pub fn iceberg_uri(&self) -> String {
         match self.storage_type {
             StorageType::Fs => format!("file:///{}", self.path),
+            StorageType::Gcs => format!("gs://{}/{}", self.authority, self.path),
             _ => self.to_string(),
         }
     }

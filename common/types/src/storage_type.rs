@@ -123,6 +123,7 @@ const fn secret(names: &'static [&'static str]) -> ConnectionKey {
 
 const ENDPOINT: ConnectionKey = open(&["ENDPOINT_URL"], KeyValue::HttpUrl);
 const ALIASES: ConnectionKey = open(&["ENDPOINT_ALIASES"], KeyValue::Text);
+const MACHINE_IDENTITY: ConnectionKey = open(&["USE_MACHINE_IDENTITY"], KeyValue::Bool);
 
 /// Defaults for object stores with buckets and keys.
 const BUCKETS: StorageTraits = StorageTraits {
@@ -152,6 +153,10 @@ const S3: StorageTraits = StorageTraits {
         secret(&["MASTER_KEY"]),
         open(&["ROLE_ARN", "AWS_ROLE_ARN"], KeyValue::Text),
         secret(&["EXTERNAL_ID", "AWS_EXTERNAL_ID"]),
+        MACHINE_IDENTITY,
+        open(&["SSE_KMS_KEY_ID"], KeyValue::Text),
+        open(&["CHECKSUM_ALGORITHM"], KeyValue::OneOf(&["sha256", "none"])),
+        open(&["REQUESTER_PAYS"], KeyValue::Bool),
         ALIASES,
     ],
     credentials: Some(("access_key_id", "secret_access_key")),
@@ -160,7 +165,19 @@ const S3: StorageTraits = StorageTraits {
 const AZBLOB: StorageTraits = StorageTraits {
     name: "azblob",
     other_types: Some(&["azure"]),
-    keys: &[ENDPOINT, open(&["ACCOUNT_NAME"], KeyValue::Text), secret(&["ACCOUNT_KEY"]), ALIASES],
+    holds_tables: true,
+    keys: &[
+        ENDPOINT,
+        open(&["ACCOUNT_NAME"], KeyValue::Text),
+        secret(&["ACCOUNT_KEY"]),
+        secret(&["SAS_TOKEN"]),
+        open(&["TENANT_ID"], KeyValue::Text),
+        open(&["CLIENT_ID"], KeyValue::Text),
+        secret(&["CLIENT_SECRET"]),
+        open(&["AUTHORITY_HOST"], KeyValue::HttpUrl),
+        MACHINE_IDENTITY,
+        ALIASES,
+    ],
     required: Some("account_name"),
     credentials: Some(("account_name", "account_key")),
     ..BUCKETS
@@ -169,7 +186,8 @@ const GCS: StorageTraits = StorageTraits {
     name: "gcs",
     other_schemes: &["gs"],
     other_types: Some(&["gs"]),
-    keys: &[secret(&["CREDENTIAL"]), ENDPOINT, ALIASES],
+    holds_tables: true,
+    keys: &[secret(&["CREDENTIAL"]), ENDPOINT, MACHINE_IDENTITY, ALIASES],
     ..BUCKETS
 };
 const OSS: StorageTraits = StorageTraits {

@@ -8,10 +8,15 @@ use std::collections::BTreeMap;
 use stevedore_types::secret::{MASK, Secret};
 pub use stevedore_types::storage_type::StorageType;
 use stevedore_types::storage_type::{ConnectionKey, KeyValue};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, connection_options};
 
-fn key_of(storage_type: StorageType, name: &str) -> Option<&'static ConnectionKey> {
-    storage_type.traits().keys.iter().find(|key| key.names.contains(&name))
+/// Finds an option by any of its names, in upper case. Also returns its canonical name.
+fn key_of(storage_type: StorageType, name: &str) -> Result<(&'static ConnectionKey, String)> {
+    let key = storage_type.traits().keys.iter().find(|key| key.names.contains(&name)).ok_or_else(|| {
+        Error::invalid(format!("connections of type {storage_type} have no option {name}"))
+            .hint(allowed_keys(storage_type))
+    })?;
+    Ok((key, key.names.first().map_or_else(String::new, |name| name.to_ascii_lowercase())))
 }
 
 fn allowed_keys(storage_type: StorageType) -> String {
@@ -61,18 +66,17 @@ impl ConnectionOptions {
     }
 
     /// Validates each key separately, without checking dependencies between keys.
-    pub(crate) fn of_keys(
+    ///
+    /// # Errors
+    /// As [`ConnectionOptions::from_pairs`].
+    pub fn of_keys(
         storage_type: StorageType,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
         let mut options = Self { storage_type, params: BTreeMap::new(), secrets: BTreeMap::new() };
         for (name, value) in pairs {
             let upper = name.to_ascii_uppercase();
-            let key = key_of(storage_type, &upper).ok_or_else(|| {
-                Error::invalid(format!("connections of type {storage_type} have no option {upper}"))
-                    .hint(allowed_keys(storage_type))
-            })?;
-            let canonical = key.names.first().map_or_else(String::new, |name| name.to_ascii_lowercase());
+            let (key, canonical) = key_of(storage_type, &upper)?;
             if options.params.contains_key(&canonical) || options.secrets.contains_key(&canonical) {
                 return Err(Error::invalid(format!(
                     "option {} is given twice{}",
@@ -143,13 +147,7 @@ impl ConnectionOptions {
         if let Some(option) = traits.required {
             needs(option)?;
         }
-        if self.secrets.contains_key("master_key") {
-            return Err(Error::not_supported("option MASTER_KEY (client-side encryption)")
-                .hint("server-side encryption needs no key here"));
-        }
-        if self.secrets.contains_key("external_id") && !self.params.contains_key("role_arn") {
-            return Err(Error::invalid("option EXTERNAL_ID needs ROLE_ARN"));
-        }
+        connection_options::check(self.storage_type, &|option| self.value(option))?;
         let Some((id, key)) = traits.credentials else { return Ok(()) };
         match (self.params.contains_key(id), self.secrets.contains_key(key)) {
             (true, false) if traits.required != Some(id) => {
@@ -160,6 +158,46 @@ impl ConnectionOptions {
             }
             _ => Ok(()),
         }
+    }
+
+    fn value(&self, option: &str) -> Option<String> {
+        let value = self.secrets.get(option).map(Secret::expose).or_else(|| self.params.get(option));
+        value.filter(|value| !value.is_empty()).cloned()
+    }
+
+    /// Whether the connection signs in as the machine if the operator allows that.
+    pub fn wants_machine_identity(&self) -> bool {
+        connection_options::wants_machine_identity(self.storage_type, &|option| self.value(option))
+    }
+
+    /// Applies ALTER CONNECTION. The names in `unset` are in upper case.
+    ///
+    /// # Errors
+    /// As [`ConnectionOptions::from_pairs`]. Also if a stored secret, which the user may not know, would go to a new address.
+    pub fn altered(mut self, set: Vec<(String, Secret<String>)>, unset: &[String]) -> Result<Self> {
+        let (set, before) = (Self::of_keys(self.storage_type, set)?, self.params.clone());
+        for name in unset {
+            let (_, option) = key_of(self.storage_type, name)?;
+            self.params.remove(&option);
+            self.secrets.remove(&option);
+        }
+        self.params.extend(set.params);
+        let addresses =
+            self.storage_type.traits().keys.iter().filter(|key| matches!(key.value, KeyValue::HttpUrl));
+        let moved = addresses.filter_map(|key| key.names.first()).find(|name| {
+            let option = name.to_ascii_lowercase();
+            self.params.get(&option).is_some_and(|url| before.get(&option) != Some(url))
+        });
+        let kept = self.secrets.keys().find(|option| !set.secrets.contains_key(*option));
+        if let (Some(address), Some(secret)) = (moved, kept) {
+            return Err(Error::invalid(format!("changing {address} requires {} too", secret.to_uppercase()))
+                .hint(
+                    "stored secrets are never sent to a new address; set them again in the same statement",
+                ));
+        }
+        self.secrets.extend(set.secrets);
+        self.check()?;
+        Ok(self)
     }
 
     /// Whether there are no options besides the type.
@@ -252,7 +290,7 @@ mod tests {
             (StorageType::S3, &[("ENDPOINT_URL", "ftp://x")], "https://"),
             (StorageType::S3, &[("ACCESS_KEY_ID", "x")], "needs SECRET_ACCESS_KEY"),
             (StorageType::S3, &[("EXTERNAL_ID", "x")], "EXTERNAL_ID needs ROLE_ARN"),
-            (StorageType::S3, &[("MASTER_KEY", "hush")], "not supported: option MASTER_KEY"),
+            (StorageType::S3, &[("MASTER_KEY", "hush")], "MASTER_KEY must be a 256-bit key"),
             (StorageType::Azblob, &[("ACCOUNT_KEY", "hush")], "azblob need option ACCOUNT_NAME"),
             (StorageType::Oss, &[], "oss need option ENDPOINT_URL"),
             (StorageType::Cos, &[("ENDPOINT_URL", "cos.x"), ("SECRET_KEY", "hush")], "needs SECRET_ID"),

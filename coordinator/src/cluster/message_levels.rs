@@ -8,12 +8,13 @@ use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
-    SchemaScan, SliceSpec, StageScan, UnloadSource,
+    SchemaScan, SliceSpec, StageScan, StorageAccess, UnloadSource,
 };
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
-use stevedore_types::scan_optimizations;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{connection_options, scan_optimizations};
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
@@ -22,7 +23,7 @@ fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
 pub fn of_slice(spec: &SliceSpec) -> u32 {
     let SliceSpec {
         slice: _,
-        target: _,
+        target,
         settings,
         traceparent: _,
         lease_ms: _,
@@ -46,7 +47,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         Some(Source::Unload(unload)) => {
             let UnloadSource {
                 query,
-                storage: _,
+                storage,
                 folder: _,
                 file_format,
                 single: _,
@@ -57,7 +58,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
             } = unload;
             let format =
                 serde_json::from_str(file_format).map_or(0, |format: FileFormat| format.unload_level());
-            format.max(highest(query.iter().map(of_query)))
+            format.max(highest(query.iter().map(of_query).chain(storage.iter().map(of_access))))
         }
         Some(Source::Mutation(mutation)) => {
             let MutationSource { changes, target: _, rewritten } = mutation;
@@ -65,7 +66,8 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         }
         Some(Source::Ingest(_)) | None => 0,
     };
-    of_source.max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
+    let of_warehouse = highest(target.iter().flat_map(|target| &target.warehouse).map(of_warehouse));
+    of_source.max(of_warehouse).max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
 
 /// The level of a query, or of a request that is sent as one.
@@ -129,8 +131,19 @@ fn of_relation(relation: &Relation) -> u32 {
             };
             question.max(highest(scan.iter().map(of_scan)))
         }
-        Some(Target::Table(_) | Target::Rows(_) | Target::Stream(_)) | None => 0,
+        Some(Target::Table(table)) => highest(table.warehouse.iter().map(of_warehouse)),
+        Some(Target::Stream(stream)) => highest(stream.warehouse.iter().map(of_warehouse)),
+        Some(Target::Rows(_)) | None => 0,
     }
+}
+
+fn of_access(access: &StorageAccess) -> u32 {
+    highest(access.params.keys().chain(access.secrets.keys()).map(|option| connection_options::level(option)))
+}
+
+fn of_warehouse(access: &StorageAccess) -> u32 {
+    let is_new = matches!(StorageType::of_uri(&access.root), Ok(StorageType::Azblob | StorageType::Gcs));
+    if is_new { 2 } else { of_access(access) }
 }
 
 fn of_scan(scan: &StageScan) -> u32 {
@@ -144,7 +157,10 @@ fn of_scan(scan: &StageScan) -> u32 {
     };
     let mut secrets = storage.iter().flat_map(|storage| storage.secrets.keys());
     let of_url = if secrets.any(|key| signatures::is_placeholder(key)) { signatures::LEVEL } else { 0 };
-    format.max(of_url).max(u32::from(files.iter().any(has_columns)))
+    format
+        .max(of_url)
+        .max(highest(storage.iter().map(of_access)))
+        .max(u32::from(files.iter().any(has_columns)))
 }
 
 #[cfg(test)]
@@ -174,6 +190,14 @@ mod tests {
         assert_eq!(of_slice(&copy(&csv, "year=2024/b.csv", Some(0))), 1);
         let with_header = FileFormat { parse_header: true, ..csv };
         assert_eq!(of_slice(&copy(&with_header, "b.csv", None)), 1);
+        let warehouse = |root: &str, option: &str| {
+            let params = [(option.to_owned(), String::new())].into();
+            let warehouse = Some(StorageAccess { root: root.to_owned(), params, ..StorageAccess::default() });
+            let target = Some(stevedore_proto::v1::TableTarget { warehouse, ..Default::default() });
+            of_slice(&SliceSpec { target, ..SliceSpec::default() })
+        };
+        assert_eq!(warehouse("s3://b/", "region"), 0);
+        assert_eq!((warehouse("s3://b/", "sse_kms_key_id"), warehouse("gcs://b/", "endpoint_url")), (2, 2));
         assert_eq!(of_query(&QuerySpec::default()), 0);
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
         assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);

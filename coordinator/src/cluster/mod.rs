@@ -16,3 +16,5 @@ pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 pub mod worker_directory;
 pub mod workers;
+
+pub use members::cluster_marker::ClusterMarker;

@@ -171,6 +171,7 @@ impl<'a> Class<'a> {
             | Statement::AlterTableAddColumn { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }
+            | Statement::AlterConnection(_)
             | Statement::DropConnection { .. }
             | Statement::CreateStage(_)
             | Statement::DropStage { .. }

@@ -125,6 +125,7 @@ impl Engine {
             Statement::CreateConnection { name, mode, options } => {
                 self.create_connection(handle, name, mode, options).await
             }
+            Statement::AlterConnection(alter) => self.alter_connection(handle, alter).await,
             Statement::DropConnection { name, if_exists } => {
                 self.command(handle, Command::DropConnection { name, if_exists }).await
             }

@@ -22,13 +22,14 @@ use stevedore_storage::egress::EgressPolicy;
 use stevedore_storage::{
     DataFiles, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store, Stores as StoreCache, Warehouse,
 };
+use stevedore_types::feature_level::first_version;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
 use stevedore_types::ids::StageId;
 use stevedore_types::location::aliases::ENDPOINT_ALIASES;
 use stevedore_types::location::signatures::Signatures;
 use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::secret::{Sealed, Secret};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, connection_options};
 
 use crate::config::CoordinatorConfig;
 use crate::security::key_ring::KeyRing;
@@ -106,6 +107,22 @@ pub enum LocationPlan {
 /// # Errors
 /// Invalid input; storage.
 pub fn warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
+    let (root, options) = warehouse_options(config)?;
+    Warehouse::open(&root, options.params, options.secrets).map_err(|e| e.context("opening the warehouse"))
+}
+
+/// Like [`warehouse`], but also detects the region of an S3 bucket.
+///
+/// # Errors
+/// Invalid input; storage.
+pub async fn connect_warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
+    let (root, options) = warehouse_options(config)?;
+    Warehouse::connect(&root, options.params, options.secrets)
+        .await
+        .map_err(|e| e.context("opening the warehouse"))
+}
+
+fn warehouse_options(config: &CoordinatorConfig) -> Result<(String, ConnectionOptions)> {
     let root = match &config.warehouse {
         Some(root) => root.clone(),
         None => {
@@ -117,14 +134,11 @@ pub fn warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
         }
     };
     let pairs = config.warehouse_options.iter().map(|(key, value)| (key.clone(), Secret::new(value.clone())));
-    let (params, secrets) = if config.warehouse_options.is_empty() {
-        Default::default()
-    } else {
-        let options = ConnectionOptions::from_pairs(StorageType::of_uri(&root)?, pairs)
-            .map_err(|e| e.context("warehouse options"))?;
-        (options.params, options.secrets)
-    };
-    Warehouse::open(&root, params, secrets).map_err(|e| e.context("opening the warehouse"))
+    let storage_type = Warehouse::storage_type(&root).map_err(|e| e.context("opening the warehouse"))?;
+    // The environment may complete the options, so the store checks them as a whole.
+    let options =
+        ConnectionOptions::of_keys(storage_type, pairs).map_err(|e| e.context("warehouse options"))?;
+    Ok((root, options))
 }
 
 /// Everything that is needed to access stores.
@@ -314,7 +328,7 @@ impl Stores {
         self.policy.egress()
     }
 
-    fn open_all(
+    pub(crate) fn open_all(
         &self,
         owner: &str,
         sealed: &BTreeMap<String, Sealed>,
@@ -456,6 +470,8 @@ impl Stores {
         let aliases =
             declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
         let spec = StorageSpec { root: base.store_root(), params, secrets, policy: self.policy.clone() };
+        require_known_options(view, &spec)?;
+        spec.check_untrusted()?;
         let folders_from = plan.folder_columns.map(|from| match from {
             HivePartitionRoot::BelowBucket => 0,
             HivePartitionRoot::BelowStage => base.folder_path().len() as u32,
@@ -518,6 +534,21 @@ impl Stores {
             store.delete(&file?.path).await?;
         }
         Ok(())
+    }
+}
+
+/// An older coordinator would ignore an option that it does not know, and might write without the KMS key.
+fn require_known_options(view: &dyn ReadView, spec: &StorageSpec) -> Result<()> {
+    let newest =
+        spec.params.keys().chain(spec.secrets.keys()).max_by_key(|option| connection_options::level(option));
+    match newest.map(|option| (option, connection_options::level(option))) {
+        Some((option, level @ 1..)) if feature_level(view)? < level => Err(Error::not_supported(format!(
+            "option {} until all coordinators run Stevedore {}",
+            option.to_uppercase(),
+            first_version(level)
+        ))
+        .retryable(true)),
+        _ => Ok(()),
     }
 }
 

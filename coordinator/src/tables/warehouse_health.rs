@@ -70,8 +70,11 @@ impl WarehouseHealth {
     pub(crate) fn may_have_caused(&self, error: &Error) -> bool {
         let (root, message) = (self.warehouse.root(), error.message_with_context());
         // Workers name only the path of a data file that they cannot upload.
-        let names =
-            [format!("bucket '{}' at ", root.authority()), format!("writing data file '{}", root.path())];
+        let names = [
+            format!("bucket '{}' at ", root.authority()),
+            format!("container '{}' at ", root.authority()),
+            format!("writing data file '{}", root.path()),
+        ];
         let is_named = !root.authority().is_empty() && names.iter().any(|name| message.contains(name));
         (error.is_retryable() && is_named)
             || self.state.lock().recovered_at.is_some_and(|at| at.elapsed() < AFTERMATH)

@@ -71,6 +71,9 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
             let keys = (params.clone(), secrets.clone());
             objects::create_connection(writes, name, storage_type, keys, *if_not_exists, *or_replace)
         }
+        Command::AlterConnection { name, id, version, params, secrets } => {
+            objects::alter_connection(writes, name, (*id, *version), (params.clone(), secrets.clone()))
+        }
         Command::DropConnection { name, if_exists } => objects::drop_connection(writes, name, *if_exists),
         Command::CreateStage { .. } => objects::create_stage(writes, command),
         Command::AlterStage { name, if_exists, changes } => {

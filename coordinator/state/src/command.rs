@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_format::{FileFormat, OptionValue};
-use stevedore_types::ids::{AttemptKey, FileIndex, JobId, SliceIndex, TableId, WorkerId};
+use stevedore_types::ids::{AttemptKey, ConnectionId, FileIndex, JobId, SliceIndex, TableId, WorkerId};
 use stevedore_types::secret::Sealed;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
@@ -164,6 +164,14 @@ pub enum Command {
         if_not_exists: bool,
         /// Updates an existing connection in place.
         or_replace: bool,
+    },
+    /// Replaces all options of a connection. Refused unless it still has this id and version.
+    AlterConnection {
+        name: String,
+        id: ConnectionId,
+        version: u64,
+        params: BTreeMap<String, String>,
+        secrets: BTreeMap<String, Sealed>,
     },
     /// DROP CONNECTION. Refused while a stage uses the connection.
     DropConnection {
@@ -415,6 +423,7 @@ impl Command {
             Self::RenameTable { .. } => "rename_table",
             Self::CommitTable(_) => "commit_table",
             Self::CreateConnection { .. } => "create_connection",
+            Self::AlterConnection { .. } => "alter_connection",
             Self::DropConnection { .. } => "drop_connection",
             Self::CreateStage { .. } => "create_stage",
             Self::AlterStage { .. } => "alter_stage",

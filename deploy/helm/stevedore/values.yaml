@@ -2,9 +2,9 @@
 
 # Required: the location of table data.
 warehouse:
-  url: ""                 # s3://bucket/path/
-  options: {}             # endpoint_url, region
-  secret: ""              # a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  url: ""                 # s3://bucket/path/, gs://bucket/path/ or abfss://container@account.dfs.core.windows.net/path/
+  options: {}             # endpoint_url, region, role_arn, sse_kms_key_id; see docs/operator/warehouse.md
+  secret: ""              # without workload identity: a Secret with variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
 
 # Required: a Secret with the key that encrypts stored secrets and backups. Keep a copy: they cannot be decrypted without it.
 #   kubectl create secret generic stevedore --from-literal=sealing-key="$(head -c 32 /dev/urandom | base64)"
@@ -12,16 +12,18 @@ warehouse:
 sealingKey:
   secret: ""
   key: sealing-key
+  command: ""             # instead of a Secret: a program that prints the key; mount it with coordinators.extraVolumes
 
 # tls.secret and admin.secret are required unless this is true. Use it only for a trial or on a trusted network.
 insecure: false
 
-# TLS on every port: a Secret with tls.crt, tls.key and ca.crt. docs/operator/tls.md lists the certificate's requirements.
+# TLS on every port: Secrets with tls.crt, tls.key and ca.crt. docs/operator/tls.md lists the certificates' requirements.
 tls:
-  secret: ""
+  secret: ""              # for coordinators; jobs get only its ca.crt
+  workerSecret: ""        # default: <secret>-workers with an issuer, otherwise the coordinators' Secret
   optional: false         # also accept unencrypted connections while migrating to TLS; requires insecure
-  issuer: {}              # have cert-manager create the Secret: {name: company, kind: ClusterIssuer}
-  hosts: []               # additional host names and IP addresses for that certificate
+  issuer: {}              # have cert-manager create the Secrets: {name: company, kind: ClusterIssuer}
+  hosts: []               # additional host names and IP addresses for the coordinators' certificate
 
 # A Secret with an administrator's password. The first start creates the user 'admin' with it. The chart's jobs and commands run
 # in coordinator pods sign in with it, and fail without it once the cluster has users.
@@ -34,6 +36,7 @@ admin:
 image:
   repository: stevedore   # built from deploy/docker/Dockerfile
   tag: ""                 # default: the chart's appVersion
+  digest: ""              # sha256:…; takes precedence over the tag
   pullPolicy: IfNotPresent
   pullSecrets: []         # Secret names
 
@@ -46,6 +49,7 @@ coordinators:
     size: 10Gi
     class: ""             # must honour fsync (not NFS)
   restore: ""             # backup to restore into an empty volume: newest, or a name; requires replicas: 1
+  membersHook: true       # before each upgrade, remove surplus coordinators; false skips this, to repair a broken cluster
   config: {}              # additional coordinator keys; see docs/operator/configuration.md
 
 # One entry per worker group. SQL calls a group a warehouse: USE WAREHOUSE etl.
@@ -88,16 +92,34 @@ ingress:
 # Restricts the internal ports of coordinators and workers to Stevedore's pods.
 networkPolicy: false
 
-# For example, the cloud role that stages use with allow_ambient_credentials.
+# Set this if pods have IPv6 as their only or primary address family.
+ipv6: false
+
+# The workload identity of coordinators and workers; see the examples directory.
 serviceAccountAnnotations: {}
+
+# Labels for all objects.
+commonLabels: {}
+
+# Settings for all pods. coordinators, workerDefaults and each group accept the same keys: maps are merged, and lists are replaced.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# These do not apply to jobs.
+extraVolumes: []
+extraVolumeMounts: []
+extraInitContainers: []
 
 # Environment variables for all containers, for example STEVEDORE_LOG_FORMAT: json.
 env: {}
 
 # Modifies any generated object. merge replaces fields, and null removes one. patch accepts the JSON Patch operations add,
-# replace and remove.
+# replace and remove. An entry that matches no object is an error, unless it has optional: true.
 overrides: []
 # - kind: Deployment
 #   name: stevedore-workers-etl     # omit to match all objects of this kind
-#   merge: {spec: {template: {spec: {nodeSelector: {spot: "true"}}}}}
+#   merge: {spec: {strategy: {type: Recreate}}}
 #   patch: [{op: add, path: /spec/template/spec/containers/0/args/-, value: --slots=8}]

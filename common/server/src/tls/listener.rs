@@ -28,6 +28,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 #[derive(Debug, Clone)]
 pub struct ServerTls {
     config: Arc<ServerConfig>,
+    certificates: Arc<Certificates>,
     /// Set only for ports within the cluster.
     revoked: Option<Arc<Revoked>>,
     /// Whether plaintext connections are accepted too, while clients migrate to TLS.
@@ -37,12 +38,22 @@ pub struct ServerTls {
 impl ServerTls {
     /// Serves this certificate and accepts any client.
     pub fn new(certificates: Arc<Certificates>, is_optional: bool) -> Self {
-        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates);
-        Self::of(config, None, is_optional)
+        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
+        Self::of(config, certificates, None, is_optional)
     }
 
-    pub(super) fn of(config: ServerConfig, revoked: Option<Arc<Revoked>>, is_optional: bool) -> Self {
-        Self { config: Arc::new(config), revoked, is_optional }
+    /// When the current certificate expires, in seconds since the Unix epoch.
+    pub fn expires_at(&self) -> u64 {
+        self.certificates.current().expires_at
+    }
+
+    pub(super) fn of(
+        config: ServerConfig,
+        certificates: Arc<Certificates>,
+        revoked: Option<Arc<Revoked>>,
+        is_optional: bool,
+    ) -> Self {
+        Self { config: Arc::new(config), certificates, revoked, is_optional }
     }
 
     fn acceptor(&self, protocol: &[u8]) -> Acceptor {

@@ -123,7 +123,12 @@ impl ClusterTls {
         // Disable session resumption, so that a client presents its certificate on every connection.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(ServerTls::of(config, Some(self.certificates.revoked.clone()), self.is_optional))
+        Ok(ServerTls::of(
+            config,
+            self.certificates.clone(),
+            Some(self.certificates.revoked.clone()),
+            self.is_optional,
+        ))
     }
 
     /// The configuration for connections to cluster processes with the role `to`.

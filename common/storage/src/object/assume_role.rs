@@ -12,9 +12,9 @@ use async_trait::async_trait;
 use chrono::{DateTime, Utc};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use object_store::CredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
-use object_store::client::{HttpClient, HttpConnector as _, HttpErrorKind, HttpRequest};
-use object_store::{ClientOptions, CredentialProvider};
+use object_store::client::{HttpClient, HttpErrorKind, HttpRequest};
 use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::secret::Secret;
@@ -22,8 +22,8 @@ use tokio::sync::Mutex;
 use url::Url;
 use url::form_urlencoded::Serializer;
 
-use super::super::egress::{EgressPolicy, EgressRefused, PolicyConnector, find_source, root_cause};
-use super::super::failure::{Explained, xml_text};
+use super::super::egress::{EgressPolicy, PolicyConnector, connection_hint, root_cause};
+use super::super::failure::{carried, known_failure, xml_text};
 use super::super::retry::{Attempts, Failure};
 
 /// Credentials are refreshed when they have less than this left, because a request may be retried for a while.
@@ -75,9 +75,7 @@ impl AssumedRole {
         base: AwsCredentialProvider,
         role: Role,
     ) -> Result<Self> {
-        let client = PolicyConnector::new(policy)
-            .connect(&ClientOptions::new())
-            .map_err(|e| Error::internal(format!("building a client for STS failed: {e}")))?;
+        let client = PolicyConnector::new(policy).client()?;
         Ok(Self { client, endpoint, region: region.to_owned(), base, role, current: Mutex::new(None) })
     }
 
@@ -86,13 +84,9 @@ impl AssumedRole {
         let body = self.role.request_body();
         let (started, mut attempts) = (Instant::now(), Attempts::default());
         let (status, answer) = loop {
-            let base = self.base.get_credential().await.map_err(|e| {
-                Error::denied(format!(
-                    "no credentials available to assume the role '{}': {}",
-                    self.role.arn,
-                    root_cause(&e)
-                ))
-            })?;
+            let base = self.base.get_credential().await;
+            let base =
+                base.map_err(|e| Error::from(e).context(format!("assuming the role '{}'", self.role.arn)))?;
             let mut request: HttpRequest = http::Request::post(self.endpoint.as_str())
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(body.clone().into())
@@ -112,22 +106,19 @@ impl AssumedRole {
                         Err(e) => Error::unavailable(format!("STS at '{place}' failed: {}", root_cause(&e))),
                     }
                 }
-                Err(e) => match find_source::<EgressRefused>(&e) {
-                    Some(refused) => {
-                        return Err(
-                            Error::from(refused.clone()).context(format!("reaching STS at '{place}'"))
-                        );
+                Err(e) => {
+                    // The client has already exhausted its retries for errors of this kind.
+                    let (is_final, cause) = (e.kind() == HttpErrorKind::Unknown, root_cause(&e));
+                    let e = object_store::Error::Generic { store: "STS", source: Box::new(e) };
+                    let failed = known_failure(&e, &format!("STS at '{place}'")).unwrap_or_else(|| {
+                        let failed = Error::unavailable(format!("cannot reach STS at '{place}': {cause}"));
+                        connection_hint(&cause).into_iter().fold(failed, Error::hint)
+                    });
+                    if is_final {
+                        return Err(failed);
                     }
-                    None => {
-                        let failed =
-                            Error::unavailable(format!("cannot reach STS at '{place}': {}", root_cause(&e)));
-                        // The client has already exhausted its retries for errors of this kind.
-                        if e.kind() == HttpErrorKind::Unknown {
-                            return Err(failed);
-                        }
-                        failed
-                    }
-                },
+                    failed
+                }
             };
             match attempts.pause(Failure::Broken, started.elapsed()) {
                 Some(pause) => tokio::time::sleep(pause).await,
@@ -140,7 +131,8 @@ impl AssumedRole {
                 "STS at '{place}' rejected the request for the role '{}' ({code})",
                 self.role.arn
             ))
-            .hint("check ROLE_ARN, EXTERNAL_ID, the keys of the connection, and the role's trust policy"));
+            .hint("check ROLE_ARN, EXTERNAL_ID and the credentials of the connection; both the caller's policy and the \
+                 role's trust policy must allow sts:AssumeRole"));
         }
         let part = |name: &str| {
             xml_text(&answer, name).and_then(|text| unescape(text).ok()).map(Cow::into_owned).ok_or_else(
@@ -205,7 +197,7 @@ impl CredentialProvider for AssumedRole {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let (credential, _) = self.lasting(MIN_LEFT).await.map_err(Explained::wrap)?;
+        let (credential, _) = self.lasting(MIN_LEFT).await.map_err(carried)?;
         Ok(credential)
     }
 }

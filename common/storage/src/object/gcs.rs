@@ -11,29 +11,33 @@ use stevedore_types::error::{Error, Result};
 use super::super::StorageSpec;
 use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
-use super::{ObjectBackend, Signing, endpoint_of, retries};
+use super::bucket_client::{Api, BucketClient};
+use super::{ObjectBackend, Signing, endpoint_of, identity, retries};
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 
-/// Builds the store for a bucket. Without CREDENTIAL, access is anonymous.
+/// Builds the store for a bucket. Without credentials, access is anonymous.
 pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     let bucket = spec.root.authority();
-    let endpoint = endpoint_of(spec)?;
     let at =
-        endpoint.as_ref().map_or(ENDPOINT.to_owned(), |url| url.as_str().trim_end_matches('/').to_owned());
+        endpoint_of(spec)?.map_or(ENDPOINT.to_owned(), |url| url.as_str().trim_end_matches('/').to_owned());
+    let key = spec.value("credential").map(|text| service_account(&text)).transpose()?;
+    let (has_key, is_machine) = (key.is_some(), identity::is_used(spec)?);
+    let keys = match (has_key, is_machine) {
+        (true, _) => "CREDENTIAL",
+        (false, true) => identity::MACHINE_KEYS,
+        (false, false) => "CREDENTIAL or USE_MACHINE_IDENTITY",
+    };
+    let label = StoreLabel { place: format!("bucket '{bucket}' at '{at}'"), keys };
+    let connector = PolicyConnector::new(spec.policy.egress()).with_gzip();
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
         .with_base_url(&at)
-        .with_client_options(
-            object_store::ClientOptions::new()
-                .with_allow_http(endpoint.is_some_and(|url| url.scheme() == "http")),
-        )
-        .with_http_connector(PolicyConnector::new(spec.policy.egress()).with_gzip())
+        .with_http_connector(connector.clone())
         .with_retry(retries());
-    let credential = spec.value("credential").map(|text| service_account(&text)).transpose()?;
-    let signs = credential.is_some();
-    let builder = match credential {
+    let builder = match key {
         Some(key) => builder.with_service_account_key(key),
+        None if is_machine => builder.with_credentials(identity::google(&label)?),
         // The credentials are never used, but without them the library would look up this machine's identity.
         None => builder
             .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
@@ -41,7 +45,6 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
             })))
             .with_skip_signature(true),
     };
-    let label = StoreLabel { place: format!("bucket '{bucket}' at '{at}'"), keys: "CREDENTIAL" };
     // The library's error message may contain the key.
     let store = Arc::new(builder.build().map_err(|_| {
         Error::invalid(format!(
@@ -50,17 +53,13 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
         ))
         .hint("provide the unmodified JSON key file of a service account, encoded in base64")
     })?);
-    Ok(ObjectBackend {
-        signing: match at == ENDPOINT {
-            true => Signing::with(signs.then(|| store.clone() as Arc<dyn Signer>)),
-            false => Signing::OnlyFor("storage.googleapis.com"),
-        },
-        pages: Some(store.clone()),
-        hides_prefix: false,
-        copies_later: false,
-        store,
-        label,
-    })
+    let signing = match at == ENDPOINT {
+        true => Signing::with(has_key.then(|| store.clone() as Arc<dyn Signer>)),
+        false => Signing::OnlyFor("storage.googleapis.com"),
+    };
+    let api = Api::Google { credentials: (has_key || is_machine).then(|| Arc::clone(store.credentials())) };
+    let bucket = BucketClient { client: connector.client()?, url: format!("{at}/{bucket}"), api, label };
+    Ok(ObjectBackend::new(store, bucket, signing))
 }
 
 /// Decodes the base64 key file in CREDENTIAL. Error messages never quote it.

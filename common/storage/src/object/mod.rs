@@ -6,7 +6,10 @@
 
 mod assume_role;
 mod azblob;
+mod bucket_client;
+mod cloud_store;
 mod gcs;
+pub(crate) mod identity;
 pub(crate) mod listing;
 mod s3;
 mod writer;
@@ -19,18 +22,21 @@ use std::time::{Duration, Instant};
 pub(crate) use assume_role::AssumedRole;
 use async_trait::async_trait;
 pub(crate) use azblob::azblob;
+use bucket_client::BucketClient;
 use bytes::Bytes;
+use cloud_store::CloudStore;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 pub(crate) use gcs::gcs;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{
     BackoffConfig, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
     RetryConfig,
 };
-pub(crate) use s3::{cos, oss, s3, s3_of_any_region};
+pub(crate) use s3::{cos, oss, region_of, s3, s3_of_any_region};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
@@ -51,6 +57,8 @@ pub(crate) struct ObjectBackend {
     pub(crate) store: Arc<dyn ObjectStore>,
     /// `None` for the in-memory store.
     pub(crate) pages: Option<Arc<dyn PaginatedListStore>>,
+    /// `None` for the in-memory store.
+    pub(crate) bucket: Option<Arc<BucketClient>>,
     /// The library omits from a listing the object whose name equals the prefix.
     pub(crate) hides_prefix: bool,
     /// The store may acknowledge a copy before it is complete.
@@ -64,20 +72,22 @@ pub(crate) struct ObjectBackend {
 pub(crate) enum Signing {
     With {
         signer: Arc<dyn Signer>,
-        /// Headers that an upload must carry.
-        upload_headers: &'static [(&'static str, &'static str)],
+        /// Headers that an upload must carry. `None` if a signed upload would bypass the connection's KMS key.
+        upload_headers: Option<&'static [(&'static str, &'static str)]>,
         /// The assumed role, if any. Its credentials may expire before a URL signed with them does.
         role: Option<Arc<AssumedRole>>,
     },
     /// There is no key to sign with.
     NoKey,
+    /// Every request needs the customer's encryption key.
+    CustomerKey,
     /// The library can sign only for this host, but the store is at a different one.
     OnlyFor(&'static str),
 }
 
 impl Signing {
     pub(crate) fn with(signer: Option<Arc<dyn Signer>>) -> Self {
-        signer.map_or(Self::NoKey, |signer| Self::With { signer, upload_headers: &[], role: None })
+        signer.map_or(Self::NoKey, |signer| Self::With { signer, upload_headers: Some(&[]), role: None })
     }
 }
 
@@ -88,6 +98,27 @@ impl fmt::Debug for ObjectBackend {
 }
 
 impl ObjectBackend {
+    fn new<S: ObjectStore + PaginatedListStore + MultipartStore>(
+        store: Arc<S>,
+        bucket: BucketClient,
+        signing: Signing,
+    ) -> Self {
+        let bucket = Arc::new(bucket);
+        Self {
+            store: Arc::new(CloudStore {
+                store: store.clone(),
+                uploads: store.clone(),
+                bucket: Arc::clone(&bucket),
+            }),
+            pages: Some(store),
+            hides_prefix: false,
+            copies_later: false,
+            signing,
+            label: bucket.label.clone(),
+            bucket: Some(bucket),
+        }
+    }
+
     fn path(&self, path: &str) -> Result<Path> {
         listing::path(path)
             .ok_or_else(|| Error::invalid(format!("the file name '{path}' cannot be used in a request")))
@@ -264,6 +295,12 @@ impl Backend for ObjectBackend {
     async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {
         let place = &self.label.place;
         let (signer, upload_headers) = match &self.signing {
+            Signing::With { upload_headers: None, .. } if upload => {
+                return Err(Error::not_supported(format!("PRESIGN UPLOAD in {place} with SSE_KMS_KEY_ID")));
+            }
+            Signing::CustomerKey => {
+                return Err(Error::not_supported(format!("PRESIGN in {place} with MASTER_KEY")));
+            }
             Signing::With { signer, upload_headers, role } => {
                 if let Some(role) = role {
                     role.lasts(expires).await?;
@@ -281,7 +318,7 @@ impl Backend for ObjectBackend {
         };
         let method = if upload { reqwest::Method::PUT } else { reqwest::Method::GET };
         let url = self.label.ok(signer.signed_url(method, &self.path(path)?, expires).await, path)?;
-        let headers = if upload { upload_headers.to_vec() } else { Vec::new() };
+        let headers = upload_headers.filter(|_| upload).unwrap_or_default().to_vec();
         Ok(Presigned { url: Secret::new(url.to_string()), headers })
     }
 }

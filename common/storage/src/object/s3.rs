@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
-use object_store::client::{HttpConnector as _, HttpRequest, HttpRequestBody};
+use object_store::StaticCredentialProvider;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum};
+use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::signer::Signer;
-use object_store::{ClientOptions, StaticCredentialProvider};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
@@ -19,10 +19,11 @@ use url::{Host, Url};
 
 use super::super::StorageSpec;
 use super::super::backend::{Backend, BackendFile, BackendWriter, Presigned};
-use super::super::egress::{EgressPolicy, PolicyConnector};
-use super::super::failure::StoreLabel;
+use super::super::egress::PolicyConnector;
+use super::super::failure::{StoreLabel, carried};
 use super::assume_role::{AssumedRole, Role};
-use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, retries};
+use super::bucket_client::{Api, BucketClient};
+use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, retries};
 
 /// Used for buckets that do not report a region.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -41,17 +42,19 @@ pub(crate) fn s3_of_any_region(spec: &StorageSpec) -> Result<Arc<dyn Backend>> {
 }
 
 fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
-    if spec.value("master_key").is_some() {
-        return Err(Error::not_supported("MASTER_KEY of an S3 connection: client-side encrypted files")
-            .hint("server-side encryption needs no key in the connection"));
-    }
     let endpoint = endpoint_of(spec)?;
     let bucket = spec.root.authority();
     let at = match &endpoint {
         Some(url) => format!("'{}'", url.as_str().trim_end_matches('/')),
-        None => format!("AWS region '{region}'"),
+        None => check_region(region).map(|()| format!("AWS region '{region}'"))?,
     };
-    let label = StoreLabel { place: format!("bucket '{bucket}' at {at}"), keys: S3_KEYS };
+    let (is_machine, options) = (identity::is_used(spec)?, RequestOptions::of(spec));
+    let keys = match () {
+        () if options.customer_key.is_some() => "MASTER_KEY, the credentials",
+        () if is_machine => identity::MACHINE_KEYS,
+        () => S3_KEYS,
+    };
+    let label = StoreLabel { place: format!("bucket '{bucket}' at {at}"), keys };
     let keys = match (spec.value("access_key_id"), spec.value("secret_access_key")) {
         (Some(key_id), Some(secret_key)) => {
             Some(AwsCredential { key_id, secret_key, token: spec.value("session_token") })
@@ -64,12 +67,14 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         }
     };
     let role = spec.value("role_arn");
-    if role.is_none() && spec.value("external_id").is_some() {
-        return Err(Error::invalid("option EXTERNAL_ID requires ROLE_ARN"));
-    }
+    let own_sts = identity::variable(&["AWS_ENDPOINT_URL_STS"]).filter(|_| is_machine);
+    let own_sts = own_sts.map(|url| endpoint_url("AWS_ENDPOINT_URL_STS", &url)).transpose()?;
     let mut credentials = match keys {
         Some(keys) => Some(Arc::new(StaticCredentialProvider::new(keys)) as AwsCredentialProvider),
-        None if spec.policy.allow_ambient_credentials => Some(ambient_credentials(region, &label)?),
+        // A web identity token is a bearer token, so it never goes to the connection's endpoint.
+        None if is_machine => {
+            Some(identity::aws(&own_sts.clone().map_or_else(|| sts_endpoint(None, region), Ok)?, &label)?)
+        }
         None if role.is_some() => {
             return Err(Error::denied(
                 "option ROLE_ARN without ACCESS_KEY_ID would use the identity of this machine, which is not allowed",
@@ -83,8 +88,11 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     let mut assumed = None;
     if let (Some(arn), Some(base)) = (role, credentials.take_if(|_| spec.value("role_arn").is_some())) {
         let role = Role { arn, external_id: spec.value("external_id").map(Secret::new) };
-        let endpoint = sts_endpoint(endpoint.as_ref(), region)?;
-        let role = Arc::new(AssumedRole::new(spec.policy.egress(), endpoint, region, base, role)?);
+        let (endpoint, policy) = match own_sts {
+            Some(endpoint) => (endpoint, identity::UNRESTRICTED),
+            None => (sts_endpoint(endpoint.as_ref(), region)?, spec.policy.egress()),
+        };
+        let role = Arc::new(AssumedRole::new(policy, endpoint, region, base, role)?);
         credentials = Some(Arc::clone(&role) as AwsCredentialProvider);
         assumed = Some(role);
     }
@@ -94,25 +102,51 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         region,
         endpoint: endpoint.as_ref(),
         place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
-        policy: spec.policy.egress(),
+        connector: &PolicyConnector::new(spec.policy.egress()),
+        options: &options,
     };
     let mut store = bucket.store(credentials, label, None)?;
-    if let Signing::With { role, .. } = &mut store.signing {
-        *role = assumed;
+    match &mut store.signing {
+        signing if options.customer_key.is_some() => *signing = Signing::CustomerKey,
+        Signing::With { role, upload_headers, .. } => {
+            *role = assumed;
+            upload_headers.take_if(|_| options.kms_key.is_some());
+        }
+        _ => {}
     }
     Ok(store)
 }
 
-/// Returns the machine's credentials: web identity, container or instance credentials, or keys in the environment. Their
-/// services are at private addresses that stages may not reach, so this client allows private addresses.
-fn ambient_credentials(region: &str, label: &StoreLabel) -> Result<AwsCredentialProvider> {
-    let store = AmazonS3Builder::from_env()
-        .with_bucket_name("credentials-only")
-        .with_region(region)
-        .with_http_connector(PolicyConnector::new(EgressPolicy { allow_private_network: true }))
-        .with_retry(retries())
-        .build();
-    Ok(Arc::clone(label.ok(store, "")?.credentials()))
+/// The connection options that add headers to requests.
+#[derive(Default)]
+struct RequestOptions {
+    kms_key: Option<String>,
+    customer_key: Option<String>,
+    has_checksums: bool,
+    requester_pays: bool,
+}
+
+impl RequestOptions {
+    fn of(spec: &StorageSpec) -> Self {
+        let customer_key = spec.value("master_key");
+        // Object Lock requires a checksum, and the signature needs the same hash anyway. Some compatible stores reject it.
+        let by_default = identity::is_at_provider(spec) && customer_key.is_none();
+        Self {
+            kms_key: spec.value("sse_kms_key_id"),
+            customer_key,
+            has_checksums: spec.value("checksum_algorithm").map_or(by_default, |name| name == "sha256"),
+            requester_pays: spec.value("requester_pays").is_some_and(|on| on == "true"),
+        }
+    }
+
+    fn apply(&self, mut builder: AmazonS3Builder) -> AmazonS3Builder {
+        builder = self.kms_key.iter().fold(builder, AmazonS3Builder::with_sse_kms_encryption);
+        builder = self.customer_key.iter().fold(builder, AmazonS3Builder::with_ssec_encryption);
+        if self.has_checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        builder.with_request_payer(self.requester_pays)
+    }
 }
 
 /// Returns the AWS STS endpoint, or the store's own endpoint for S3-compatible stores, which serve both APIs there.
@@ -121,10 +155,22 @@ fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
     match endpoint.filter(|url| !aws(url)) {
         Some(url) => Ok(url.clone()),
         None => {
-            let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-            endpoint_url("REGION", &format!("https://sts.{region}.{domain}"))
+            check_region(region)?;
+            endpoint_url("REGION", &format!("https://sts.{region}.{}", aws_domain(region)))
         }
     }
+}
+
+/// A region becomes part of a host name, and must not direct a token or key to another host.
+fn check_region(region: &str) -> Result<()> {
+    match region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
+        true => Ok(()),
+        false => Err(Error::invalid("option REGION must contain only letters, digits and '-'")),
+    }
+}
+
+fn aws_domain(region: &str) -> &'static str {
+    if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
 }
 
 /// Builds the store for an Alibaba Cloud OSS bucket, using its S3-compatible endpoint.
@@ -211,8 +257,9 @@ fn compatible(
         place: format!("bucket '{name}' at '{}'", address.url.as_str().trim_end_matches('/')),
         keys,
     };
-    let policy = spec.policy.egress();
-    let bucket = Bucket { name, region, endpoint: Some(&address.url), place: address.place, policy };
+    let (connector, options) = (&PolicyConnector::new(spec.policy.egress()), &RequestOptions::default());
+    let bucket =
+        Bucket { name, region, endpoint: Some(&address.url), place: address.place, connector, options };
     let signer = match (presign, &credentials) {
         (Some(presign), Some(credentials)) => {
             let bucket = Bucket { endpoint: Some(&presign.url), place: presign.place, ..bucket };
@@ -253,28 +300,35 @@ struct Bucket<'a> {
     region: &'a str,
     endpoint: Option<&'a Url>,
     place: BucketAddressing,
-    policy: EgressPolicy,
+    connector: &'a PolicyConnector,
+    options: &'a RequestOptions,
 }
 
 impl Bucket<'_> {
+    /// The URL of the bucket, without a trailing slash.
+    fn url(&self) -> String {
+        let of_aws = || format!("https://s3.{}.{}", self.region, aws_domain(self.region));
+        let endpoint = self.endpoint.map_or_else(of_aws, |url| url.as_str().trim_end_matches('/').to_owned());
+        let in_host = format!("://{}.", self.name);
+        match self.place {
+            BucketAddressing::Path => format!("{endpoint}/{}", self.name),
+            BucketAddressing::Host if self.endpoint.is_none() || !endpoint.contains(&in_host) => {
+                endpoint.replacen("://", &in_host, 1)
+            }
+            BucketAddressing::Host | BucketAddressing::Nowhere => endpoint,
+        }
+    }
+
     fn build(&self, credentials: Option<AwsCredentialProvider>) -> object_store::Result<AmazonS3> {
-        let mut builder = AmazonS3Builder::new()
+        // In this mode, the library uses the endpoint as the URL of the bucket.
+        let builder = AmazonS3Builder::new()
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(self.url())
             .with_bucket_name(self.name)
             .with_region(self.region)
-            .with_virtual_hosted_style_request(self.place != BucketAddressing::Path)
-            .with_http_connector(PolicyConnector::new(self.policy))
+            .with_http_connector(self.connector.clone())
             .with_retry(retries());
-        if let Some(endpoint) = self.endpoint {
-            let text = endpoint.as_str().trim_end_matches('/').to_owned();
-            // For virtual-hosted requests, the library expects the endpoint's host to include the bucket.
-            let text = match (self.place, endpoint.host_str()) {
-                (BucketAddressing::Host, Some(host)) if !host.starts_with(&format!("{}.", self.name)) => {
-                    text.replacen(host, &format!("{}.{host}", self.name), 1)
-                }
-                _ => text,
-            };
-            builder = builder.with_allow_http(endpoint.scheme() == "http").with_endpoint(text);
-        }
+        let builder = self.options.apply(builder);
         match credentials {
             Some(credentials) => builder.with_credentials(credentials),
             None => builder.with_skip_signature(true),
@@ -288,17 +342,15 @@ impl Bucket<'_> {
         label: StoreLabel,
         signer: Option<Arc<dyn Signer>>,
     ) -> Result<ObjectBackend> {
-        let signs = credentials.is_some();
-        let store = Arc::new(label.ok(self.build(credentials), "")?);
-        let signer = signer.or_else(|| signs.then(|| store.clone() as Arc<dyn Signer>));
-        Ok(ObjectBackend {
-            pages: Some(store.clone()),
-            hides_prefix: false,
-            copies_later: false,
-            store,
-            signing: Signing::with(signer),
-            label,
-        })
+        let store = Arc::new(label.ok(self.build(credentials.clone()), "")?);
+        let signer = signer.or_else(|| credentials.is_some().then(|| store.clone() as Arc<dyn Signer>));
+        let api = Api::S3 {
+            credentials,
+            region: self.region.to_owned(),
+            requester_pays: self.options.requester_pays,
+        };
+        let bucket = BucketClient { client: self.connector.client()?, url: self.url(), api, label };
+        Ok(ObjectBackend::new(store, bucket, Signing::with(signer)))
     }
 }
 
@@ -314,38 +366,28 @@ impl S3AnyRegion {
     async fn bucket(&self) -> Result<&ObjectBackend> {
         self.found
             .get_or_try_init(|| async {
-                let region = self.ask().await?.unwrap_or_else(|| DEFAULT_REGION.to_owned());
-                s3_in(&self.spec, &region)
+                let region = self.label.ok(region_of(&self.spec).await, "")?;
+                s3_in(&self.spec, region.as_deref().unwrap_or(DEFAULT_REGION))
             })
             .await
     }
+}
 
-    /// Asks the bucket for its region. S3 reports it without authentication, even in an error response.
-    async fn ask(&self) -> Result<Option<String>> {
-        let policy = self.spec.policy.egress();
-        let bucket = self.spec.root.authority();
-        let url = match endpoint_of(&self.spec)? {
-            Some(endpoint) => format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')),
-            None => format!("https://s3.amazonaws.com/{bucket}"),
-        };
-        let client = self.label.ok(PolicyConnector::new(policy).connect(&ClientOptions::new()), "")?;
-        let request: HttpRequest = http::Request::head(url)
-            .body(HttpRequestBody::empty())
-            .map_err(|e| Error::internal(format!("cannot build the request for the bucket's region: {e}")))?;
-        match client.execute(request).await {
-            Ok(response) => Ok(response
-                .headers()
-                .get("x-amz-bucket-region")
-                .and_then(|region| region.to_str().ok())
-                .filter(|region| {
-                    !region.is_empty() && region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-                })
-                .map(str::to_owned)),
-            Err(e) => {
-                Err(self.label.explain(object_store::Error::Generic { store: "S3", source: Box::new(e) }, ""))
-            }
-        }
-    }
+/// Asks a bucket for its region. S3 reports it without authentication, even in an error response.
+pub(crate) async fn region_of(spec: &StorageSpec) -> object_store::Result<Option<String>> {
+    let bucket = spec.root.authority();
+    let url = match endpoint_of(spec).map_err(carried)? {
+        Some(endpoint) => format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')),
+        None => format!("https://s3.amazonaws.com/{bucket}"),
+    };
+    let client = PolicyConnector::new(spec.policy.egress()).client().map_err(carried)?;
+    let request: HttpRequest = http::Request::head(url).body(HttpRequestBody::empty()).map_err(|e| {
+        carried(Error::internal(format!("cannot build the request for the bucket's region: {e}")))
+    })?;
+    let response = client.execute(request).await;
+    let response = response.map_err(|e| object_store::Error::Generic { store: "S3", source: Box::new(e) })?;
+    let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+    Ok(region.filter(|region| !region.is_empty() && check_region(region).is_ok()).map(str::to_owned))
 }
 
 #[async_trait]

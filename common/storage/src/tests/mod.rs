@@ -533,7 +533,7 @@ async fn wrong_keys_missing_buckets_and_dead_endpoints_are_told_apart() {
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
     assert!(error.hint_text().is_some_and(|hint| hint.contains("--allow-ambient-credentials")), "{error}");
     half.secrets.insert("master_key".into(), Secret::new("k".into()));
-    assert!(Store::build(&half).unwrap_err().to_string().contains("not supported: MASTER_KEY"));
+    assert!(Store::build(&half).unwrap_err().to_string().contains("MASTER_KEY must be a 256-bit key"));
 }
 
 #[tokio::test]

@@ -70,16 +70,12 @@ impl Odd {
         )
         .next()
         .map_or(String::new(), |(key, _)| key.into_owned());
-        if query == "delete" {
-            let body = std::str::from_utf8(body).unwrap();
-            let key = body.split("<Key>").nth(1).unwrap().split("</Key>").next().unwrap();
-            let answer = if quirk == Quirk::NoDeletion {
-                format!("<Error><Key>{key}</Key><Code>AccessDenied</Code><Message>no</Message></Error>")
-            } else {
-                objects.remove(key);
-                format!("<Deleted><Key>{key}</Key></Deleted>")
-            };
-            return Response::new(Body::from(format!("<DeleteResult>{answer}</DeleteResult>")));
+        if head.method == "DELETE" && query.is_empty() {
+            if quirk == Quirk::NoDeletion {
+                return refusal(403, "AccessDenied");
+            }
+            objects.remove(&key);
+            return status(204).body(Body::empty()).unwrap();
         }
         if query.contains("list-type=2") {
             let found = objects.iter().map(|(name, bytes)| {

@@ -183,7 +183,7 @@ fn roots_are_folders_and_writable() {
         "wh/stages/7/"
     );
     assert!(Location::parse_root("https://h/x").is_err());
-    assert!(Location::parse_root("gcs://b/wh").unwrap_err().to_string().contains("not supported yet"));
+    assert!(Location::parse_root("oss://b/wh").unwrap_err().to_string().contains("not supported yet"));
     assert!(Location::parse_root("relative/dir").is_err());
 }
 

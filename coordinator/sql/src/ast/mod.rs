@@ -29,7 +29,7 @@ pub use query::{
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
 use serde::{Deserialize, Serialize};
-pub use stage::{AlterStage, CreateStage, GetFiles, ListFiles, PresignFile, PutFiles};
+pub use stage::{AlterConnection, AlterStage, CreateStage, GetFiles, ListFiles, PresignFile, PutFiles};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::{Column, ColumnChange};
@@ -232,6 +232,7 @@ pub enum Statement {
         /// The storage type and its options.
         options: ConnectionOptions,
     },
+    AlterConnection(AlterConnection),
     DropConnection {
         name: String,
         if_exists: bool,
@@ -501,6 +502,7 @@ impl Statement {
             Self::AlterTableAddColumn { .. } => "ALTER TABLE ADD COLUMN",
             Self::AlterTableSetOptions { .. } => "ALTER TABLE SET OPTIONS",
             Self::CreateConnection { .. } => "CREATE CONNECTION",
+            Self::AlterConnection(_) => "ALTER CONNECTION",
             Self::DropConnection { .. } => "DROP CONNECTION",
             Self::DescConnection { .. } => "DESC CONNECTION",
             Self::ShowConnections { .. } => "SHOW CONNECTIONS",

@@ -1,5 +1,7 @@
 //! Stages and the files in them.
 
+use stevedore_types::secret::Secret;
+
 use super::{ConnectionSpec, CopyOptions, CreateMode, FileFormatRef, LocationRef};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -11,6 +13,16 @@ pub struct CreateStage {
     pub file_format: Option<FileFormatRef>,
     pub copy_options: CopyOptions,
     pub comment: Option<String>,
+}
+
+/// ALTER CONNECTION. The options are validated later, against the connection's storage type.
+#[derive(Debug, Clone, PartialEq)]
+pub struct AlterConnection {
+    pub name: String,
+    pub if_exists: bool,
+    pub set: Vec<(String, Secret<String>)>,
+    /// Option names in upper case.
+    pub unset: Vec<String>,
 }
 
 /// ALTER STAGE. Fields that are `None` are left unchanged.

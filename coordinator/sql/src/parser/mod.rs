@@ -379,6 +379,9 @@ impl Parser<'_> {
         if self.eat_kw("VIEW") {
             return self.alter_view();
         }
+        if self.eat_kw("CONNECTION") {
+            return self.alter_connection();
+        }
         if self.eat_kw("STAGE") {
             return self.alter_stage();
         }

@@ -47,7 +47,7 @@ impl Parser<'_> {
                 return Some(Statement::NotSupportedYet(format!("{verb} {}", words.join(" "))));
             }
         }
-        let alters = verb == "ALTER" && matches!(kind, "DATABASE" | "SCHEMA" | "CONNECTION");
+        let alters = verb == "ALTER" && matches!(kind, "DATABASE" | "SCHEMA");
         if (OBJECTS.contains(&kind) || alters) && self.rest().len() > 1 {
             self.skip_rest();
             return Some(Statement::NotSupportedYet(format!("{verb} {kind}")));

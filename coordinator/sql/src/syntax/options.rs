@@ -589,6 +589,33 @@ impl Parser<'_> {
         Ok(crate::ast::Statement::CreateConnection { name, mode, options })
     }
 
+    /// After ALTER CONNECTION.
+    pub(crate) fn alter_connection(&mut self) -> Result<crate::ast::Statement> {
+        let (if_exists, name) = (self.if_exists(), self.object_name("the name of a connection")?);
+        let mut alter = crate::ast::AlterConnection { name, if_exists, set: Vec::new(), unset: Vec::new() };
+        if self.eat_kw("UNSET") {
+            while alter.unset.is_empty() || self.eat_sym(",") {
+                alter.unset.push(self.name("the name of an option")?.text.to_ascii_uppercase());
+            }
+            if self.at_end() {
+                return Ok(crate::ast::Statement::AlterConnection(alter));
+            }
+        }
+        if !self.eat_kw("SET") {
+            return Err(self.expected("SET or UNSET"));
+        }
+        let in_parentheses = self.eat_sym("(");
+        let pairs = self.open_option_list()?;
+        if pairs.is_empty() {
+            return Err(self.expected("the name of an option"));
+        }
+        if in_parentheses {
+            self.expect_sym(")")?;
+        }
+        alter.set = self.secret_pairs(&pairs)?;
+        Ok(crate::ast::Statement::AlterConnection(alter))
+    }
+
     /// After CREATE FILE FORMAT.
     pub(crate) fn create_file_format(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
         let mode = self.create_mode(or_replace)?;

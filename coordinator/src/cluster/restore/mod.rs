@@ -133,7 +133,7 @@ pub async fn restore_with(
         return Err(Error::already_exists(format!("'{}' already contains a store", place.display()))
             .hint("restore into an empty data directory; to keep using this one, start the coordinator"));
     }
-    let warehouse = stores::warehouse(config)?;
+    let warehouse = stores::connect_warehouse(config).await?;
     let (seed, backup) = opening::open(config, warehouse.store(), source, &place).await?;
     let old = members::members(&seed.view())?;
     check_is_gone(config, &backup.cluster_id, &old).await?;

@@ -85,6 +85,7 @@ const EXAMPLES: &[&str] = &[
     "DESC STREAM c",
     "DROP STREAM c",
     "CREATE CONNECTION n STORAGE_TYPE = 's3'",
+    "ALTER CONNECTION k SET REGION = 'r'",
     "DESC CONNECTION k",
     "DROP CONNECTION k",
     "CREATE STAGE n",
@@ -257,6 +258,7 @@ fn number(statement: &Statement) -> usize {
         Statement::ShowViews { .. } => 90,
         Statement::ShowCreateStage { .. } => 91,
         Statement::ShowCreateTask { .. } => 92,
+        Statement::AlterConnection(_) => 93,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }

@@ -191,8 +191,10 @@ impl Check<'_> {
                     }
                 }
             }
-            Need::Operators { url, has_keys, privilege } => {
-                if is_operators(url, *has_keys, *allows_ambient) && !rights.may(*privilege, &everything)? {
+            Need::Operators { url, wants_identity, privilege } => {
+                if is_operators(url, *wants_identity, *allows_ambient)
+                    && !rights.may(*privilege, &everything)?
+                {
                     return Err(Error::denied(format!(
                         "{} may not use '{url}', which is accessed with the server's own permissions",
                         rights.shown()

@@ -48,7 +48,7 @@ pub(crate) enum Need {
     /// OR REPLACE: this privilege, if the object exists.
     Replacing(Privilege, On),
     /// A URL that, without its own keys, is accessed with the operator's permissions.
-    Operators { url: String, has_keys: bool, privilege: Privilege },
+    Operators { url: String, wants_identity: bool, privilege: Privilege },
     /// Granting on an object: requires ownership of it, or the GRANT privilege.
     Giving(On),
     /// Changing the owner of an object that runs with its owner's privileges.
@@ -151,6 +151,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.on(P::CreateConnection, On::Everything);
             needs.replacing(*mode, P::Ownership, || On::Connection(name.clone()));
         }
+        Statement::AlterConnection(alter) => {
+            needs.existing(P::Ownership, On::Connection(alter.name.clone()), alter.if_exists);
+        }
         Statement::DropConnection { name, if_exists } => {
             needs.existing(P::Ownership, On::Connection(name.clone()), *if_exists);
         }
@@ -176,9 +179,10 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 Some(ConnectionSpec::Inline(_)) | None => {}
             }
             if let Some(url) = &alter.url {
-                let has_keys = alter.connection.is_some();
+                // The statement checks again once it knows the stage's options.
+                let wants_identity = alter.connection.is_none() && is_s3(url);
                 for privilege in [P::Read, P::Write] {
-                    needs.0.push(Need::Operators { url: url.clone(), has_keys, privilege });
+                    needs.0.push(Need::Operators { url: url.clone(), wants_identity, privilege });
                 }
             }
         }
@@ -454,25 +458,26 @@ impl Needs {
             LocationRef::Stage { name, path: _ } => self.on(privilege, On::Stage(name.clone())),
             LocationRef::UserStage { path: _ } => {}
             LocationRef::Uri { url, connection } => {
-                let has_keys = match connection {
+                let wants_identity = match connection {
                     Some(ConnectionRef::Named { name, storage_type: _ }) => {
                         self.on(Privilege::AccessConnection, On::Connection(name.clone()));
-                        true
+                        false
                     }
-                    Some(ConnectionRef::Inline(options)) => options.secrets.contains_key("secret_access_key"),
-                    None => false,
+                    Some(ConnectionRef::Inline(options)) => options.wants_machine_identity(),
+                    None => is_s3(url),
                 };
-                self.0.push(Need::Operators { url: url.clone(), has_keys, privilege });
+                self.0.push(Need::Operators { url: url.clone(), wants_identity, privilege });
             }
         }
     }
 }
 
 /// Whether a URL is accessed with the machines' own permissions instead of supplied credentials.
-pub(crate) fn is_operators(url: &str, has_keys: bool, allows_ambient: bool) -> bool {
-    match StorageType::of_uri(url) {
-        Ok(StorageType::Fs) => true,
-        Ok(StorageType::S3) => !has_keys && allows_ambient,
-        _ => false,
-    }
+pub(crate) fn is_operators(url: &str, wants_identity: bool, allows_ambient: bool) -> bool {
+    matches!(StorageType::of_uri(url), Ok(StorageType::Fs)) || wants_identity && allows_ambient
+}
+
+/// Without options, only S3 uses the machine's identity.
+fn is_s3(url: &str) -> bool {
+    matches!(StorageType::of_uri(url), Ok(StorageType::S3))
 }

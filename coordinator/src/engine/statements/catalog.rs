@@ -1,9 +1,7 @@
-//! Databases, connections and file formats: CREATE and DROP.
+//! Databases and file formats: CREATE and DROP.
 
 use stevedore_sql::ast::CreateMode;
-use stevedore_sql::connection::ConnectionOptions;
 use stevedore_state::command::Command;
-use stevedore_state::sealing::connection_owner;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
@@ -21,26 +19,6 @@ impl Engine {
     ) -> Result<Execution> {
         let (if_not_exists, or_replace) = mode_flags(mode);
         let command = Command::CreateDatabase { name, if_not_exists, or_replace, comment: String::new() };
-        self.command(handle, command).await
-    }
-
-    pub(crate) async fn create_connection(
-        &self,
-        handle: &StatementHandle,
-        name: String,
-        mode: CreateMode,
-        options: ConnectionOptions,
-    ) -> Result<Execution> {
-        let (if_not_exists, or_replace) = mode_flags(mode);
-        let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
-        let command = Command::CreateConnection {
-            storage_type: options.storage_type.to_string(),
-            name,
-            params: options.params,
-            secrets,
-            if_not_exists,
-            or_replace,
-        };
         self.command(handle, command).await
     }
 

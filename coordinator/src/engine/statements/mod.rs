@@ -4,6 +4,7 @@
 mod accounts;
 pub(crate) mod alter_table;
 mod catalog;
+mod connections;
 mod copy;
 mod create_table;
 mod files;

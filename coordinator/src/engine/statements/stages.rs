@@ -11,6 +11,7 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
+use stevedore_types::connection_options::USE_MACHINE_IDENTITY;
 use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
@@ -65,6 +66,21 @@ impl Engine {
         let options =
             ConnectionOptions { storage_type: StorageType::Https, params: BTreeMap::new(), secrets };
         Ok((url, (!options.is_empty()).then(|| self.inline_source(stage, &options)).transpose()?))
+    }
+
+    /// Checks the privileges that CREATE STAGE would need, because the options may select the machine's identity.
+    async fn require_access(
+        &self,
+        handle: &StatementHandle,
+        url: &str,
+        options: ConnectionOptions,
+    ) -> Result<()> {
+        let location =
+            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options)) };
+        let mut needs = Needs::default();
+        needs.files(&location, Privilege::Read);
+        needs.files(&location, Privilege::Write);
+        self.require(handle, &needs, &mut Entry::default()).await.map(drop)
     }
 
     fn stage_format(&self, view: &dyn ReadView, format: &FileFormatRef) -> Result<StageFormat> {
@@ -155,13 +171,7 @@ impl Engine {
                 }
                 ConnectionSpec::Inline(pairs) => {
                     let options = ConnectionOptions::from_pairs(storage_type, pairs.iter().cloned())?;
-                    // Without keys, the stage may be read with the identity of the machine.
-                    let connection = Some(ConnectionRef::Inline(options.clone()));
-                    let location = LocationRef::Uri { url: url.clone(), connection };
-                    let mut needs = Needs::default();
-                    needs.files(&location, Privilege::Read);
-                    needs.files(&location, Privilege::Write);
-                    self.require(handle, &needs, &mut Entry::default()).await?;
+                    self.require_access(handle, url, options.clone()).await?;
                     self.inline_source(&alter.name, &options)?
                 }
             });
@@ -172,6 +182,13 @@ impl Engine {
             source = Some(new_source);
         }
         if let (Some(url), Some(source)) = (&url, &source) {
+            if let (Some(_), StageSource::Inline { params, .. }) = (&alter.url, source)
+                && params.get(USE_MACHINE_IDENTITY).is_some_and(|on| on == "true")
+            {
+                let (storage_type, params) = (StorageType::of_uri(url)?, params.clone());
+                let options = ConnectionOptions { storage_type, params, secrets: BTreeMap::new() };
+                self.require_access(handle, url, options).await?;
+            }
             self.stores.check_source(&*view, &alter.name, url, source)?;
         }
         if let Some(format) = &alter.file_format {

@@ -65,6 +65,12 @@ pub async fn delete_files(warehouse: &Store, paths: &[String]) -> Result<()> {
 }
 
 async fn delete(warehouse: &Store, prefix: &str, unneeded: impl Fn(&str) -> bool) -> Result<u64> {
+    // Killed workers leave unfinished uploads. Not every store can list them, and the permission is optional.
+    match warehouse.abort_uploads(prefix).await {
+        Ok(0) => {}
+        Ok(uploads) => tracing::info!(prefix, uploads, "aborted unfinished uploads"),
+        Err(error) => tracing::debug!(prefix, %error, "could not abort unfinished uploads"),
+    }
     let mut files = warehouse.list(prefix, ListOptions::default());
     let mut deleting = JoinSet::new();
     let mut count = 0;

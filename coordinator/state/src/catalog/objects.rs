@@ -171,6 +171,30 @@ pub(crate) fn create_connection(
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
+pub(crate) fn alter_connection(
+    writes: &mut WriteSet<'_>,
+    name: &str,
+    expected: (ConnectionId, u64),
+    (params, secrets): (BTreeMap<String, String>, BTreeMap<String, Sealed>),
+) -> Outcome<CommandResult> {
+    sealing::check(writes, secrets.values())?;
+    let Some(current) = catalog::connection(writes.view(), name)? else {
+        return refuse(missing("connection", name));
+    };
+    if (current.id, current.version) != expected {
+        return refuse(
+            Error::conflict(format!("connection '{name}' was changed concurrently"))
+                .hint("run the statement again"),
+        );
+    }
+    writes.put(
+        keys::connection(name),
+        &Connection { params, secrets, version: current.version + 1, ..current },
+    )?;
+    writes.event(Event::CatalogChanged);
+    Ok(CommandResult::Done)
+}
+
 fn users_of_connection(writes: &WriteSet<'_>, name: &str) -> Outcome<Vec<String>> {
     let stages = catalog::stages(writes.view())?;
     Ok(stages.into_iter().filter(|stage| stage.connection() == Some(name)).map(|stage| stage.name).collect())

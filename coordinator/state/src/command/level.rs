@@ -56,6 +56,7 @@ impl Command {
                 or_replace: _,
             }
             | Self::DropConnection { name: _, if_exists: _ } => 0,
+            Self::AlterConnection { name: _, id: _, version: _, params: _, secrets: _ } => NEW_IN_2,
             Self::CreateStage {
                 name: _,
                 kind: _,

@@ -134,6 +134,28 @@ fn an_alter_that_lost_the_race_is_told_where_the_table_is() {
 }
 
 #[test]
+fn a_connection_is_altered_only_in_the_version_that_was_read() {
+    let mut world = World::new();
+    world.ok(create_connection("c", false));
+    let read = read::connection(&world.state, "c").unwrap().unwrap();
+    let alter = || Command::AlterConnection {
+        name: "c".into(),
+        id: read.id,
+        version: read.version,
+        params: BTreeMap::from([("region".to_owned(), "r".to_owned())]),
+        secrets: BTreeMap::new(),
+    };
+    world.ok(alter());
+    let after = read::connection(&world.state, "c").unwrap().unwrap();
+    assert_eq!((after.id, after.params.len(), after.secrets.len()), (read.id, 1, 0));
+    assert!(world.refused(alter()).to_string().contains("changed concurrently"));
+    world.ok(Command::DropConnection { name: "c".into(), if_exists: false });
+    world.refused(alter());
+    world.ok(create_connection("c", false));
+    world.refused(alter());
+}
+
+#[test]
 fn a_connection_that_stages_name_is_not_dropped_and_may_change() {
     let mut world = World::new();
     assert!(world.refused(create_stage("s", Some("c"))).to_string().contains("connection 'c'"));

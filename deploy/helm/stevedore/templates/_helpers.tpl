@@ -17,10 +17,51 @@ app.kubernetes.io/component: {{ index . 1 }}
 app.kubernetes.io/version: {{ (index . 0).Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ (index . 0).Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" (index . 0).Chart.Name (index . 0).Chart.Version | replace "+" "_" }}
+{{- with (index . 0).Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- define "stevedore.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
+{{- end }}
+
+{{- /* (root, a component's values): the pod settings at the top level, with the component's own merged over them. */ -}}
+{{- define "stevedore.podValues" -}}
+{{- $values := dict }}
+{{- range $from := list (index . 0).Values (index . 1) }}
+{{- $settings := pick $from "nodeSelector" "tolerations" "affinity" "priorityClassName" "podLabels" "podAnnotations" "extraVolumes" "extraVolumeMounts" "extraInitContainers" }}
+{{- include "stevedore.merge" (list $values (deepCopy $settings)) }}
+{{- end }}
+{{- toJson $values }}
+{{- end }}
+
+{{- /* (root, component, pod values, annotations) */ -}}
+{{- define "stevedore.podMetadata" -}}
+{{- $pod := index . 2 -}}
+labels: {{- merge (include "stevedore.selector" . | fromYaml) ($pod.podLabels | default dict) ((index . 0).Values.commonLabels | default dict) | toYaml | nindent 2 }}
+{{- with merge (index . 3) ($pod.podAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- /* (pod values) */ -}}
+{{- define "stevedore.scheduling" -}}
+{{- range $key, $value := pick . "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* (list): its items, to continue a YAML list. */ -}}
+{{- define "stevedore.items" -}}
+{{- with . }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{- /* The address that listens on all interfaces. */ -}}
+{{- define "stevedore.any" -}}
+{{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}
 {{- end }}
 
 {{- /* What all pods have in common. */ -}}
@@ -76,11 +117,23 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{- /* (the name of a Secret, if there is one) */ -}}
 {{- define "stevedore.tlsVolume" -}}
-{{- with .Values.tls.secret }}
+{{- with . }}
 - name: tls
   secret: {secretName: {{ . }}, defaultMode: 0440}
 {{- end }}
+{{- end }}
+
+{{- define "stevedore.workerSecret" -}}
+{{- with .Values.tls }}
+{{- .workerSecret | default (ternary .secret (printf "%s-workers" .secret) (empty .issuer)) }}
+{{- end }}
+{{- end }}
+
+{{- /* "true" if workers have their own certificate, otherwise empty. */ -}}
+{{- define "stevedore.hasWorkerSecret" -}}
+{{- if ne (include "stevedore.workerSecret" .) .Values.tls.secret }}true{{ end }}
 {{- end }}
 
 {{- define "stevedore.adminMount" -}}
@@ -138,14 +191,17 @@ workers-{{ . }}
 {{- end }}
 
 {{- define "stevedore.coordinatorFile" -}}
+{{- $any := include "stevedore.any" . }}
+{{- $options := dict }}
+{{- range $key, $value := .Values.warehouse.options }}{{ $_ := set $options $key (toString $value) }}{{ end }}
 {{- $file := dict
   "cluster_id" (include "stevedore.name" .)
   "data_dir" "/var/lib/stevedore"
-  "listen" "0.0.0.0:8900"
-  "cluster_listen" "0.0.0.0:8901"
-  "http" "0.0.0.0:8902"
+  "listen" (printf "%s:8900" $any)
+  "cluster_listen" (printf "%s:8901" $any)
+  "http" (printf "%s:8902" $any)
   "warehouse" .Values.warehouse.url
-  "warehouse_options" .Values.warehouse.options }}
+  "warehouse_options" $options }}
 {{- include "stevedore.merge" (list $file .Values.coordinators.config) }}
 {{- include "stevedore.toml" $file }}
 {{- end }}
@@ -156,7 +212,7 @@ workers-{{ . }}
 {{- $file := dict
   "coordinators" (list (printf "http://%s-peers.%s.svc:8901" (include "stevedore.name" $root) $root.Release.Namespace))
   "data_dir" "/var/lib/stevedore"
-  "flight_listen" "0.0.0.0:8903"
+  "flight_listen" (printf "%s:8903" (include "stevedore.any" $root))
   "group" (index . 1) }}
 {{- include "stevedore.merge" (list $file (include "stevedore.workerValues" . | fromJson).config) }}
 {{- include "stevedore.toml" $file }}

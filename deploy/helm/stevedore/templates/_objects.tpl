@@ -23,6 +23,27 @@
 {{- end }}
 {{- end }}
 
+{{- /* Fails if an override matches no object. */ -}}
+{{- define "stevedore.checkOverrides" -}}
+{{- $names := dict }}
+{{- range $file := list "certificates" "config" "coordinators" "jobs" "monitoring" "network" "allWorkers" }}
+{{- range $text := splitList "\n---\n" (printf "\n%s\n" (include (printf "stevedore.%s" $file) $)) }}
+{{- with fromYaml $text }}
+{{- $_ := set $names .kind (append (get $names .kind | default list) .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range .Values.overrides }}
+{{- $known := get $names .kind | default list }}
+{{- if .optional }}
+{{- else if not $known }}
+{{- fail (printf "\n\noverrides: the chart creates no %s, only %s. Correct the kind, or set optional: true" .kind (keys $names | sortAlpha | join ", ")) }}
+{{- else if and .name (not (has .name $known)) }}
+{{- fail (printf "\n\noverrides: the chart creates no %s named %s, only %s. Correct the name, or set optional: true" .kind .name (join ", " $known)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* (map, changes): changes the map in place. Unlike in Helm's own functions, null removes a key, and 0 and false replace one. */ -}}
 {{- define "stevedore.merge" -}}
 {{- $map := index . 0 }}

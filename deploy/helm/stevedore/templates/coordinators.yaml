@@ -9,9 +9,15 @@
 # Always five, so that scaling neither changes nor restarts existing pods.
 - name: STEVEDORE_JOIN
   value: {{ range $i := until 5 }}{{ if $i }},{{ end }}http://{{ $name }}-{{ $i }}.{{ $name }}-peers.{{ $.Release.Namespace }}.svc:8901{{ end }}
+{{- with .Values.sealingKey.secret }}
 - name: STEVEDORE_SEALING_KEY
-  valueFrom: {secretKeyRef: {name: {{ .Values.sealingKey.secret }}, key: {{ .Values.sealingKey.key }}}}
-{{- with .Values.warehouse.secret }}
+  valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.sealingKey.key }}}}
+{{- end }}
+{{- with .Values.sealingKey.command }}
+- name: STEVEDORE_SEALING_KEY_COMMAND
+  value: {{ . | quote }}
+{{- end }}
+{{- if and .Values.warehouse.secret (hasPrefix "s3:" .Values.warehouse.url) }}
 {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 - name: {{ $key }}
   valueFrom: {secretKeyRef: {name: {{ $.Values.warehouse.secret }}, key: {{ $key }}}}
@@ -26,7 +32,14 @@
 {{- include "stevedore.env" . | nindent 0 }}
 {{- end }}
 
+{{- define "stevedore.warehouseKeys" }}
+{{- if and .Values.warehouse.secret (not (hasPrefix "s3:" .Values.warehouse.url)) }}
+envFrom: [{secretRef: {name: {{ .Values.warehouse.secret }}}}]
+{{- end }}
+{{- end }}
+
 {{- define "stevedore.coordinators" }}
+{{- $pod := include "stevedore.podValues" (list . .Values.coordinators) | fromJson }}
 {{- $name := include "stevedore.name" . }}
 {{- $replicas := int .Values.coordinators.replicas }}
 apiVersion: apps/v1
@@ -44,21 +57,24 @@ spec:
   selector:
     matchLabels: {{- include "stevedore.selector" (list . "coordinator") | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "stevedore.selector" (list . "coordinator") | nindent 8 }}
-      annotations:
-        checksum/config: {{ include "stevedore.coordinatorFile" . | sha256sum }}
+    {{- $checksum := dict "checksum/config" (include "stevedore.coordinatorFile" . | sha256sum) }}
+    metadata: {{- include "stevedore.podMetadata" (list . "coordinator" $pod $checksum) | nindent 6 }}
     spec:
       {{- include "stevedore.pod" . | nindent 6 }}
+      {{- include "stevedore.scheduling" $pod | nindent 6 }}
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: 60
       {{- include "stevedore.spread" (list . "coordinator") | nindent 6 }}
-      {{- with .Values.coordinators.restore }}
-      # Does nothing if the volume already has a store.
+      {{- if or $pod.extraInitContainers .Values.coordinators.restore }}
       initContainers:
+        {{- include "stevedore.items" $pod.extraInitContainers | nindent 8 }}
+      {{- end }}
+      {{- with .Values.coordinators.restore }}
+        # Does nothing if the volume already has a store.
         - name: restore
           {{- include "stevedore.container" $ | nindent 10 }}
           args: [restore, --if-empty, --config=/etc/stevedore/coordinator.toml{{ if $.Values.insecure }}, --insecure{{ end }}{{ if ne . "newest" }}, {{ . | quote }}{{ end }}]
+          {{- include "stevedore.warehouseKeys" $ | nindent 10 }}
           env: {{- include "stevedore.coordinatorEnvironment" $ | nindent 12 }}
           resources: {{- toYaml $.Values.coordinators.resources | nindent 12 }}
           volumeMounts:
@@ -66,11 +82,13 @@ spec:
             - {name: config, mountPath: /etc/stevedore, readOnly: true}
             {{- include "stevedore.adminMount" $ | nindent 12 }}
             {{- include "stevedore.tlsMount" $ | nindent 12 }}
+            {{- include "stevedore.items" $pod.extraVolumeMounts | nindent 12 }}
       {{- end }}
       containers:
         - name: stevedore
           {{- include "stevedore.container" . | nindent 10 }}
           args: [coordinator, --config=/etc/stevedore/coordinator.toml{{ if .Values.insecure }}, --insecure{{ end }}]
+          {{- include "stevedore.warehouseKeys" . | nindent 10 }}
           env: {{- include "stevedore.coordinatorEnvironment" . | nindent 12 }}
             {{- if .Values.admin.secret }}
             # Commands that `kubectl exec` runs here sign in with these.
@@ -103,13 +121,15 @@ spec:
             - {name: config, mountPath: /etc/stevedore, readOnly: true}
             {{- include "stevedore.adminMount" . | nindent 12 }}
             {{- include "stevedore.tlsMount" . | nindent 12 }}
+            {{- include "stevedore.items" $pod.extraVolumeMounts | nindent 12 }}
       volumes:
         {{- include "stevedore.adminVolume" . | nindent 8 }}
-        {{- include "stevedore.tlsVolume" . | nindent 8 }}
+        {{- include "stevedore.tlsVolume" .Values.tls.secret | nindent 8 }}
         - name: config
           configMap:
             name: {{ $name }}
             items: [{key: coordinator.toml, path: coordinator.toml}]
+        {{- include "stevedore.items" $pod.extraVolumes | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -185,9 +205,11 @@ Anyone who can reach this cluster would have full access. Set admin.secret={{ $n
 {{- end }}
 {{- if not .Values.tls.secret }}
 
-Traffic would be unencrypted. Set tls.secret={{ $name }}-tls, with tls.issuer for cert-manager or after running:
-  stevedore certs --out certs --cluster-id {{ $name }} --coordinator all={{ $name }},{{ $name }}.{{ .Release.Namespace }}.svc --worker all
-  {{ $create }}-tls --from-file=certs/all
+Traffic would be unencrypted. Set tls.secret={{ $name }}-tls and either tls.issuer for cert-manager, or
+tls.workerSecret={{ $name }}-tls-workers after running:
+  stevedore certs --out certs --cluster-id {{ $name }} --coordinator coordinators={{ $name }},{{ $name }}.{{ .Release.Namespace }}.svc --worker workers={{ $name }}-workers
+  {{ $create }}-tls --from-file=certs/coordinators
+  {{ $create }}-tls-workers --from-file=certs/workers
 {{- else if .Values.tls.optional }}
 
 tls.optional lets in connections without TLS. Set tls.optional=false.
@@ -199,7 +221,20 @@ Or set insecure=true on a trusted network.
 {{- if not .Values.warehouse.url }}
 {{- fail "\n\nSet warehouse.url to the location of table data, such as s3://bucket/path/" }}
 {{- end }}
-{{- if not .Values.sealingKey.secret }}
+{{- $mounts := (include "stevedore.podValues" (list . .Values.coordinators) | fromJson).extraVolumeMounts }}
+{{- if and (regexMatch "^(file://|fs://|/)" .Values.warehouse.url) (not $mounts) (not .Values.overrides) }}
+{{- fail "\n\nwarehouse.url is a directory, but nothing is mounted. Use a bucket, or mount a shared volume with extraVolumes and extraVolumeMounts" }}
+{{- end }}
+{{- if and .Values.sealingKey.secret .Values.sealingKey.command }}
+{{- fail "\n\nSet either sealingKey.secret or sealingKey.command, not both" }}
+{{- end }}
+{{- if and .Values.tls.workerSecret (not .Values.tls.secret) }}
+{{- fail "\n\ntls.workerSecret is set, but tls.secret is not" }}
+{{- end }}
+{{- if and (or .Values.monitoring.prometheusRule .Values.monitoring.dashboards) (not (.Files.Get "dashboards/alerts.yaml")) }}
+{{- fail "\n\nThis copy of the chart lacks the dashboards, which are a symbolic link in Git. Install the output of `helm package`" }}
+{{- end }}
+{{- if not (or .Values.sealingKey.secret .Values.sealingKey.command) }}
 {{- fail "\n\nSet sealingKey.secret to a Secret that holds the sealing key, and keep a copy of the key:\n  kubectl create secret generic stevedore --from-literal=sealing-key=\"$(head -c 32 /dev/urandom | base64)\"" }}
 {{- end }}
 {{- if and .Values.tls.issuer (not .Values.tls.secret) }}
@@ -214,4 +249,5 @@ Or set insecure=true on a trusted network.
 {{- if and .Values.coordinators.restore (ne (int .Values.coordinators.replicas) 1) }}
 {{- fail "\n\ncoordinators.restore requires coordinators.replicas=1: one coordinator restores the backup, and the others join afterwards" }}
 {{- end }}
+{{- include "stevedore.checkOverrides" . }}
 {{- include "stevedore.objects" (list . (include "stevedore.coordinators" .)) }}

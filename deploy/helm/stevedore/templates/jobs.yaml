@@ -1,10 +1,19 @@
 {{- /* (root, component): the pod of a job, without its containers. */ -}}
 {{- define "stevedore.jobPod" -}}
-metadata:
-  labels: {{- include "stevedore.selector" . | nindent 4 }}
+{{- $pod := include "stevedore.podValues" (list (index . 0) dict) | fromJson -}}
+metadata: {{- include "stevedore.podMetadata" (list (index . 0) (index . 1) $pod dict) | nindent 2 }}
 spec:
   {{- include "stevedore.pod" (index . 0) | nindent 2 }}
+  {{- include "stevedore.scheduling" $pod | nindent 2 }}
   restartPolicy: OnFailure
+{{- end }}
+
+{{- /* Jobs are clients, so they get the CA but no key. On Argo CD's first sync, the Secrets may not exist yet. */ -}}
+{{- define "stevedore.caVolume" -}}
+{{- with .Values.tls.secret }}
+- name: tls
+  secret: {secretName: {{ . }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
+{{- end }}
 {{- end }}
 
 {{- define "stevedore.jobContainer" -}}
@@ -23,12 +32,13 @@ env:
   - name: STEVEDORE_USER
     value: {{ $.Values.admin.user | quote }}
   - name: STEVEDORE_PASSWORD
-    valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.admin.key }}}}
+    valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.admin.key }}, optional: true}}
   {{- end }}
   {{- include "stevedore.env" . | nindent 2 }}
 {{- end }}
 
-{{- /* Removes coordinators from the cluster before their pods are deleted, and re-adds previously removed ones. */ -}}
+{{- /* Removes coordinators from the cluster before their pods are deleted, and re-adds previously removed ones. Argo CD also
+runs this hook before the first installation, when there is nothing to do. */ -}}
 {{- define "stevedore.members" }}
 {{- $name := include "stevedore.name" . }}
 {{- $replicas := int .Values.coordinators.replicas }}
@@ -48,6 +58,7 @@ spec:
       initContainers:
         - name: add
           {{- include "stevedore.jobContainer" . | nindent 10 }}
+            - {name: STEVEDORE_IF_EXISTS, value: "true"}
           args: [member, add{{ range $i := until $replicas }}, {{ $name }}-{{ $i }}{{ end }}]
           {{- with include "stevedore.tlsMount" . }}
           volumeMounts: {{- . | nindent 12 }}
@@ -55,11 +66,12 @@ spec:
       containers:
         - name: shrink
           {{- include "stevedore.jobContainer" . | nindent 10 }}
+            - {name: STEVEDORE_IF_EXISTS, value: "true"}
           args: [member, shrink, --to, {{ $replicas | quote }}]
           {{- with include "stevedore.tlsMount" . }}
           volumeMounts: {{- . | nindent 12 }}
           {{- end }}
-      {{- with include "stevedore.tlsVolume" . }}
+      {{- with include "stevedore.caVolume" . }}
       volumes: {{- . | nindent 8 }}
       {{- end }}
 {{- end }}
@@ -87,7 +99,7 @@ spec:
             - {name: statements, mountPath: /etc/stevedore, readOnly: true}
             {{- include "stevedore.tlsMount" . | nindent 12 }}
       volumes:
-        {{- include "stevedore.tlsVolume" . | nindent 8 }}
+        {{- include "stevedore.caVolume" . | nindent 8 }}
         - name: statements
           {{- if .Values.bootstrap.secret }}
           secret: {secretName: {{ .Values.bootstrap.secret }}}
@@ -98,7 +110,15 @@ spec:
           {{- end }}
 {{- end }}
 
-{{- include "stevedore.objects" (list . (include "stevedore.members" .)) }}
-{{- if or .Values.bootstrap.sql .Values.bootstrap.secret }}
-{{- include "stevedore.objects" (list . (include "stevedore.bootstrap" .)) }}
+{{- define "stevedore.jobs" }}
+{{- if ne (toString .Values.coordinators.membersHook) "false" }}
+---
+{{- include "stevedore.members" . }}
 {{- end }}
+{{- if or .Values.bootstrap.sql .Values.bootstrap.secret }}
+---
+{{- include "stevedore.bootstrap" . }}
+{{- end }}
+{{- end }}
+
+{{- include "stevedore.objects" (list . (include "stevedore.jobs" .)) }}

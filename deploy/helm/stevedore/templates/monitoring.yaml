@@ -32,14 +32,22 @@ spec:
   selector:
     matchLabels: {{- include "stevedore.selector" (list . "metrics") | nindent 6 }}
   endpoints:
+    {{- /* Each certificate has its own name, so workers need their own endpoint. */}}
+    {{- $isSplit := and (include "stevedore.onlyTls" .) (include "stevedore.hasWorkerSecret" .) }}
+    {{- range $action := ternary (list "keep" "drop") (list "keep") (not (empty $isSplit)) }}
     - port: http
       path: /metrics
-      {{- if include "stevedore.onlyTls" . }}
+      {{- if include "stevedore.onlyTls" $ }}
       scheme: https
       tlsConfig:
-        ca: {secret: {name: {{ .Values.tls.secret }}, key: ca.crt}}
-        serverName: {{ $name }}
+        ca: {secret: {name: {{ $.Values.tls.secret }}, key: ca.crt}}
+        serverName: {{ $name }}{{ if eq $action "drop" }}-workers{{ end }}
       {{- end }}
+      {{- if $isSplit }}
+      relabelings:
+        - {action: {{ $action }}, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: coordinator}
+      {{- end }}
+    {{- end }}
 {{- end }}
 
 {{- define "stevedore.rules" }}
@@ -63,12 +71,19 @@ metadata:
 data: {{- (.Files.Glob "dashboards/*.json").AsConfig | nindent 2 }}
 {{- end }}
 
+{{- define "stevedore.monitoring" }}
 {{- if .Values.monitoring.serviceMonitor }}
-{{- include "stevedore.objects" (list . (include "stevedore.monitors" .)) }}
+---
+{{- include "stevedore.monitors" . }}
 {{- end }}
 {{- if .Values.monitoring.prometheusRule }}
-{{- include "stevedore.objects" (list . (include "stevedore.rules" .)) }}
+---
+{{- include "stevedore.rules" . }}
 {{- end }}
 {{- if .Values.monitoring.dashboards }}
-{{- include "stevedore.objects" (list . (include "stevedore.dashboards" .)) }}
+---
+{{- include "stevedore.dashboards" . }}
 {{- end }}
+{{- end }}
+
+{{- include "stevedore.objects" (list . (include "stevedore.monitoring" .)) }}

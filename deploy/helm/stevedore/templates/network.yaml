@@ -42,9 +42,15 @@ spec:
       from: [{podSelector: {matchLabels: *pods}}]
 {{- end }}
 
+{{- define "stevedore.network" }}
 {{- if .Values.ingress.host }}
-{{- include "stevedore.objects" (list . (include "stevedore.ingress" .)) }}
+---
+{{- include "stevedore.ingress" . }}
 {{- end }}
 {{- if .Values.networkPolicy }}
-{{- include "stevedore.objects" (list . (include "stevedore.networkPolicy" .)) }}
+---
+{{- include "stevedore.networkPolicy" . }}
 {{- end }}
+{{- end }}
+
+{{- include "stevedore.objects" (list . (include "stevedore.network" .)) }}

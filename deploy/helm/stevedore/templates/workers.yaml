@@ -3,6 +3,7 @@
 {{- $root := index . 0 }}
 {{- $group := index . 1 }}
 {{- $values := include "stevedore.workerValues" . | fromJson }}
+{{- $pod := include "stevedore.podValues" (list $root $values) | fromJson }}
 {{- $component := include "stevedore.workerComponent" $group }}
 {{- $name := printf "%s-%s" (include "stevedore.name" $root) $component }}
 apiVersion: apps/v1
@@ -17,16 +18,18 @@ spec:
   selector:
     matchLabels: {{- include "stevedore.selector" (list $root $component) | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "stevedore.selector" (list $root $component) | nindent 8 }}
-      annotations:
-        checksum/config: {{ include "stevedore.workerFile" . | sha256sum }}
+    {{- $checksum := dict "checksum/config" (include "stevedore.workerFile" . | sha256sum) }}
+    metadata: {{- include "stevedore.podMetadata" (list $root $component $pod $checksum) | nindent 6 }}
     spec:
       {{- include "stevedore.pod" $root | nindent 6 }}
+      {{- include "stevedore.scheduling" $pod | nindent 6 }}
       serviceAccountName: {{ include "stevedore.name" $root }}
       # The worker exits before this deadline.
       terminationGracePeriodSeconds: {{ add $values.stopSeconds 30 }}
       {{- include "stevedore.spread" (list $root $component) | nindent 6 }}
+      {{- with $pod.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: stevedore
           {{- include "stevedore.container" $root | nindent 10 }}
@@ -37,13 +40,13 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: STEVEDORE_FLIGHT_ADVERTISE
-              value: http://$(POD_IP):8903
+              value: http://{{ if $root.Values.ipv6 }}[$(POD_IP)]{{ else }}$(POD_IP){{ end }}:8903
             # Otherwise it would use all cores of its node.
             - name: STEVEDORE_CORES
               valueFrom:
-                resourceFieldRef: {resource: {{ if ($values.resources.limits | default dict).cpu }}limits{{ else }}requests{{ end }}.cpu}
+                resourceFieldRef: {resource: {{ if (($values.resources).limits).cpu }}limits{{ else }}requests{{ end }}.cpu}
             - name: STEVEDORE_HTTP
-              value: 0.0.0.0:8902
+              value: "{{ include "stevedore.any" $root }}:8902"
             - name: STEVEDORE_STOP_GRACE_SECONDS
               value: {{ $values.stopSeconds | toString | quote }}
             {{- include "stevedore.tlsEnv" $root | nindent 12 }}
@@ -60,19 +63,21 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{- toYaml $values.resources | nindent 12 }}
+          resources: {{- toYaml ($values.resources | default dict) | nindent 12 }}
           volumeMounts:
             - {name: scratch, mountPath: /var/lib/stevedore}
             - {name: config, mountPath: /etc/stevedore, readOnly: true}
             {{- include "stevedore.tlsMount" $root | nindent 12 }}
+            {{- include "stevedore.items" $pod.extraVolumeMounts | nindent 12 }}
       volumes:
-        {{- include "stevedore.tlsVolume" $root | nindent 8 }}
+        {{- include "stevedore.tlsVolume" (include "stevedore.workerSecret" $root) | nindent 8 }}
         - name: scratch
           emptyDir: {sizeLimit: {{ $values.scratch }}}
         - name: config
           configMap:
             name: {{ include "stevedore.name" $root }}
             items: [{key: {{ $component }}.toml, path: worker.toml}]
+        {{- include "stevedore.items" $pod.extraVolumes | nindent 8 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -113,6 +118,11 @@ spec:
 {{- end }}
 {{- end }}
 
+{{- define "stevedore.allWorkers" }}
 {{- range $group, $_ := .Values.workers }}
-{{- include "stevedore.objects" (list $ (include "stevedore.workers" (list $ $group))) }}
+---
+{{- include "stevedore.workers" (list $ $group) }}
 {{- end }}
+{{- end }}
+
+{{- include "stevedore.objects" (list . (include "stevedore.allWorkers" .)) }}

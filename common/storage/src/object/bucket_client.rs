@@ -1,0 +1,165 @@
+//! Requests that `object_store` does not offer: deleting a single object, aborting abandoned uploads, and reading the clock.
+//!
+//! The library deletes only through the bulk APIs, which several S3-compatible stores lack.
+
+use std::time::Instant;
+
+use chrono::{DateTime, Utc};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, DATE};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
+use object_store::azure::{AzureAuthorizer, AzureCredentialProvider};
+use object_store::client::{HttpClient, HttpErrorKind, HttpRequest, HttpRequestBody};
+use object_store::gcp::GcpCredentialProvider;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use quick_xml::escape::unescape;
+use stevedore_types::error::{Error, Result};
+
+use crate::failure::{StoreLabel, status_error, xml_text};
+use crate::retry::{Attempts, Failure};
+
+/// The characters that AWS signatures require to be encoded, in a query and in a path.
+const QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH: AsciiSet = QUERY.remove(b'/');
+
+/// The API of a store, with its credentials unless access is anonymous.
+pub(super) enum Api {
+    S3 { credentials: Option<AwsCredentialProvider>, region: String, requester_pays: bool },
+    Azure { credentials: Option<AzureCredentialProvider>, account: String },
+    Google { credentials: Option<GcpCredentialProvider> },
+}
+
+pub(crate) struct BucketClient {
+    pub(super) client: HttpClient,
+    /// The URL of the bucket, without a trailing slash.
+    pub(super) url: String,
+    pub(super) api: Api,
+    pub(super) label: StoreLabel,
+}
+
+struct Response {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: String,
+}
+
+impl BucketClient {
+    /// A missing object is not an error.
+    pub(super) async fn delete(&self, path: &str) -> Result<()> {
+        self.send_delete(path, "").await
+    }
+
+    /// Aborts the unfinished multipart uploads under a prefix. Returns their number.
+    pub(crate) async fn abort_uploads(&self, prefix: &str) -> Result<u64> {
+        // Azure cannot list uncommitted blocks by prefix, and discards them after a week.
+        if matches!(self.api, Api::Azure { .. }) {
+            return Ok(0);
+        }
+        let encode = |text: &str| utf8_percent_encode(text, &QUERY).to_string();
+        let text = |xml: &str, name| Some(unescape(xml_text(xml, name)?).ok()?.into_owned());
+        let (mut aborted, mut after) = (0, String::new());
+        loop {
+            let target = format!("?uploads=&prefix={}{after}", encode(prefix));
+            let page = self.succeeded(self.send(Method::GET, &target, "").await?, "")?.body;
+            let uploads =
+                page.split("<Upload>").skip(1).map(|xml| text(xml, "Key").zip(text(xml, "UploadId")));
+            let uploads: Vec<(String, String)> = uploads.flatten().collect();
+            for (path, id) in &uploads {
+                if path.starts_with(prefix) {
+                    self.send_delete(path, &format!("?uploadId={}", encode(id))).await?;
+                    aborted += 1;
+                }
+            }
+            let next = uploads.last().filter(|_| xml_text(&page, "IsTruncated") == Some("true"));
+            let next = next
+                .map(|(path, id)| format!("&key-marker={}&upload-id-marker={}", encode(path), encode(id)));
+            match next {
+                Some(next) if next != after => after = next,
+                _ => return Ok(aborted),
+            }
+        }
+    }
+
+    /// The time in the store's Date header. Error responses have one too.
+    pub(crate) async fn time(&self, path: &str) -> Result<Option<DateTime<Utc>>> {
+        let response =
+            self.send(Method::HEAD, &format!("/{}", utf8_percent_encode(path, &PATH)), path).await?;
+        let date = response.headers.get(DATE).and_then(|date| date.to_str().ok());
+        Ok(date.and_then(|date| DateTime::parse_from_rfc2822(date).ok()).map(|date| date.to_utc()))
+    }
+
+    async fn send_delete(&self, path: &str, query: &str) -> Result<()> {
+        let target = format!("/{}{query}", utf8_percent_encode(path, &PATH));
+        let response = self.send(Method::DELETE, &target, path).await?;
+        let lacks_bucket =
+            matches!(xml_text(&response.body, "Code"), Some("NoSuchBucket" | "ContainerNotFound"));
+        if response.status == StatusCode::NOT_FOUND && !lacks_bucket {
+            return Ok(());
+        }
+        self.succeeded(response, path).map(drop)
+    }
+
+    fn succeeded(&self, response: Response, path: &str) -> Result<Response> {
+        match response.status.is_success() {
+            true => Ok(response),
+            false => Err(self.label.explain(status_error(response.status, &response.body), path)),
+        }
+    }
+
+    /// Sends an idempotent request without a body, and retries transient failures.
+    async fn send(&self, method: Method, target: &str, path: &str) -> Result<Response> {
+        let (started, mut attempts) = (Instant::now(), Attempts::default());
+        loop {
+            let request =
+                http::Request::builder().method(method.clone()).uri(format!("{}{target}", self.url));
+            let request = if method == Method::DELETE { request.header(CONTENT_LENGTH, 0) } else { request };
+            let mut request = request
+                .body(HttpRequestBody::empty())
+                .map_err(|e| Error::invalid(format!("'{path}' cannot be used in a request: {e}")))?;
+            self.label.ok(self.authorize(&mut request).await, path)?;
+            let sent = async {
+                let (head, body) = self.client.execute(request).await?.into_parts();
+                let body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
+                Ok::<_, object_store::client::HttpError>(Response {
+                    status: head.status,
+                    headers: head.headers,
+                    body,
+                })
+            };
+            let sent = sent.await;
+            let is_transient = match &sent {
+                Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
+                // The client has already exhausted its retries for errors of this kind.
+                Err(error) => error.kind() != HttpErrorKind::Unknown,
+            };
+            match attempts.pause(Failure::Broken, started.elapsed()).filter(|_| is_transient) {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => {
+                    let failed = |e| object_store::Error::Generic { store: "http", source: Box::new(e) };
+                    return self.label.ok(sent.map_err(failed), path);
+                }
+            }
+        }
+    }
+
+    async fn authorize(&self, request: &mut HttpRequest) -> object_store::Result<()> {
+        match &self.api {
+            Api::S3 { credentials: Some(credentials), region, requester_pays } => {
+                AwsAuthorizer::new(&*credentials.get_credential().await?, "s3", region)
+                    .with_request_payer(*requester_pays)
+                    .authorize(request, None);
+            }
+            Api::Azure { credentials: Some(credentials), account } => {
+                AzureAuthorizer::new(&*credentials.get_credential().await?, account).authorize(request);
+            }
+            Api::Google { credentials: Some(credentials) } => {
+                let bearer = format!("Bearer {}", credentials.get_credential().await?.bearer);
+                request
+                    .headers_mut()
+                    .extend(HeaderValue::try_from(bearer).map(|value| (AUTHORIZATION, value)));
+            }
+            Api::S3 { .. } | Api::Azure { .. } | Api::Google { .. } => {}
+        }
+        Ok(())
+    }
+}
