@@ -15,7 +15,7 @@ from datetime import datetime, timedelta, timezone
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 POD_TOKEN, CLIENT_SECRET = "token-of-the-pod", "secret-of-the-principal"
 TENANT, CLIENT = "tenant-1", "client-1"
@@ -31,7 +31,7 @@ class Request:
 
     @property
     def path(self) -> str:
-        return urlsplit(self.target).path
+        return unquote(urlsplit(self.target).path)
 
     @property
     def query(self) -> dict[str, str]:

@@ -227,6 +227,8 @@ def test_the_program_knows_its_arguments_and_variables(objects):
                 assert not word.startswith("--") or word.split("=")[0] in known, word
             # Clients run in a coordinator's container too.
             known += help_of("sql") if container["args"][0] == "coordinator" else ""
+            # The MinIO example sets this for all containers, and clients ignore it.
+            known += " STEVEDORE_CA_BUNDLE" if container["args"][0] in ("member", "sql") else ""
             assert not unknown_variables((variable["name"] for variable in container["env"]), known)
 
 

@@ -5,6 +5,7 @@ A gateway in front of each emulator accepts only credentials that the mock token
 
 import base64
 import contextlib
+import json
 import os
 import random
 import shutil
@@ -19,7 +20,6 @@ from email.utils import format_datetime
 import boto3
 import pytest
 from azure.storage.blob import generate_account_sas
-from pyiceberg.table import StaticTable
 
 import cloud_mocks
 import test_azblob
@@ -172,6 +172,16 @@ def cloud(request, tmp_path_factory, monkeypatch):
         assert not [secret for secret in secrets if secret in text]
 
 
+def read_ids(location, properties):
+    """Runs PyIceberg in another process, because PyArrow holds the interpreter lock while it waits for the GCS mock."""
+    program = """
+import json, sys
+from pyiceberg.table import StaticTable
+table = StaticTable.from_metadata(sys.argv[1], json.loads(sys.argv[2]))
+print(sorted(table.scan(selected_fields=("id",)).to_arrow()["id"].to_pylist()))"""
+    return json.loads(subprocess.check_output([sys.executable, "-c", program, location, json.dumps(properties)], timeout=90))
+
+
 def machines(*subjects):
     return pytest.mark.parametrize("cloud", subjects, indirect=True)
 
@@ -262,8 +272,7 @@ def test_a_cluster_survives_a_kill_and_a_restore_and_pyiceberg_reads_it(cloud):
     sql("DELETE FROM t WHERE id = 0")
     [location] = sql("SELECT metadata_location FROM system.tables WHERE name = 't'")
     assert location.startswith(f"{cloud.warehouse}/default/t-")
-    ids = StaticTable.from_metadata(location, cloud.reader).scan(selected_fields=("id",)).to_arrow()["id"]
-    assert sorted(ids.to_pylist()) == list(range(1, 9002))
+    assert read_ids(location, cloud.reader) == list(range(1, 9002))
 
 
 def test_roles_are_assumed_on_top_of_the_identity(cloud):

@@ -162,6 +162,9 @@ impl WebClient {
                 let error = Error::denied(format!("{place} denied access to '{name}' ({status})"));
                 if self.label.keys.is_empty() { error } else { error.hint(self.label.keys_hint()) }
             }
+            StatusCode::PROXY_AUTHENTICATION_REQUIRED if let Some(hint) = connection_hint("") => {
+                Error::denied(format!("cannot reach {place}: the proxy requires authentication")).hint(hint)
+            }
             StatusCode::PRECONDITION_FAILED | StatusCode::RANGE_NOT_SATISFIABLE => changed(name),
             _ => Error::storage(format!("{place} returned {status} for '{name}'")),
         }

@@ -191,6 +191,9 @@ impl Source {
         }
         let cause = root_cause(error);
         match status_of(error) {
+            Some(407) if let Some(hint) = connection_hint(&cause) => {
+                Error::denied(self.failed(place, "the proxy requires authentication")).hint(hint)
+            }
             Some(status @ 400..=499) => {
                 let cause = format!("the request was rejected with status {status}{}", code_of(&cause));
                 Error::denied(self.failed(place, &cause)).hint(self.hint)

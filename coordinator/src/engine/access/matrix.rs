@@ -517,7 +517,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 93, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 94, "a statement with a new number has no example");
 }
 
 #[test]
