@@ -108,7 +108,7 @@ async fn a_role_that_is_refused_is_told_without_secrets() {
 
     let mut alone = role_spec(address, "x");
     alone.params.remove("role_arn");
-    assert!(Store::build(&alone).unwrap_err().to_string().contains("EXTERNAL_ID requires ROLE_ARN"));
+    assert!(Store::build(&alone).unwrap_err().to_string().contains("EXTERNAL_ID needs ROLE_ARN"));
 }
 
 #[tokio::test]
