@@ -1,9 +1,10 @@
 //! Server configuration files. Flags and `STEVEDORE_*` variables override their values.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 use stevedore_types::{Error, Result};
 
 /// Reads a TOML file.
@@ -13,7 +14,29 @@ use stevedore_types::{Error, Result};
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Error::from(e).context(format!("configuration file '{}'", path.display())))?;
-    toml::from_str(&text).map_err(|e| Error::invalid(format!("configuration file '{}': {e}", path.display())))
+    // The library's own message quotes the line, which may contain a secret.
+    toml::from_str(&text).map_err(|e: toml::de::Error| {
+        let before = e.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        let (above, line) =
+            before.rsplit_once('\n').map_or((0, before), |(above, line)| (above.split('\n').count(), line));
+        let key = line.split_once('=').map(|(key, _)| format!(", key {}", key.trim())).unwrap_or_default();
+        Error::invalid(format!(
+            "configuration file '{}', line {}{key}: {}",
+            path.display(),
+            above + 1,
+            e.message()
+        ))
+    })
+}
+
+/// Also accepts `true` and `false` without quotes.
+fn options<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let text = |(key, value)| match value {
+        toml::Value::String(text) => Ok((key, text)),
+        toml::Value::Boolean(on) => Ok((key, on.to_string())),
+        _ => Err(serde::de::Error::custom(format!("the option {key} must be a string, true or false"))),
+    };
+    BTreeMap::<String, toml::Value>::deserialize(deserializer)?.into_iter().map(text).collect()
 }
 
 /// A `[[peers]]` entry: one coordinator of the group.
@@ -107,7 +130,8 @@ pub struct CoordinatorFile {
     /// The location of table data.
     pub warehouse: Option<String>,
     /// Connection parameters of the warehouse.
-    pub warehouse_options: std::collections::BTreeMap<String, String>,
+    #[serde(deserialize_with = "options")]
+    pub warehouse_options: BTreeMap<String, String>,
     /// Local directories that stages may access.
     pub allow_fs: Vec<PathBuf>,
     /// Whether stages may access private addresses.

@@ -3,7 +3,7 @@
 //! It runs the same code as a cluster; this module only chooses the ports. Only one process at a time may use a data directory.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,6 +101,10 @@ impl InstanceConfig {
     }
 }
 
+/// The file in the data directory that names a warehouse elsewhere. Without it, omitting `--warehouse` would split the tables
+/// between two places.
+const WAREHOUSE_RECORD: &str = "warehouse-url";
+
 /// A running instance.
 pub struct Instance {
     /// The bound address of the client port.
@@ -126,6 +130,15 @@ impl Instance {
         warehouse_options: Vec<(String, String)>,
         metrics: Metrics,
     ) -> Result<Self> {
+        let record = config.data_dir.join(WAREHOUSE_RECORD);
+        let warehouse = config.warehouse.clone();
+        if let (None, Ok(known)) = (&warehouse, std::fs::read_to_string(&record)) {
+            return Err(Error::invalid(format!(
+                "the tables of '{}' are in '{known}'",
+                config.data_dir.display()
+            ))
+            .hint(format!("add --warehouse {known}, or delete '{}' if they have moved", record.display())));
+        }
         let shutdown = CancellationToken::new();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let node_id = NodeId(1);
@@ -185,6 +198,9 @@ impl Instance {
         )
         .await?;
         coordinator.ready(READY_WITHIN).await?;
+        if let Some(url) = warehouse.filter(|url| Path::new(url) != config.data_dir.join("warehouse")) {
+            std::fs::write(record, url)?;
+        }
         let worker = Worker::bind(WorkerConfig {
             id: "local".to_owned(),
             coordinators: vec![format!("http://{}", coordinator.cluster_address)],

@@ -559,7 +559,9 @@ async fn found_cluster(
                     return Ok::<(), Error>(());
                 }
                 if let Some(witness) = witness.filter(|said| said.founder != replica.handle().incarnation()) {
-                    witness.give_way(warehouse, config.takes_over_warehouse).await?;
+                    // `stevedore local` may replace an earlier data directory of its own, but never a cluster.
+                    let is_allowed = config.takes_over_warehouse && witness.cluster_id == config.cluster_id;
+                    witness.give_way(warehouse, is_allowed).await?;
                 }
                 let command = Command::Bootstrap { cluster_id: config.cluster_id.clone() };
                 match replica.propose(command).await {

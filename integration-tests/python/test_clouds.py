@@ -179,7 +179,9 @@ import json, sys
 from pyiceberg.table import StaticTable
 table = StaticTable.from_metadata(sys.argv[1], json.loads(sys.argv[2]))
 print(sorted(table.scan(selected_fields=("id",)).to_arrow()["id"].to_pylist()))"""
-    return json.loads(subprocess.check_output([sys.executable, "-c", program, location, json.dumps(properties)], timeout=90))
+    return json.loads(
+        subprocess.check_output([sys.executable, "-c", program, location, json.dumps(properties)], timeout=90)
+    )
 
 
 def machines(*subjects):
@@ -421,6 +423,48 @@ def test_doctor_passes_and_names_a_missing_permission(cloud):
     permission = {"s3": "s3:DeleteObject", "gcs": "storage.objects.delete", "azblob": "Blob Data Contributor"}
     code, checks = cloud.doctor()
     assert code == 1 and checks["delete"].startswith("FAILED") and permission[cloud.kind] in checks["delete"]
+
+
+@pytest.mark.parametrize(
+    ("cloud", "variable"), [("irsa", "AWS_ROLE_ARN"), ("aks", "AZURE_TENANT_ID")], indirect=["cloud"]
+)
+def test_an_incomplete_workload_identity_does_not_fall_back_to_the_node(cloud, variable):
+    del cloud.environment[variable]
+    code, checks = cloud.doctor()
+    assert code == 1 and f"{variable} is not" in checks["warehouse"] and not cloud.tokens.issued
+
+
+def test_a_data_directory_remembers_its_warehouse_and_leaves_that_of_a_cluster_alone(cloud):
+    def sql(directory, *arguments):
+        return cloud.command("sql", f"--data-dir={cloud.folder / directory}", *arguments, "-e", "SELECT 1")
+
+    assert sql("a", f"--warehouse={cloud.warehouse}").returncode == 0
+    assert f"add --warehouse {cloud.warehouse}" in sql("a").stderr
+    cloud.store(f"{cloud.prefix}/tables/_stevedore/cluster.json", b'{"cluster_id": "production", "founder": "f"}')
+    assert "belongs to cluster 'production'" in sql("b", f"--warehouse={cloud.warehouse}").stderr
+    assert "--cluster-id production" in cloud.doctor()[1]["owner"]
+
+
+def test_an_error_in_a_configuration_file_names_its_line_and_no_value(cloud):
+    config = cloud.folder / "coordinator.toml"
+    config.write_text("[warehouse_options]\nuse_machine_identity = true\nsecret_access_key = hush\n")
+    refusal = cloud.command("doctor", f"--config={config}").stderr
+    assert "line 3, key secret_access_key" in refusal and "hush" not in refusal, refusal
+    config.write_text("[warehouse_options]\nuse_machine_identity = true\n")
+    assert cloud.doctor(f"--config={config}")[0] == 0
+
+
+def test_a_new_url_needs_the_privileges_of_the_identity_only_if_the_stage_uses_it(cloud):
+    server, keys = cloud.server(), "ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b'"
+    Http(server).data("CREATE USER ada IDENTIFIED BY 'a long password' WITH DEFAULT_ROLE = 'account_admin'")
+    ada, bob = Http(server, ("ada", "a long password")), Http(server, ("bob", "a long password"))
+    ada.data("CREATE USER bob IDENTIFIED BY 'a long password'")
+    for name, options in (("with_keys", keys), ("keyless", "")):
+        ada.data(f"CREATE STAGE {name} {cloud.location(options, url='URL = {}')}")
+        ada.data(f"GRANT OWNERSHIP ON STAGE {name} TO bob")
+    bob.data("ALTER STAGE with_keys SET URL = 's3://other/'")
+    refusal = bob.pages_from(bob.start("ALTER STAGE keyless SET URL = 's3://other/'"))[-1]["error"]
+    assert "own permissions" in refusal["message"]
 
 
 def test_doctor_finds_a_wrong_clock_and_a_store_without_conditional_writes(cloud):

@@ -76,7 +76,7 @@ impl Warehouse {
         if AzureUri::has_scheme(root) {
             Ok(StorageType::Azblob)
         } else {
-            Ok(Location::parse_root(root)?.storage_type())
+            Ok(Location::parse_root(root).map_err(with_schemes)?.storage_type())
         }
     }
 
@@ -87,7 +87,7 @@ impl Warehouse {
     ) -> Result<StorageSpec> {
         let mut location = match AzureUri::has_scheme(root) {
             true => azure_location(root, &mut params)?,
-            false => Location::parse_root(root)?,
+            false => Location::parse_root(root).map_err(with_schemes)?,
         };
         let mut policy = StoragePolicy { allow_private_network: true, ..StoragePolicy::default() };
         if location.storage_type() == StorageType::Fs {
@@ -164,6 +164,10 @@ impl Warehouse {
     pub fn stage_spec(&self, stage: impl std::fmt::Display) -> Result<StorageSpec> {
         Ok(self.spec.at(self.spec.root.internal_stage(&stage.to_string())?))
     }
+}
+
+fn with_schemes(error: Error) -> Error {
+    error.hint("a warehouse is an absolute path, or an s3://, gs:// or abfss:// URL")
 }
 
 /// Moves the account of an `abfss://` URL to the parameters.

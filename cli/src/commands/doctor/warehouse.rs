@@ -81,7 +81,13 @@ pub(super) async fn check(report: &mut Report, config: &CoordinatorConfig) {
     }
     if can_read {
         let owner = ClusterMarker::read(store).await.and_then(|marker| match marker {
-            Some(marker) if marker.cluster_id != config.cluster_id => Err(marker.refusal(store)),
+            Some(marker) if marker.cluster_id != config.cluster_id => {
+                Err(Error::conflict(format!("the warehouse belongs to cluster '{}'", marker.cluster_id))
+                    .hint(format!(
+                        "to check that cluster, add --cluster-id {}; a new one needs another warehouse",
+                        marker.cluster_id
+                    )))
+            }
             Some(marker) => Ok(format!("cluster '{}'", marker.cluster_id)),
             None => Ok("none yet".to_owned()),
         });
@@ -109,7 +115,7 @@ fn with_permission(store: &Store, (_, [s3, google, azure]): Operation, result: R
         _ => return result,
     };
     result.map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => error.context(format!("needs {permission}")),
+        ErrorKind::PermissionDenied => Error::denied(format!("{error} (this operation needs {permission})")),
         _ => error,
     })
 }

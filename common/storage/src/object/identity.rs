@@ -251,6 +251,16 @@ impl<C: fmt::Debug + Send + Sync> CredentialProvider for Explaining<C> {
     }
 }
 
+/// The library would skip a workload identity that lacks a variable, and sign in as the node.
+fn require_companions(name: &str, companions: &[&str]) -> Result<()> {
+    match companions.iter().find(|companion| variable(&[companion]).is_none()) {
+        Some(missing) if variable(&[name]).is_some() => {
+            Err(Error::invalid(format!("{name} is set, but {missing} is not")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// `sts` is the endpoint for web identity tokens.
 pub(super) fn aws(sts: &Url, label: &StoreLabel) -> Result<AwsCredentialProvider> {
     let source = Source::of_machine(StorageType::S3);
@@ -260,6 +270,7 @@ pub(super) fn aws(sts: &Url, label: &StoreLabel) -> Result<AwsCredentialProvider
     if source.name == INSTANCE_PROFILE && is_disabled {
         return Err(denied("AWS_EC2_METADATA_DISABLED is set"));
     }
+    require_companions("AWS_WEB_IDENTITY_TOKEN_FILE", &["AWS_ROLE_ARN"])?;
     let mut builder = AmazonS3Builder::from_env()
         .with_bucket_name(NO_BUCKET)
         .with_config(AmazonS3ConfigKey::StsEndpoint, sts.as_str())
@@ -273,6 +284,7 @@ pub(super) fn aws(sts: &Url, label: &StoreLabel) -> Result<AwsCredentialProvider
 }
 
 pub(super) fn azure(label: &StoreLabel) -> Result<AzureCredentialProvider> {
+    require_companions("AZURE_FEDERATED_TOKEN_FILE", &["AZURE_CLIENT_ID", "AZURE_TENANT_ID"])?;
     type Setter = fn(MicrosoftAzureBuilder, String) -> MicrosoftAzureBuilder;
     let settings: [(&[&str], Setter); 6] = [
         (&["AZURE_CLIENT_ID"], MicrosoftAzureBuilder::with_client_id),

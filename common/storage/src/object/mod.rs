@@ -309,7 +309,7 @@ impl Backend for ObjectBackend {
             }
             Signing::NoKey => {
                 return Err(Error::not_supported(format!("PRESIGN in {place} without a signing key"))
-                    .hint(self.label.keys_hint()));
+                    .hint("use a connection with access keys, ACCOUNT_KEY on Azure, or CREDENTIAL on GCS"));
             }
             Signing::OnlyFor(host) => {
                 return Err(Error::not_supported(format!("PRESIGN in {place}: URLs are signed for {host}"))

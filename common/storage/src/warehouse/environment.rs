@@ -67,7 +67,10 @@ fn add_azure_keys(spec: &mut StorageSpec) {
 fn add_google_key(spec: &mut StorageSpec) -> Result<()> {
     let key = match (variable(&["GOOGLE_SERVICE_ACCOUNT_KEY"]), variable(&["GOOGLE_APPLICATION_CREDENTIALS"]))
     {
-        (Some(key), _) => Some(key),
+        (Some(key), _) if key.trim_start().starts_with('{') => Some(key),
+        (Some(_), _) => {
+            return Err(Error::invalid("GOOGLE_SERVICE_ACCOUNT_KEY must contain the JSON of a key file"));
+        }
         (None, Some(path)) => {
             let failed =
                 |e| Error::from(e).context(format!("file '{path}' of GOOGLE_APPLICATION_CREDENTIALS"));

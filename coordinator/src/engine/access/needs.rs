@@ -179,10 +179,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 Some(ConnectionSpec::Inline(_)) | None => {}
             }
             if let Some(url) = &alter.url {
-                // The statement checks again once it knows the stage's options.
-                let wants_identity = alter.connection.is_none() && is_s3(url);
+                // The statement checks the use of the machine's identity, once it knows the stage's options.
                 for privilege in [P::Read, P::Write] {
-                    needs.0.push(Need::Operators { url: url.clone(), wants_identity, privilege });
+                    needs.0.push(Need::Operators { url: url.clone(), wants_identity: false, privilege });
                 }
             }
         }

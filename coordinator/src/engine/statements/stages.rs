@@ -11,7 +11,6 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
-use stevedore_types::connection_options::USE_MACHINE_IDENTITY;
 use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
@@ -182,11 +181,13 @@ impl Engine {
             source = Some(new_source);
         }
         if let (Some(url), Some(source)) = (&url, &source) {
-            if let (Some(_), StageSource::Inline { params, .. }) = (&alter.url, source)
-                && params.get(USE_MACHINE_IDENTITY).is_some_and(|on| on == "true")
-            {
-                let (storage_type, params) = (StorageType::of_uri(url)?, params.clone());
-                let options = ConnectionOptions { storage_type, params, secrets: BTreeMap::new() };
+            if let (Some(_), StageSource::Inline { params, secrets, .. }) = (&alter.url, source) {
+                let secrets = self.stores.open_all(&stage_owner(&alter.name), secrets)?;
+                let options = ConnectionOptions {
+                    storage_type: StorageType::of_uri(url)?,
+                    params: params.clone(),
+                    secrets,
+                };
                 self.require_access(handle, url, options).await?;
             }
             self.stores.check_source(&*view, &alter.name, url, source)?;

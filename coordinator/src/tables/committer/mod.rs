@@ -266,7 +266,10 @@ fn failed(what: &str, error: iceberg::Error) -> Error {
     let error = match error.kind() {
         iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),
         iceberg::ErrorKind::FeatureUnsupported => Error::not_supported(format!("{error}")),
-        _ => Error::storage(format!("iceberg: {error}")).retryable(true),
+        _ => match std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>()) {
+            Some(own) => Error::storage(own.to_string()).retryable(true),
+            None => Error::storage(format!("iceberg: {error}")).retryable(true),
+        },
     };
     error.context(what)
 }

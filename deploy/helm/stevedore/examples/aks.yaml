@@ -8,7 +8,7 @@ podLabels:
 coordinators:
   storage: {class: managed-csi-premium}
   config:
-    allow_ambient_credentials: true     # stages may use the identity too
+    allow_ambient_credentials: true     # lets stages use this identity; see docs/operator/security.md
 
 image:
   repository: registry.example.com/stevedore

@@ -8,7 +8,7 @@ serviceAccountAnnotations:
 coordinators:
   storage: {class: gp3}
   config:
-    allow_ambient_credentials: true     # stages may use the role too
+    allow_ambient_credentials: true     # lets stages use this identity; see docs/operator/security.md
 
 image:
   repository: registry.example.com/stevedore

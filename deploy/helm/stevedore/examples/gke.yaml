@@ -7,7 +7,7 @@ serviceAccountAnnotations:
 coordinators:
   storage: {class: premium-rwo}
   config:
-    allow_ambient_credentials: true     # stages may use the identity too
+    allow_ambient_credentials: true     # lets stages use this identity; see docs/operator/security.md
 
 image:
   repository: registry.example.com/stevedore
