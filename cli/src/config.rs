@@ -144,6 +144,10 @@ pub struct CoordinatorFile {
     pub no_proxy: Vec<String>,
     /// Additional CAs for stores, token services and webhooks (PEM).
     pub ca_bundle: Option<PathBuf>,
+    /// Whether the Iceberg REST catalog gives clients temporary credentials.
+    pub vend_credentials: Option<bool>,
+    /// The role that is assumed for them on S3.
+    pub vending_role_arn: Option<String>,
     /// 32 bytes in base64. During a rotation, several keys, newest first.
     pub sealing_key: Option<String>,
     /// A shell command that prints the keys, instead of `sealing_key`.

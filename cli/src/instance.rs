@@ -122,12 +122,13 @@ impl Instance {
     /// # Errors
     /// Fails if the data directory or a port cannot be used.
     pub async fn start(config: InstanceConfig, metrics: Metrics) -> Result<Self> {
-        Self::start_with(config, Vec::new(), metrics).await
+        Self::start_with(config, Vec::new(), StartOptions::default(), metrics).await
     }
 
     pub(crate) async fn start_with(
         config: InstanceConfig,
         warehouse_options: Vec<(String, String)>,
+        mut options: StartOptions,
         metrics: Metrics,
     ) -> Result<Self> {
         let record = config.data_dir.join(WAREHOUSE_RECORD);
@@ -152,7 +153,6 @@ impl Instance {
             .collect::<Result<Vec<_>>>()?;
         // Other local users can reach loopback too, and workers receive credentials, so the cluster port needs a token.
         let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
-        let mut options = StartOptions::default();
         options.cluster_token = Some(token.clone());
         let coordinator = Coordinator::start_with_options(
             CoordinatorConfig {

@@ -22,6 +22,7 @@ use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_status::Dialer;
 use stevedore_status::port::{Incoming, only, tls_interceptor};
+use stevedore_storage::CredentialVendor;
 use stevedore_storage::StoragePolicy;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::secret::Secret;
@@ -87,6 +88,10 @@ pub struct StartOptions {
     /// The token that each call to the cluster port must present. Only for a single coordinator, since coordinators do not send
     /// it.
     pub cluster_token: Option<Secret<String>>,
+    /// Whether the Iceberg REST catalog gives clients temporary credentials for table files.
+    pub vends_credentials: bool,
+    /// The role that is assumed for them on S3.
+    pub vending_role_arn: Option<String>,
 }
 
 /// A running coordinator.
@@ -213,6 +218,8 @@ impl Coordinator {
         let measuring = shutdown
             .clone()
             .run_until_cancelled_owned(crate::jobs::progress::measure(live.clone(), metrics.clone()));
+        let vendor = || CredentialVendor::new(stores.warehouse(), options.vending_role_arn.clone());
+        let vendor = options.vends_credentials.then(vendor).transpose()?;
         let context = Context {
             replica: replica.clone(),
             stores: stores.clone(),
@@ -402,8 +409,13 @@ impl Coordinator {
         let http_address = match config.http_listen {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
+                let catalog =
+                    crate::api::iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
                 let sql = databend::routes(engine.clone(), authenticator, &config, closing.clone());
-                let routes = http_port::routes(readiness.probes(&replica), metrics).merge(scaling).merge(sql);
+                let routes = http_port::routes(readiness.probes(&replica), metrics)
+                    .merge(scaling)
+                    .merge(sql)
+                    .merge(catalog);
                 Some(http_port::serve(listen, config.tls.clone(), routes, closing.clone()).await?)
             }
             None => None,

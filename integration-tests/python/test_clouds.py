@@ -76,7 +76,8 @@ class Cloud:
         self.subject, self.kind, self.folder, self.stack = subject, CLOUDS[subject], folder, stack
         self.prefix, self.rule = folder.name, lambda _: None
         self.tokens = cloud_mocks.TokenService()
-        self.token_url = stack.enter_context(serving(self.tokens)).url
+        self.token_service = stack.enter_context(serving(self.tokens))
+        self.token_url = self.token_service.url
         self.token_file = folder / "token"
         self.token_file.write_text(POD_TOKEN)
         self.gateway = stack.enter_context(serving(self.respond))
@@ -172,16 +173,18 @@ def cloud(request, tmp_path_factory, monkeypatch):
         assert not [secret for secret in secrets if secret in text]
 
 
+def run_python(program, *arguments):
+    """For PyIceberg, because PyArrow holds the interpreter lock while it waits for a mock in this process."""
+    return subprocess.check_output([sys.executable, "-c", program, *arguments], timeout=90)
+
+
 def read_ids(location, properties):
-    """Runs PyIceberg in another process, because PyArrow holds the interpreter lock while it waits for the GCS mock."""
     program = """
 import json, sys
 from pyiceberg.table import StaticTable
 table = StaticTable.from_metadata(sys.argv[1], json.loads(sys.argv[2]))
 print(sorted(table.scan(selected_fields=("id",)).to_arrow()["id"].to_pylist()))"""
-    return json.loads(
-        subprocess.check_output([sys.executable, "-c", program, location, json.dumps(properties)], timeout=90)
-    )
+    return json.loads(run_python(program, location, json.dumps(properties)))
 
 
 def machines(*subjects):

@@ -20,6 +20,7 @@ use super::issuer::IssuerArgs;
 use super::network::{NetworkArgs, WarehouseOptionArgs};
 use super::sealing_key::SealingKeyArgs;
 use super::tls::{ClusterTlsArgs, scheme};
+use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics, required, seconds, stop_pause};
 use crate::config::{CoordinatorFile, read};
 
@@ -71,6 +72,8 @@ pub(super) struct CoordinatorArgs {
     warehouse_options: WarehouseOptionArgs,
     #[command(flatten)]
     network: NetworkArgs,
+    #[command(flatten)]
+    vending: VendingArgs,
     /// A local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", env = "STEVEDORE_ALLOW_FS", value_delimiter = ',')]
     allow_fs: Vec<PathBuf>,
@@ -277,6 +280,8 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
     let mut options = StartOptions::default();
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
+    let file = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
+    args.vending.clone().apply(&file, &mut options)?;
     let config = assemble(args).await?;
     let scheme = scheme(config.tls.as_ref());
     let shutdown = CancellationToken::new();

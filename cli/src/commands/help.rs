@@ -69,6 +69,7 @@ const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
 const SERVER_HEADINGS: &[(&str, &[&str])] = &[
     ("TLS", &["tls-", "insecure"]),
     ("Outgoing connections", &["proxy", "no-proxy", "ca-bundle"]),
+    ("Iceberg REST catalog", &["vend"]),
     ("Single sign-on", &["issuer"]),
     ("Audit log", &["audit"]),
     ("File limits", &["max-"]),

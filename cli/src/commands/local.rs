@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use stevedore_coordinator::config::Scheduling;
+use stevedore_coordinator::node::StartOptions;
 use stevedore_types::Result;
 
 use super::account::password_in;
@@ -12,6 +13,7 @@ use super::issuer::IssuerArgs;
 use super::limits::LimitArgs;
 use super::network::{NetworkArgs, WarehouseOptionArgs};
 use super::tls::{TlsArgs, scheme};
+use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
 use crate::instance::{INSTANCE_SHARE, Instance, InstanceConfig, default_memory};
@@ -40,6 +42,8 @@ pub(super) struct LocalArgs {
     warehouse_options: WarehouseOptionArgs,
     #[command(flatten)]
     network: NetworkArgs,
+    #[command(flatten)]
+    vending: VendingArgs,
     /// Allow URLs with loopback and private network addresses.
     #[arg(long, env = "STEVEDORE_ALLOW_PRIVATE_NETWORK")]
     allow_private_network: bool,
@@ -65,9 +69,20 @@ pub(super) struct LocalArgs {
     limits: LimitArgs,
 }
 
+/// How to attach other engines to a server without users.
+fn catalog_lines(url: &str) -> String {
+    format!(
+        "Iceberg REST catalog: {url}\n  \
+         DuckDB:    ATTACH 'stevedore' AS stevedore (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none');\n  \
+         PyIceberg: pyiceberg.catalog.load_catalog('stevedore', uri='{url}')\n"
+    )
+}
+
 pub(super) async fn run(args: LocalArgs) -> Result<()> {
     args.network.install(NetworkArgs::default())?;
     let warehouse_options = args.warehouse_options.over(Default::default())?;
+    let mut options = StartOptions::default();
+    args.vending.apply(&CoordinatorFile::default(), &mut options)?;
     let config = InstanceConfig {
         data_dir: args.data_dir,
         listen: address("--listen", &args.listen)?,
@@ -86,9 +101,13 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         scheduling: Scheduling::default(),
         audit: args.audit.or(&CoordinatorFile::default()),
     };
-    let scheme = scheme(config.tls.as_ref());
-    let mut instance = Instance::start_with(config, warehouse_options, metrics()?).await?;
+    let (scheme, has_tls) = (scheme(config.tls.as_ref()), config.tls.is_some());
+    let http_sql = config.http_sql;
+    let mut instance = Instance::start_with(config, warehouse_options, options, metrics()?).await?;
     println!("Stevedore is ready: {scheme}://{}", instance.client_address);
+    if let Some(http) = instance.http_address.filter(|http| http_sql.unwrap_or(http.ip().is_loopback())) {
+        eprint!("{}", catalog_lines(&format!("http{}://{http}/iceberg", if has_tls { "s" } else { "" })));
+    }
     tokio::select! {
         () = asked_to_stop() => instance.stop().await,
         ended = instance.ended() => ended,

@@ -22,6 +22,7 @@ mod sql;
 mod status;
 mod tls;
 mod transfer;
+mod vending;
 mod worker;
 
 use std::net::SocketAddr;

@@ -179,7 +179,7 @@ impl ServerArgs {
         network.install(NetworkArgs::default())?;
         let options =
             if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };
-        let instance = Instance::start_with(config, options, no_metrics()).await?;
+        let instance = Instance::start_with(config, options, Default::default(), no_metrics()).await?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
             Ok(client) => run(client).await,

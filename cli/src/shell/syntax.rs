@@ -11,6 +11,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/accounts",
     "guide/connections",
     "guide/file-formats",
+    "guide/iceberg-catalog",
     "guide/jobs-and-flight-sql",
     "guide/queries-and-preview",
     "guide/settings",

@@ -124,6 +124,7 @@ pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -
         Operation::Append => true,
         // Other engines may use delete files, which change the rows of data files that remain.
         Operation::Delete if summary.contains_key(JOB_ID) => true,
+        Operation::Delete if summary.get("total-delete-files").is_some_and(|count| count == "0") => true,
         Operation::Delete | Operation::Overwrite | Operation::Replace => {
             summary.get(ROW_LINEAGE).is_some_and(|kept| kept == "true")
         }
@@ -136,15 +137,64 @@ pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -
 /// # Errors
 /// The reason why the changes are not known.
 pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Result<(), LineageGap> {
+    let gap = between(metadata, from, to)?.into_iter().find(|snapshot| !is_explained(snapshot));
+    gap.map_or(Ok(()), |snapshot| Err(replaced(snapshot)))
+}
+
+/// Divides the changes after `from` up to `to` into ranges whose changes are known row by row, oldest first. The ranges omit
+/// snapshots that have no lineage but contribute no change: other engines' compactions and, if only inserted rows matter, their
+/// deletes. Rows have other identities after such a snapshot.
+///
+/// # Errors
+/// The reason why the changes are not known.
+pub fn explained_ranges(
+    metadata: &TableMetadata,
+    (from, to): (i64, i64),
+    only_inserts: bool,
+) -> std::result::Result<Vec<(i64, i64)>, LineageGap> {
+    let (mut ranges, mut start, mut previous) = (Vec::new(), from, from);
+    for snapshot in between(metadata, from, to)? {
+        if !is_explained(snapshot) {
+            match snapshot.summary().operation {
+                Operation::Replace => {}
+                Operation::Delete if only_inserts => {}
+                _ => return Err(replaced(snapshot)),
+            }
+            ranges.push((start, previous));
+            start = snapshot.snapshot_id();
+        }
+        previous = snapshot.snapshot_id();
+    }
+    ranges.push((start, to));
+    ranges.retain(|(from, to)| from != to);
+    Ok(ranges)
+}
+
+/// [`explains_rows`] for a snapshot.
+pub fn is_explained(snapshot: &SnapshotRef) -> bool {
+    explains_rows(&snapshot.summary().operation, &snapshot.summary().additional_properties)
+}
+
+fn replaced(snapshot: &SnapshotRef) -> LineageGap {
+    let operation = snapshot.summary().operation.as_str().to_owned();
+    LineageGap::Replaced { snapshot: snapshot.snapshot_id(), operation }
+}
+
+/// The snapshots after `from` up to `to`, oldest first. None if `from` is 0, since they do not matter then.
+fn between(
+    metadata: &TableMetadata,
+    from: i64,
+    to: i64,
+) -> std::result::Result<Vec<&SnapshotRef>, LineageGap> {
     if to == 0 {
         return match from {
-            0 => Ok(()),
+            0 => Ok(Vec::new()),
             from => Err(LineageGap::NotAncestor { from, to }),
         };
     }
     let mut snapshot: &SnapshotRef = metadata.snapshot_by_id(to).ok_or(LineageGap::ToGone(to))?;
     if from == 0 {
-        return Ok(());
+        return Ok(Vec::new());
     }
     if metadata.snapshot_by_id(from).is_none() {
         return Err(LineageGap::FromGone(from));
@@ -155,14 +205,8 @@ pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Res
         let parent = snapshot.parent_snapshot_id().ok_or(LineageGap::NotAncestor { from, to })?;
         snapshot = metadata.snapshot_by_id(parent).ok_or(LineageGap::BetweenGone(parent))?;
     }
-    for snapshot in between.into_iter().rev() {
-        let summary = snapshot.summary();
-        if !explains_rows(&summary.operation, &summary.additional_properties) {
-            let operation = summary.operation.as_str().to_owned();
-            return Err(LineageGap::Replaced { snapshot: snapshot.snapshot_id(), operation });
-        }
-    }
-    Ok(())
+    between.reverse();
+    Ok(between)
 }
 
 #[cfg(test)]
@@ -254,6 +298,20 @@ mod tests {
         assert_eq!(explain(&metadata, 0, 0), Ok(()));
         assert_eq!(explain(&metadata, 1, 0), Err(LineageGap::NotAncestor { from: 1, to: 0 }));
         assert_eq!(explain(&metadata, 4, 2), Err(LineageGap::NotAncestor { from: 4, to: 2 }));
+    }
+
+    #[test]
+    fn ranges_omit_what_other_engines_compact_or_delete() {
+        use Operation::{Append, Delete, Overwrite, Replace};
+        let operations = [Append, Append, Replace, Replace, Append, Delete, Append, Overwrite];
+        let metadata = table(&operations.map(|operation| (operation, &[][..])));
+        let ranges = |from, to, only_inserts| explained_ranges(&metadata, (from, to), only_inserts);
+        assert_eq!(ranges(1, 5, false), Ok(vec![(1, 2), (4, 5)]));
+        assert_eq!(ranges(2, 4, false), Ok(vec![]));
+        assert_eq!(ranges(0, 8, false), Ok(vec![(0, 8)]));
+        assert_eq!(ranges(1, 7, true), Ok(vec![(1, 2), (4, 5), (6, 7)]));
+        assert!(matches!(ranges(1, 7, false), Err(LineageGap::Replaced { snapshot: 6, .. })));
+        assert!(matches!(ranges(1, 8, true), Err(LineageGap::Replaced { snapshot: 8, .. })));
     }
 
     #[test]

@@ -52,6 +52,7 @@ use hub::HubBackend;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
+pub use object::vending::{CredentialVendor, VendedCredentials};
 use object::{ObjectBackend, Signing};
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;

@@ -154,7 +154,25 @@ impl Warehouse {
     /// Returns the location of a new table: `<root>/<database>/<table>-<uuid>`, without a trailing slash. The names are only
     /// for readability, so characters unsuitable for a path are replaced. The uuid makes the location unique.
     pub fn table_location(&self, database: &str, table: &str, uuid: Uuid) -> String {
-        format!("{}/{}/{}-{uuid}", self.root_uri(), segment(database), segment(table))
+        format!("{}/{}-{uuid}", self.database_location(database), segment(table))
+    }
+
+    /// The directory for the new tables of a database, without a trailing slash.
+    pub fn database_location(&self, database: &str) -> String {
+        format!("{}/{}", self.root_uri(), segment(database))
+    }
+
+    /// Creates the `data` directory of a table in a local warehouse, because DuckDB does not.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub async fn create_data_directory(&self, table_location: &str) -> Result<()> {
+        if self.spec.root.storage_type() == StorageType::Fs {
+            let table = self.store.path_of_uri(table_location)?;
+            tokio::fs::create_dir_all(Path::new("/").join(self.spec.root.path()).join(table).join("data"))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Returns the spec of an internal stage. Its paths are relative to the stage.

@@ -6,6 +6,7 @@ pub mod auth;
 pub mod databend;
 pub mod flight_sql;
 pub(crate) mod http;
+pub(crate) mod iceberg;
 pub mod job_service;
 pub(crate) mod ledger_service;
 pub mod probes;

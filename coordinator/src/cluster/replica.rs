@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stevedore_raft::{Event as RaftEvent, ProposeError, RaftHandle, Role};
+use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{Command, Envelope};
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
@@ -331,6 +332,9 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     | Command::Statement(StatementCommand::Run { command: inner, .. }) = command
     {
         command = inner;
+    }
+    if let Command::External(ExternalCommand::Commit { created, changed }) = command {
+        return created.len() + changed.len() > 1;
     }
     matches!(command, Command::Stream(_) | Command::Transaction(TransactionCommand::Commit { .. }))
 }

@@ -163,6 +163,7 @@ impl<'a> Class<'a> {
             | Statement::CreateTable(_)
             | Statement::DropTable { .. }
             | Statement::TruncateTable { .. }
+            | Statement::RegisterTable { .. }
             | Statement::UndropTable { .. }
             | Statement::RenameTable { .. }
             | Statement::AlterTableDropColumn { .. }

@@ -67,6 +67,9 @@ impl Engine {
                 let (database, name) = self.qualify(handle, &table);
                 self.command(handle, Command::DropTable { database, name, if_exists }).await
             }
+            Statement::RegisterTable { table, if_not_exists, metadata_location } => {
+                self.register_table(handle, &table, if_not_exists, &metadata_location).await
+            }
             Statement::UndropTable { table } => {
                 let (database, name) = self.qualify(handle, &table);
                 self.command(handle, Command::UndropTable { database, name }).await

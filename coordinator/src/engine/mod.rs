@@ -18,6 +18,7 @@ mod listing;
 mod names;
 mod parse;
 mod query;
+pub(crate) mod rest_catalog;
 mod result_columns;
 pub mod results;
 mod retries;

@@ -127,6 +127,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
         Command::View(command) => catalog::views::run(writes, command),
+        Command::External(command) => catalog::external::run(writes, command),
         Command::Stream(command) => streams::command::run(writes, command),
         Command::Task(command) => scheduled_tasks::command::run(writes, command),
         Command::Transaction(command) => transactions::command::run(writes, command),

@@ -38,6 +38,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::accounts::{AccountCommand, Grantee};
+use crate::catalog::external::ExternalCommand;
 use crate::catalog::views::{ViewChange, ViewCommand};
 use crate::catalog::{StageFormat, StageKind};
 pub use crate::changes::{
@@ -376,6 +377,8 @@ pub enum Command {
         change: LedgerChange,
     },
     View(ViewCommand),
+    /// Changes by other engines, through the Iceberg REST catalog.
+    External(ExternalCommand),
     /// Streams and their offsets.
     Stream(StreamCommand),
     /// Scheduled tasks, their runs, notification integrations.
@@ -453,6 +456,7 @@ impl Command {
             Self::TrimJobs { .. } => "trim_jobs",
             Self::ChangeLedger { .. } => "change_ledger",
             Self::View(command) => command.change.name(),
+            Self::External(command) => command.name(),
             Self::Stream(command) => command.name(),
             Self::Task(command) => command.name(),
             Self::Transaction(command) => command.name(),
@@ -472,6 +476,11 @@ impl Command {
             self,
             Self::CreateDatabase { .. }
                 | Self::CreateTable(_)
+                | Self::External(
+                    ExternalCommand::CreateDatabase { .. }
+                        | ExternalCommand::Commit { .. }
+                        | ExternalCommand::Register(_)
+                )
                 | Self::CreateConnection { .. }
                 | Self::CreateStage { .. }
                 | Self::CreateFileFormat { .. }

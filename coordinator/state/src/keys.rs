@@ -155,18 +155,30 @@ pub(crate) fn databases() -> Key {
 pub(crate) fn database(name: &str) -> Key {
     databases().text(name)
 }
+pub(crate) fn tables() -> Key {
+    Key::new(b"Ct")
+}
 pub(crate) fn table(id: TableId) -> Key {
-    Key::new(b"Ct").u64(id.0)
+    tables().u64(id.0)
+}
+pub(crate) fn database_properties(database: DatabaseId) -> Key {
+    Key::new(b"Cp").u64(database.0)
+}
+pub(crate) fn all_table_names() -> Key {
+    Key::new(b"Cn")
+}
+pub(crate) fn all_dropped_tables() -> Key {
+    Key::new(b"Cx")
 }
 pub(crate) fn table_names(database: DatabaseId) -> Key {
-    Key::new(b"Cn").u64(database.0)
+    all_table_names().u64(database.0)
 }
 pub(crate) fn table_name(database: DatabaseId, name: &str) -> Key {
     table_names(database).text(name)
 }
 /// Dropped tables with a given name, most recently created first.
 pub(crate) fn dropped_tables(database: DatabaseId, name: &str) -> Key {
-    Key::new(b"Cx").u64(database.0).text(name).end()
+    all_dropped_tables().u64(database.0).text(name).end()
 }
 pub(crate) fn view(id: ViewId) -> Key {
     Key::new(b"Cv").u64(id.0)

@@ -34,6 +34,8 @@ const MIN_LEFT: Duration = Duration::from_secs(300);
 pub(super) struct Role {
     pub(super) arn: String,
     pub(super) external_id: Option<Secret<String>>,
+    /// A session policy, which restricts the role's permissions.
+    pub(super) policy: Option<String>,
 }
 
 impl Role {
@@ -46,6 +48,9 @@ impl Role {
             .append_pair("RoleSessionName", "stevedore");
         if let Some(id) = &self.external_id {
             form.append_pair("ExternalId", id.expose());
+        }
+        if let Some(policy) = &self.policy {
+            form.append_pair("Policy", policy);
         }
         form.finish()
     }
@@ -79,7 +84,7 @@ impl AssumedRole {
         Ok(Self { client, endpoint, region: region.to_owned(), base, role, current: Mutex::new(None) })
     }
 
-    async fn assume(&self) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
+    pub(super) async fn assume(&self) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
         let place = self.endpoint.as_str().trim_end_matches('/');
         let body = self.role.request_body();
         let (started, mut attempts) = (Instant::now(), Attempts::default());

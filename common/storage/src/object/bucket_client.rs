@@ -9,7 +9,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, DATE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::azure::{AzureAuthorizer, AzureCredentialProvider};
-use object_store::client::{HttpClient, HttpErrorKind, HttpRequest, HttpRequestBody};
+use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody};
 use object_store::gcp::GcpCredentialProvider;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
@@ -41,6 +41,10 @@ struct Response {
     status: StatusCode,
     headers: HeaderMap,
     body: String,
+}
+
+fn transport_error(error: HttpError) -> object_store::Error {
+    object_store::Error::Generic { store: "http", source: Box::new(error) }
 }
 
 impl BucketClient {
@@ -88,6 +92,29 @@ impl BucketClient {
         Ok(date.and_then(|date| DateTime::parse_from_rfc2822(date).ok()).map(|date| date.to_utc()))
     }
 
+    /// Sends a request for temporary credentials, once. Returns the status and body of the response.
+    pub(super) async fn post(
+        &self,
+        request: http::request::Builder,
+        body: String,
+        is_signed: bool,
+    ) -> Result<(StatusCode, String)> {
+        let request = request.header(CONTENT_LENGTH, body.len()).body(body.into());
+        let mut request = request.map_err(|e| Error::internal(format!("cannot build a request: {e}")))?;
+        if is_signed {
+            self.label.ok(self.authorize(&mut request).await, "")?;
+        }
+        let response = self.execute(request).await;
+        let response = self.label.ok(response.map_err(transport_error), "")?;
+        Ok((response.status, response.body))
+    }
+
+    async fn execute(&self, request: HttpRequest) -> Result<Response, HttpError> {
+        let (head, body) = self.client.execute(request).await?.into_parts();
+        let body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
+        Ok(Response { status: head.status, headers: head.headers, body })
+    }
+
     async fn send_delete(&self, path: &str, query: &str) -> Result<()> {
         let target = format!("/{}{query}", utf8_percent_encode(path, &PATH));
         let response = self.send(Method::DELETE, &target, path).await?;
@@ -117,16 +144,7 @@ impl BucketClient {
                 .body(HttpRequestBody::empty())
                 .map_err(|e| Error::invalid(format!("'{path}' cannot be used in a request: {e}")))?;
             self.label.ok(self.authorize(&mut request).await, path)?;
-            let sent = async {
-                let (head, body) = self.client.execute(request).await?.into_parts();
-                let body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
-                Ok::<_, object_store::client::HttpError>(Response {
-                    status: head.status,
-                    headers: head.headers,
-                    body,
-                })
-            };
-            let sent = sent.await;
+            let sent = self.execute(request).await;
             let is_transient = match &sent {
                 Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
                 // The client has already exhausted its retries for errors of this kind.
@@ -134,10 +152,7 @@ impl BucketClient {
             };
             match attempts.pause(Failure::Broken, started.elapsed()).filter(|_| is_transient) {
                 Some(pause) => tokio::time::sleep(pause).await,
-                None => {
-                    let failed = |e| object_store::Error::Generic { store: "http", source: Box::new(e) };
-                    return self.label.ok(sent.map_err(failed), path);
-                }
+                None => return self.label.ok(sent.map_err(transport_error), path),
             }
         }
     }

@@ -12,6 +12,7 @@ mod gcs;
 pub(crate) mod identity;
 pub(crate) mod listing;
 mod s3;
+pub(crate) mod vending;
 mod writer;
 
 use std::fmt;

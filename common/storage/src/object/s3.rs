@@ -87,7 +87,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     };
     let mut assumed = None;
     if let (Some(arn), Some(base)) = (role, credentials.take_if(|_| spec.value("role_arn").is_some())) {
-        let role = Role { arn, external_id: spec.value("external_id").map(Secret::new) };
+        let role = Role { arn, external_id: spec.value("external_id").map(Secret::new), policy: None };
         let (endpoint, policy) = match own_sts {
             Some(endpoint) => (endpoint, identity::UNRESTRICTED),
             None => (sts_endpoint(endpoint.as_ref(), region)?, spec.policy.egress()),
@@ -150,7 +150,7 @@ impl RequestOptions {
 }
 
 /// Returns the AWS STS endpoint, or the store's own endpoint for S3-compatible stores, which serve both APIs there.
-fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
+pub(super) fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
     let aws = |url: &&Url| url.host_str().unwrap_or_default().contains(".amazonaws.com");
     match endpoint.filter(|url| !aws(url)) {
         Some(url) => Ok(url.clone()),

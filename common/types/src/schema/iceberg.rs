@@ -41,7 +41,10 @@ impl TableSchema {
                     name: field.name.clone(),
                     ty,
                     nullable: !field.required,
-                    default: properties.get(&default_property(field.id)).cloned(),
+                    default: properties
+                        .get(&default_property(field.id))
+                        .cloned()
+                        .or_else(|| write_default(field)),
                     comment: field.doc.clone(),
                 })
             })
@@ -204,6 +207,18 @@ fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
 }
 
 /// The SQL type of a stored primitive type when no declared type applies.
+/// The write default of a field in format version 3, as a SQL expression.
+fn write_default(field: &NestedField) -> Option<String> {
+    let json = field.write_default.clone()?.try_into_json(&field.field_type).ok()?;
+    let Some(text) = json.as_str() else {
+        return (json.is_number() || json.is_boolean()).then(|| json.to_string());
+    };
+    Some(match field.field_type.as_primitive_type()? {
+        PrimitiveType::Binary | PrimitiveType::Fixed(_) => format!("unhex('{text}')"),
+        _ => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
+    })
+}
+
 fn natural_type(primitive: &PrimitiveType) -> Result<SqlType> {
     Ok(match primitive {
         PrimitiveType::Boolean => SqlType::Boolean,

@@ -178,6 +178,12 @@ pub enum Statement {
     ShowCreateTable {
         table: ObjectRef,
     },
+    /// CREATE TABLE … FROM ICEBERG.
+    RegisterTable {
+        table: ObjectRef,
+        if_not_exists: bool,
+        metadata_location: String,
+    },
     UndropTable {
         table: ObjectRef,
     },
@@ -494,6 +500,7 @@ impl Statement {
             Self::ShowTables { .. } => "SHOW TABLES",
             Self::ShowColumns { .. } => "SHOW COLUMNS",
             Self::ShowCreateTable { .. } => "SHOW CREATE TABLE",
+            Self::RegisterTable { .. } => "CREATE TABLE FROM ICEBERG",
             Self::UndropTable { .. } => "UNDROP TABLE",
             Self::RenameTable { .. } => "RENAME TABLE",
             Self::AlterTableDropColumn { .. } => "ALTER TABLE DROP COLUMN",

@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 
-use crate::ast::{CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform, Statement};
+use crate::ast::{
+    CreateMode, CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform, Statement,
+};
 use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::{Parser, read_type, type_extent};
@@ -17,6 +19,17 @@ impl<'a> Parser<'a> {
     pub(super) fn create_table(&mut self, or_replace: bool, transient: bool) -> Result<Statement> {
         let mode = self.create_mode(or_replace)?;
         let table = self.object_ref("the name of a table")?;
+        if self.is_kw("FROM") {
+            if or_replace || transient {
+                let error = Error::not_supported("OR REPLACE and TRANSIENT with FROM ICEBERG");
+                return Err(self.at_token(error, self.peek()));
+            }
+            self.pos += 1;
+            self.expect_kw("ICEBERG")?;
+            let metadata_location = self.string("the location of a metadata file in quotes")?;
+            let if_not_exists = mode == CreateMode::IfNotExists;
+            return Ok(Statement::RegisterTable { table, if_not_exists, metadata_location });
+        }
         let mut create = CreateTable {
             table,
             mode,

@@ -37,11 +37,7 @@ pub(crate) async fn discard(body: &mut BodyDataStream) {
     let _ = timeout(DISCARD_FOR, async { while let Some(Ok(_)) = body.next().await {} }).await;
 }
 
-/// Parses a request's JSON. An empty body counts as `{}`.
-pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
-    body: Body,
-    max_bytes: usize,
-) -> Result<T, HttpError> {
+pub(crate) async fn read_bytes(body: Body, max_bytes: usize) -> Result<Vec<u8>, HttpError> {
     let (mut body, mut bytes) = (body.into_data_stream(), Vec::new());
     while let Some(piece) = next_chunk(&mut body).await? {
         if bytes.len() + piece.len() > max_bytes {
@@ -53,6 +49,15 @@ pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
         }
         bytes.extend_from_slice(&piece);
     }
+    Ok(bytes)
+}
+
+/// Parses a request's JSON. An empty body counts as `{}`.
+pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
+    body: Body,
+    max_bytes: usize,
+) -> Result<T, HttpError> {
+    let bytes = read_bytes(body, max_bytes).await?;
     let parsed =
         spawn_blocking(move || serde_json::from_slice(if bytes.is_empty() { b"{}" } else { &bytes }));
     let parsed = parsed.await.map_err(task_failed)?;

@@ -68,7 +68,7 @@ impl Version {
         let jobs: Vec<String> = self.jobs.iter().map(ToString::to_string).collect();
         let what = match (&self.transaction, jobs.is_empty()) {
             (Some(transaction), _) => format!("transaction {transaction}"),
-            (None, true) => "an ALTER or TRUNCATE statement".to_owned(),
+            (None, true) => "an ALTER or TRUNCATE statement, or another engine,".to_owned(),
             (None, false) => format!("job {}", jobs.join(", ")),
         };
         format!("it is unknown whether {what} committed at {}", super::format_time(self.updated_ms))

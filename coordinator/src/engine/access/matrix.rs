@@ -62,6 +62,7 @@ const EXAMPLES: &[&str] = &[
     "CREATE TABLE n AS SELECT * FROM t",
     "CREATE OR REPLACE TABLE t AS SELECT 1",
     "DROP TABLE t",
+    "CREATE TABLE n FROM ICEBERG 'm.json'",
     "UNDROP TABLE n",
     "TRUNCATE TABLE t",
     "RENAME TABLE t TO n",
@@ -259,6 +260,7 @@ fn number(statement: &Statement) -> usize {
         Statement::ShowCreateStage { .. } => 91,
         Statement::ShowCreateTask { .. } => 92,
         Statement::AlterConnection(_) => 93,
+        Statement::RegisterTable { .. } => 94,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -517,7 +519,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 94, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 95, "a statement with a new number has no example");
 }
 
 #[test]

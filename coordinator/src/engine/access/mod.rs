@@ -22,8 +22,8 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
-pub(crate) use self::needs::{Need, Needs, On};
-use self::needs::{is_operators, needs};
+use self::needs::is_operators;
+pub(crate) use self::needs::{Need, Needs, On, needs};
 use super::class::{Class, ResultKind};
 use super::columns::system::is_virtual_database;
 use super::core::Engine;
@@ -377,13 +377,23 @@ impl Engine {
         needs: &Needs,
         entry: &mut Entry,
     ) -> Result<StatementHandle> {
-        let rights = self.rights(&handle.who).await?;
+        self.require_of(&self.rights(&handle.who).await?, handle, needs, entry)
+    }
+
+    /// [`Engine::require`], for a caller that goes on to resolve names in the same state.
+    pub(crate) fn require_of(
+        &self,
+        rights: &Rights,
+        handle: &StatementHandle,
+        needs: &Needs,
+        entry: &mut Entry,
+    ) -> Result<StatementHandle> {
         entry.role(rights.current_role());
         if entry.is_recorded() {
-            touched::touch(entry, (&*Seen::by(&rights), handle), needs, "table");
+            touched::touch(entry, (&*Seen::by(rights), handle), needs, "table");
         }
         if !rights.is_unlimited() {
-            self.check(&rights, handle).all(needs, entry)?;
+            self.check(rights, handle).all(needs, entry)?;
         }
         Ok(StatementHandle { asked_by: rights.asked_by(), ..handle.clone() })
     }

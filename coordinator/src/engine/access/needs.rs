@@ -110,6 +110,11 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::DropTable { table, if_exists } | Statement::DropView { view: table, if_exists } => {
             needs.existing(P::Drop, On::Relation(table.clone()), *if_exists);
         }
+        Statement::RegisterTable { table, if_not_exists: _, metadata_location: _ } => {
+            needs.on(P::Create, On::DatabaseOf(table.clone()));
+            // The metadata can refer to any file in the warehouse, including those of dropped tables.
+            needs.on(P::Super, On::Everything);
+        }
         Statement::UndropTable { table } => needs.on(P::Drop, On::DatabaseOf(table.clone())),
         Statement::TruncateTable { table } => needs.relation(P::Delete, table),
         Statement::OptimizeTable { table, what: _, dry_run: _ } => needs.relation(P::Super, table),

@@ -79,8 +79,10 @@ pub(crate) fn between(
     metadata: &TableMetadata,
     from: Option<i64>,
     to: Option<i64>,
+    append_only: bool,
 ) -> std::result::Result<Vec<SnapshotRef>, String> {
-    row_lineage::explain(metadata, from.unwrap_or(0), to.unwrap_or(0)).map_err(|why| why.to_string())?;
+    row_lineage::explained_ranges(metadata, (from.unwrap_or(0), to.unwrap_or(0)), append_only)
+        .map_err(|why| why.to_string())?;
     let mut snapshots = Vec::new();
     let mut next = to.filter(|_| to != from).and_then(|id| metadata.snapshot_by_id(id));
     while let Some(snapshot) = next {
@@ -93,6 +95,9 @@ pub(crate) fn between(
 }
 
 /// The snapshot up to which a stream is read: the newest, or that of the last commit within `most` rows.
+///
+/// Another engine's compaction gives rows new identities, so changes before it cannot be combined with updates and deletes after
+/// it. Those are left for the next read.
 pub(crate) fn read_up_to(
     behind: &[SnapshotRef],
     from: Option<i64>,
@@ -101,7 +106,17 @@ pub(crate) fn read_up_to(
 ) -> Option<i64> {
     let mut rows = 0_u64;
     let mut to = from;
+    let (mut has_changes, mut has_new_identities) = (false, false);
     for snapshot in behind {
+        match snapshot.summary().operation {
+            Operation::Replace => has_new_identities |= has_changes && !row_lineage::is_explained(snapshot),
+            Operation::Delete | Operation::Overwrite
+                if has_new_identities && from.is_some() && !append_only =>
+            {
+                break;
+            }
+            _ => has_changes = true,
+        }
         rows = rows.saturating_add(Lag::of(snapshot, append_only).rows);
         if to != from && most.is_some_and(|most| rows > most) {
             break;
@@ -182,7 +197,7 @@ impl Engine {
         let database = catalog::databases(view)?.into_iter().find(|database| database.id == table.database);
         let table_on = database.map(|database| format!("{}.{}", database.name, table.name));
         let metadata = self.committer.load(&table.metadata_location).await?;
-        let behind = between(&metadata, stream.offset, table.snapshot_id);
+        let behind = between(&metadata, stream.offset, table.snapshot_id, stream.append_only);
         let is_nearly_lost =
             retention(&table.options).is_nearly_lost(&metadata, self.replica.now_ms(), stream.offset);
         let (table, metadata) = (Some(table), Some(metadata));
@@ -214,6 +229,16 @@ mod tests {
 
     fn appended(id: i64, rows: u64) -> SnapshotRef {
         snapshot(id, Operation::Append, &[("added-records", rows), ("added-data-files", 1)])
+    }
+
+    #[test]
+    fn a_read_ends_before_an_update_that_follows_another_engines_compaction() {
+        let (compacted, updated) =
+            (snapshot(3, Operation::Replace, &[]), snapshot(5, Operation::Overwrite, &[]));
+        let behind = [appended(2, 1), compacted, appended(4, 1), updated];
+        assert_eq!(read_up_to(&behind, Some(1), false, None), Some(4));
+        assert_eq!(read_up_to(&behind, Some(1), true, None), Some(5));
+        assert_eq!(read_up_to(&behind[1..], Some(2), false, None), Some(5));
     }
 
     #[test]

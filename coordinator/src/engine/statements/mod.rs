@@ -14,6 +14,7 @@ mod mutate;
 pub(crate) mod notifications;
 mod optimize;
 mod processes;
+mod register_table;
 mod remove;
 mod session;
 mod stages;

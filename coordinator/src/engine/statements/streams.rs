@@ -85,7 +85,7 @@ impl Engine {
             }
         };
         // Reject a stream that could never be read now, rather than at its first use.
-        between(&metadata, offset, table.snapshot_id).map_err(|why| {
+        between(&metadata, offset, table.snapshot_id, create.append_only).map_err(|why| {
             Error::invalid(format!("stream '{database}.{name}' cannot start at that point: {why}"))
                 .about(name.clone())
         })?;

@@ -8,6 +8,7 @@ mod replicated;
 use async_trait::async_trait;
 use iceberg::spec::TableMetadataRef;
 pub(crate) use replicated::ReplicatedCatalog;
+use stevedore_state::accounts::Grantee;
 use stevedore_state::catalog::Table;
 use stevedore_state::command::{TableChangeKind, TableCommit};
 use stevedore_state::result::CommitSummary;
@@ -77,6 +78,14 @@ pub(crate) enum Effects {
     Prepare { job: JobId, table: TableId, shape: TableChangeShape },
     /// Commits a transaction and ends its jobs. `tables` has its own versions; those that have changes are rebased.
     Transaction { id: TransactionId, tables: Vec<TableCommit> },
+    /// Records the result of another engine's commit. `tables` has one entry for each table's changes, and `owner` gets the new
+    /// ones.
+    External { statement: StatementKey, attempt: u32, owner: Option<Grantee>, tables: Vec<ExternalTable> },
+}
+
+pub(crate) enum ExternalTable {
+    Created { database: String, name: String, comment: String },
+    Changed { table: Table, kind: TableChangeKind },
 }
 
 #[derive(Debug, PartialEq, Eq)]

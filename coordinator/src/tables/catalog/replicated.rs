@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use async_trait::async_trait;
 use stevedore_state::catalog::Table;
+use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{
     Command, FieldIds, GroupCommit, JobCommit, NewTable, TableChange, TableChangeKind, TableCommit,
 };
@@ -14,7 +15,10 @@ use stevedore_state::transactions::{self, JobPreparation, TransactionCommand};
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};
 
-use super::{CommitOutcome, Conflict, Effects, Receipt, Rejection, TableCatalog, TableChanges, TableVersion};
+use super::{
+    CommitOutcome, Conflict, Effects, ExternalTable, Receipt, Rejection, TableCatalog, TableChanges,
+    TableVersion,
+};
 use crate::cluster::proposal::{Proposal, unexpected};
 use crate::cluster::replica::Replica;
 use crate::tables::committer::{Committer, Prepared};
@@ -51,7 +55,7 @@ impl TableCatalog for ReplicatedCatalog<'_> {
             Err(error) => return CommitOutcome::Rejected(Rejection::Failed(error)),
         };
         let proposal = match &effects {
-            Effects::Statement { statement, attempt, .. } => {
+            Effects::Statement { statement, attempt, .. } | Effects::External { statement, attempt, .. } => {
                 self.replica.submit_statement(statement.clone(), (*attempt).into(), command).await
             }
             _ => self.replica.submit(command).await,
@@ -115,6 +119,7 @@ impl ReplicatedCatalog<'_> {
                 Effects::Job { .. }
                 | Effects::Jobs { .. }
                 | Effects::Statement { .. }
+                | Effects::External { .. }
                 | Effects::Maintenance { .. } => {
                     receipt.outdated.extend_from_slice(&prepared.outdated);
                 }
@@ -188,20 +193,12 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
             Command::CommitJobs(GroupCommit { jobs: jobs.clone(), table: version()?.table_commit(table) })
         }
         Effects::CreateTable { job, table } => {
-            let NewVersion { changes, prepared } = version()?;
             let table = NewTable {
-                database: table.database.clone(),
-                name: table.name.clone(),
-                uuid: changes.base.metadata.uuid(),
-                metadata_location: prepared.metadata_location.clone(),
-                schema_id: prepared.schema_id,
-                spec_id: prepared.spec_id,
-                comment: table.comment.clone(),
                 transient: table.transient,
                 options: table.options.clone(),
                 if_not_exists: table.if_not_exists,
                 or_replace: table.or_replace,
-                contents: prepared.contents(),
+                ..version()?.new_table(&table.database, &table.name, &table.comment)
             };
             Command::CommitJob(JobCommit { job: *job, tables: Vec::new(), new_table: Some(table) })
         }
@@ -238,10 +235,52 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
                 tables: tables.iter().map(rebased).collect(),
             })
         }
+        Effects::External { owner, tables, .. } => {
+            let command = external_command(versions, tables);
+            match owner.clone() {
+                Some(owner) => Command::Owned { owner, command: Box::new(command) },
+                None => command,
+            }
+        }
     })
 }
 
+fn external_command(versions: &[NewVersion<'_>], tables: &[ExternalTable]) -> Command {
+    let (mut created, mut changed) = (Vec::new(), Vec::new());
+    for (version, table) in versions.iter().zip(tables) {
+        match table {
+            ExternalTable::Created { database, name, comment } => {
+                created.push(version.new_table(database, name, comment));
+            }
+            ExternalTable::Changed { table, kind } => {
+                let ids = FieldIds { after: table.last_field_id, last: version.prepared.last_column_id };
+                let new_field_ids =
+                    (ids.last > version.changes.base.metadata.last_column_id()).then_some(ids);
+                changed.push(TableChange { new_field_ids, ..version.table_change(table, kind.clone()) });
+            }
+        }
+    }
+    Command::External(ExternalCommand::Commit { created, changed })
+}
+
 impl NewVersion<'_> {
+    fn new_table(&self, database: &str, name: &str, comment: &str) -> NewTable {
+        NewTable {
+            database: database.to_owned(),
+            name: name.to_owned(),
+            uuid: self.changes.base.metadata.uuid(),
+            metadata_location: self.prepared.metadata_location.clone(),
+            schema_id: self.prepared.schema_id,
+            spec_id: self.prepared.spec_id,
+            comment: comment.to_owned(),
+            transient: false,
+            options: Default::default(),
+            if_not_exists: false,
+            or_replace: false,
+            contents: self.prepared.contents(),
+        }
+    }
+
     fn table_commit(&self, table: &Table) -> TableCommit {
         TableCommit {
             table: table.id,

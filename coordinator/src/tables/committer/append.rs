@@ -79,13 +79,13 @@ impl Committer {
         let totals = self.totals(metadata).await?;
         let mut rejected = Vec::new();
         let mut fitting = Vec::new();
-        // Files that were written with the same schema share a manifest.
-        let mut by_schema: BTreeMap<i32, AddedFiles> = BTreeMap::new();
+        // Files that were written with the same schema and partition spec share a manifest.
+        let mut by_schema: BTreeMap<(i32, i32), AddedFiles> = BTreeMap::new();
         for (place, append) in appends.iter().enumerate() {
             match fit(metadata, append).await {
                 Ok((_, _, files)) => {
                     fitting.push(append);
-                    match by_schema.entry(append.schema_id) {
+                    match by_schema.entry((append.schema_id, append.spec_id)) {
                         Entry::Occupied(mut alike) => alike.get_mut().extend(files),
                         Entry::Vacant(first) => _ = first.insert(files),
                     }
@@ -118,7 +118,10 @@ impl Committer {
     ) -> Result<PendingCommit> {
         let written = added.iter().map(|manifest| manifest.manifest_path.clone()).collect();
         let mut manifests = self.live_manifests(&base.metadata).await?;
-        self.merge_beside(&base.metadata, &snapshot, &mut manifests);
+        // A merged manifest would lose the row ids that its files inherit.
+        if snapshot.row_ids.is_none() {
+            self.merge_beside(&base.metadata, &snapshot, &mut manifests);
+        }
         // Newest first, as other engines write them, so that scans find recent rows early.
         let manifests = added.into_iter().chain(manifests).collect();
         self.finish_snapshot(base, appends, snapshot, Operation::Append, change, manifests, written).await
@@ -141,12 +144,13 @@ impl Committer {
         &self,
         base: Base,
         appends: &[&Append],
-        snapshot: NewSnapshot,
+        mut snapshot: NewSnapshot,
         operation: Operation,
         change: Change,
-        manifests: Vec<ManifestFile>,
+        mut manifests: Vec<ManifestFile>,
         mut written: Vec<String>,
     ) -> Result<PendingCommit> {
+        snapshot.assign_row_ids(&mut manifests);
         let totals = change.apply(base.totals);
         let summary = snapshot.summary(operation, &change, &totals, appends);
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
@@ -196,9 +200,7 @@ async fn fit(
         false => Arc::new(apply_updates(current, None, &updates)?.metadata),
     };
     check_fits(&schema, metadata.current_schema())?;
-    if append.spec_id != metadata.default_partition_spec_id() {
-        return Err(Error::conflict("the table's partitioning changed while its rows were written"));
-    }
+    // Another engine may have changed the partitioning. Files with an earlier partition spec remain valid.
     let files = AddedFiles::check(append.data_files.clone(), &metadata, schema, append.spec_id).await?;
     Ok((metadata, updates, files))
 }

@@ -41,10 +41,12 @@ impl Committer {
         self.all_exist(files).await
     }
 
+    pub(crate) async fn exists(&self, location: &str) -> Result<bool> {
+        self.file_io.exists(location).await.map_err(|e| failed(&format!("checking {location}"), e))
+    }
+
     async fn all_exist(&self, locations: Vec<String>) -> Result<bool> {
-        let exists = |location: String| async move {
-            self.file_io.exists(&location).await.map_err(|e| failed(&format!("checking {location}"), e))
-        };
+        let exists = |location: String| async move { self.exists(&location).await };
         stream::iter(locations).map(exists).buffer_unordered(CONCURRENCY).try_all(std::future::ready).await
     }
 }

@@ -11,7 +11,7 @@ use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
 use super::sweep::file_name;
-use super::{Committer, HINT, PendingCommit, check_writable, failed};
+use super::{Committer, HINT, PendingCommit, check_writable, failed, is_own};
 
 /// A lagging stream extends the table's retention by up to this factor.
 const HELD: usize = 10;
@@ -192,8 +192,8 @@ impl Committer {
         }
         let lists = going.iter().map(|snapshot| snapshot.manifest_list().to_owned());
         Ok(ExpiredFiles {
-            metadata: lists.chain(left.into_keys()).collect(),
-            data: data.into_iter().collect(),
+            metadata: lists.chain(left.into_keys()).filter(|file| is_own(metadata, file)).collect(),
+            data: data.into_iter().filter(|file| is_own(metadata, file)).collect(),
         })
     }
 
@@ -237,7 +237,7 @@ impl Committer {
     }
 
     /// Visits the location of every live file in the manifests.
-    async fn each_file<'a>(
+    pub(super) async fn each_file<'a>(
         &'a self,
         manifests: impl IntoIterator<Item = &'a ManifestFile>,
         mut take: impl FnMut(String),

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::{Append, Committer, failed};
 
 /// The table property that names the newest record.
-const NEWEST: &str = "stevedore.loads";
+pub(super) const NEWEST: &str = "stevedore.loads";
 /// The records' subdirectory within the table's directory.
 const FOLDER: &str = "loads";
 
@@ -151,9 +151,19 @@ impl NewRecord {
                 bytes.extend_from_slice(lines);
             }
         }
+        Ok(Some(Self::with(metadata, bytes.into(), now_ms)))
+    }
+
+    /// The record of a commit that clears the load history and loads nothing.
+    pub(super) fn forgetting(metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
+        let mut lines = LineWriter::new()?;
+        lines.add(&Line::Forgotten)?;
+        Ok(Self::with(metadata, lines.finish()?, now_ms))
+    }
+
+    fn with(metadata: &TableMetadata, bytes: Bytes, now_ms: UnixMillis) -> Self {
         let name = format!("{:013}-{}", now_ms.max(0), Uuid::new_v4().simple());
-        let location = location(metadata, &name);
-        Ok(Some(Self { location, bytes: bytes.into(), property: (NEWEST.to_owned(), name) }))
+        Self { location: location(metadata, &name), bytes, property: (NEWEST.to_owned(), name) }
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use iceberg::spec::{
-    Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter, ManifestWriterBuilder,
-    PartitionSpec, Schema, SchemaRef, SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
+    FormatVersion, Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter,
+    ManifestWriterBuilder, PartitionSpec, Schema, SchemaRef, SnapshotRef, TableMetadata,
+    UNASSIGNED_SEQUENCE_NUMBER,
 };
 use stevedore_iceberg::manifest;
 use stevedore_iceberg::table_file::{TableFile, has_live_files};
@@ -91,9 +92,11 @@ impl Committer {
         let spec = manifest::spec_with_avro_names(spec)?;
         let snapshot = snapshot.map(|snapshot| snapshot.id);
         let builder = ManifestWriterBuilder::new(output, snapshot, schema.clone(), spec);
-        Ok(match content {
-            ManifestContentType::Data => builder.build_v2_data(),
-            ManifestContentType::Deletes => builder.build_v2_deletes(),
+        Ok(match (metadata.format_version(), content) {
+            (FormatVersion::V3, ManifestContentType::Data) => builder.build_v3_data(),
+            (FormatVersion::V3, ManifestContentType::Deletes) => builder.build_v3_deletes(),
+            (_, ManifestContentType::Data) => builder.build_v2_data(),
+            (_, ManifestContentType::Deletes) => builder.build_v2_deletes(),
         })
     }
 
@@ -115,8 +118,11 @@ impl Committer {
             format!("{}/metadata/snap-{}-{}.avro", metadata.location(), snapshot.id, Uuid::new_v4());
         let write = async {
             let output = self.file_io.new_output(&location)?.writer().await?;
-            let mut writer =
-                ManifestListWriter::v2(output, snapshot.id, snapshot.parent, snapshot.sequence_number);
+            let NewSnapshot { id, parent, sequence_number, row_ids, .. } = *snapshot;
+            let mut writer = match row_ids {
+                Some((first, _)) => ManifestListWriter::v3(output, id, parent, sequence_number, Some(first)),
+                None => ManifestListWriter::v2(output, id, parent, sequence_number),
+            };
             writer.add_manifests(manifests.iter().cloned())?;
             writer.close().await
         };

@@ -8,11 +8,13 @@
 //! the warehouse is unreachable.
 
 mod added;
+mod adopt;
 mod alter;
 mod append;
 mod completeness;
 mod create;
 mod evolve;
+mod external;
 mod history;
 mod live_files;
 pub mod load_record;
@@ -30,10 +32,12 @@ mod unused;
 
 use std::sync::Arc;
 
+pub(crate) use adopt::staged_location;
 pub use alter::check_column_name;
 pub use append::Append;
 pub use create::{Created, NewTable, PartitionField};
 pub use evolve::{Evolution, with_columns};
+pub(crate) use external::{ExternalCommit, ExternalPlan, Reservations};
 use futures::{StreamExt, stream};
 pub(crate) use history::last_expiry_ms;
 pub use history::{ExpiredFiles, Moment, Retention};
@@ -213,7 +217,11 @@ impl Committer {
             schema_id: metadata.current_schema_id(),
             last_column_id: metadata.last_column_id(),
             spec_id: metadata.default_partition_spec_id(),
-            outdated: expired_metadata_logs.into_iter().map(|entry| entry.metadata_file).collect(),
+            outdated: expired_metadata_logs
+                .into_iter()
+                .map(|entry| entry.metadata_file)
+                .filter(|file| is_own(&metadata, file))
+                .collect(),
             written,
             metadata_location,
         };
@@ -251,13 +259,27 @@ fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<Met
     format!("{directory}/{}", sweep::file_name(&next.to_string())).parse()
 }
 
-/// Tables of other format versions are read-only.
+/// Tables of format version 1 are read-only.
 fn check_writable(metadata: &TableMetadata) -> Result<()> {
     match metadata.format_version() {
-        FormatVersion::V2 => Ok(()),
+        FormatVersion::V2 | FormatVersion::V3 => Ok(()),
         other => Err(Error::not_supported(format!("writing Iceberg tables of format {other}"))
-            .hint("tables of format version 2 can be written")),
+            .hint("tables of format versions 2 and 3 can be written")),
     }
+}
+
+/// Rejects copying rows to new files in format version 3, which would have to preserve their row ids.
+pub(crate) fn check_rewritable(metadata: &TableMetadata) -> Result<()> {
+    if metadata.format_version() != FormatVersion::V3 {
+        return Ok(());
+    }
+    Err(Error::not_supported("DELETE, UPDATE, MERGE INTO and compaction on Iceberg format version 3")
+        .hint("run it in an engine that preserves row ids, such as Spark"))
+}
+
+/// Whether a file is in the table's directory. A registered table may refer to other files, which are never deleted.
+fn is_own(metadata: &TableMetadata, file: &str) -> bool {
+    file.strip_prefix(metadata.location().trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
 }
 
 /// Converts an error of the iceberg crate, adding what was being done. Its storage errors do not distinguish a network

@@ -58,15 +58,20 @@ pub(super) fn apply_updates(
     location: Option<&str>,
     updates: &[TableUpdate],
 ) -> Result<TableMetadataBuildResult> {
-    let build = || {
-        let adds_snapshot = updates.iter().any(|update| matches!(update, TableUpdate::AddSnapshot { .. }));
-        let builder = match adds_snapshot {
-            true => base.clone().into_builder(location.map(str::to_owned)),
-            false => next_version(base, location)?,
-        };
-        updates.iter().cloned().try_fold(builder, |builder, update| update.apply(builder))?.build()
+    build(base, location, updates).map_err(|e| failed("building table metadata", e))
+}
+
+pub(super) fn build(
+    base: &TableMetadata,
+    location: Option<&str>,
+    updates: &[TableUpdate],
+) -> iceberg::Result<TableMetadataBuildResult> {
+    let adds_snapshot = updates.iter().any(|update| matches!(update, TableUpdate::AddSnapshot { .. }));
+    let builder = match adds_snapshot {
+        true => base.clone().into_builder(location.map(str::to_owned)),
+        false => next_version(base, location)?,
     };
-    build().map_err(|e| failed("building table metadata", e))
+    updates.iter().cloned().try_fold(builder, |builder, update| update.apply(builder))?.build()
 }
 
 /// The updates that make `schema` the current one and set `properties`.

@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result};
 use super::manifests::with_content;
 use super::removal::Removal;
 use super::snapshot::NewSnapshot;
-use super::{Append, Committer, PendingCommit};
+use super::{Append, Committer, PendingCommit, check_rewritable};
 
 /// Whether the replacement files have the same rows as the files that they replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +42,7 @@ impl Committer {
         base: Option<i64>,
         rows: RewrittenRows,
     ) -> Result<PendingCommit> {
+        check_rewritable(metadata)?;
         let (table, files) = self.prepare_base(metadata, append).await?;
         let metadata = &table.metadata;
         let seen = match base {

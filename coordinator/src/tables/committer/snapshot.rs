@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use iceberg::TableUpdate;
 use iceberg::spec::{
-    DataContentType, DataFile, MAIN_BRANCH, Operation, Snapshot, Struct, Summary, TableMetadata,
-    TableMetadataBuilder,
+    DataContentType, DataFile, FormatVersion, MAIN_BRANCH, ManifestContentType, ManifestFile, Operation,
+    Snapshot, Struct, Summary, TableMetadata, TableMetadataBuilder,
 };
 use stevedore_iceberg::row_lineage::ROW_LINEAGE;
 use stevedore_types::Result;
@@ -107,6 +107,8 @@ pub(super) struct NewSnapshot {
     pub(super) id: i64,
     pub(super) parent: Option<i64>,
     pub(super) sequence_number: i64,
+    /// In format version 3: the first row id that it assigns, and how many.
+    pub(super) row_ids: Option<(u64, u64)>,
     timestamp_ms: UnixMillis,
     keeps_lineage: bool,
 }
@@ -124,6 +126,7 @@ impl NewSnapshot {
             id,
             parent: metadata.current_snapshot_id(),
             sequence_number: metadata.next_sequence_number(),
+            row_ids: (metadata.format_version() == FormatVersion::V3).then(|| (metadata.next_row_id(), 0)),
             // Leaders' clocks differ; the table's history must not run backwards.
             timestamp_ms: now_ms.max(metadata.last_updated_ms()),
             keeps_lineage: false,
@@ -133,6 +136,17 @@ impl NewSnapshot {
     /// Marks the snapshot as preserving row lineage: its files record the identity of every row that they carry over.
     pub(super) fn keeping_lineage(self) -> Self {
         Self { keeps_lineage: true, ..self }
+    }
+
+    /// Assigns row ids to the data manifests that have none: new ones, and those from before an upgrade to format version 3.
+    pub(super) fn assign_row_ids(&mut self, manifests: &mut [ManifestFile]) {
+        let Some((first, count)) = &mut self.row_ids else { return };
+        for manifest in manifests {
+            if manifest.content == ManifestContentType::Data && manifest.first_row_id.is_none() {
+                manifest.first_row_id = Some(*first + *count);
+                *count += manifest.added_rows_count.unwrap_or(0) + manifest.existing_rows_count.unwrap_or(0);
+            }
+        }
     }
 
     pub(super) fn summary(
@@ -193,8 +207,11 @@ impl NewSnapshot {
             .with_timestamp_ms(self.timestamp_ms)
             .with_manifest_list(manifest_list)
             .with_summary(summary)
-            .with_schema_id(metadata.current_schema_id())
-            .build();
+            .with_schema_id(metadata.current_schema_id());
+        let snapshot = match self.row_ids {
+            Some((first, count)) => snapshot.with_row_range(first, count).build(),
+            None => snapshot.build(),
+        };
         // Only the builder can read the retention of the branch, which its update must repeat.
         let builder = metadata.clone().into_builder(None).set_branch_snapshot(snapshot, MAIN_BRANCH)?;
         Ok(builder.set_properties(properties)?.build()?.changes)
@@ -220,6 +237,7 @@ pub(super) fn next_version(
         .with_timestamp_ms(timestamp_ms)
         .with_manifest_list("")
         .with_summary(Summary { operation: Operation::Append, additional_properties: HashMap::new() })
+        .with_row_range(metadata.next_row_id(), 0)
         .build();
     Ok(builder.add_snapshot(dated)?.remove_snapshots(&[id]))
 }

@@ -18,6 +18,7 @@ use crate::cluster::proposal::JobCreated;
 use crate::cluster::worker_directory::group_of;
 use crate::context::Context;
 use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
+use crate::tables::committer::check_rewritable;
 use crate::tables::committer::{LiveFile, options};
 use crate::tables::locks;
 
@@ -256,6 +257,7 @@ pub async fn start(
         return Ok(None);
     }
     let metadata = context.committer.load(&table.metadata_location).await?;
+    check_rewritable(&metadata)?;
     let target = RelationTarget::Table {
         table: table.id,
         metadata_location: table.metadata_location.clone(),

@@ -28,7 +28,7 @@ use self::descriptions::Description;
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::supervisor::propagate_panic;
 use crate::context::Context;
-use crate::tables::committer::{Moment, Totals, UnusedJournal, options};
+use crate::tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, options};
 
 /// How often changed tables are checked.
 const EVERY: Duration = Duration::from_secs(1);
@@ -267,6 +267,9 @@ impl TableMaintenance {
         }
         let context = self.context.clone();
         let metadata = context.committer.load(&table.metadata_location).await?;
+        if check_rewritable(&metadata).is_err() {
+            return Ok(false);
+        }
         let totals = context.committer.totals(&metadata).await?;
         seen.files = seen.files.min(totals.data_files);
         let more = totals.data_files - seen.files;

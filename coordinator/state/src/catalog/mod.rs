@@ -3,6 +3,7 @@
 //! Owns their records, the DDL commands on them, and read access. A table's record points to its current metadata file, and a
 //! commit swaps that pointer. Never stores a secret in plaintext.
 
+pub mod external;
 pub(crate) mod objects;
 mod read;
 pub(crate) mod tables;

@@ -92,6 +92,7 @@ pub(crate) fn create_database(
         }
         tables::drop_all(writes, database.id)?;
         catalog::views::drop_all(writes, database.id)?;
+        writes.delete(keys::database_properties(database.id));
     }
     let id = put_database(writes, name, comment)?;
     accounts::own(writes, Object::Database(id))?;
@@ -117,6 +118,7 @@ pub(crate) fn drop_database(
     tables::drop_all(writes, database.id)?;
     streams::define::drop_all(writes, database.id)?;
     catalog::views::drop_all(writes, database.id)?;
+    writes.delete(keys::database_properties(database.id));
     writes.delete(keys::database(name));
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })

@@ -216,6 +216,12 @@ impl Table {
     }
 }
 
+/// Whether another commit, or a load's reservation of field ids, has come before a change.
+pub(crate) fn is_stale(table: &Table, change: &TableChange) -> bool {
+    table.metadata_location != change.expected_location
+        || change.new_field_ids.is_some_and(|ids| table.last_field_id > ids.after)
+}
+
 pub(crate) fn commit(writes: &mut WriteSet<'_>, change: &TableChange) -> Outcome<CommandResult> {
     let table = catalog::table_by_id(writes.view(), change.table)?;
     let Some(mut table) = table.filter(|table| table.dropped_on_ms.is_none()) else {

@@ -7,6 +7,7 @@ use stevedore_types::file_format::FileFormat;
 use super::Command;
 use crate::accounts::{AccountCommand, NewToken, UserChange};
 use crate::catalog::StageFormat;
+use crate::catalog::external::ExternalCommand;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
 use crate::changes::{
     GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange, TableChangeKind,
@@ -127,6 +128,17 @@ impl Command {
                 }
                 | ViewChange::Rename { to: _ }
                 | ViewChange::Drop { if_exists: _ } => NEW_IN_1,
+            },
+            Self::External(command) => match command {
+                ExternalCommand::CreateDatabase { name: _, properties: _ }
+                | ExternalCommand::SetDatabaseProperties { name: _, updates: _, removals: _ }
+                | ExternalCommand::DropEmptyDatabase { name: _ }
+                | ExternalCommand::Purge { table: _ } => NEW_IN_2,
+                ExternalCommand::Commit { created, changed } => {
+                    highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
+                        .max(NEW_IN_2)
+                }
+                ExternalCommand::Register(table) => of_new_table(table).max(NEW_IN_2),
             },
             Self::Stream(command) => of_stream_command(command),
             Self::Task(command) => of_task_command(command),

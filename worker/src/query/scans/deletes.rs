@@ -1,9 +1,9 @@
-//! Row-level deletes of Iceberg v2.
+//! Row-level deletes of Iceberg.
 //!
 //! Takes the delete files of a snapshot and the data files that a scan reads. For each data file, returns its position deletes
 //! as a row selection, so that deleted rows are never decoded, and its equality deletes as key sets for a filter above the
 //! scan. Delete files apply according to Iceberg's sequence number and partition rules. Fails on delete files in formats other
-//! than Parquet.
+//! than Parquet and Puffin.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -29,6 +29,7 @@ use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
+use super::deletion_vectors;
 use super::storage_types::convert;
 use super::table_files::ParquetFiles;
 
@@ -71,6 +72,11 @@ pub(crate) async fn positions(
 ) -> Result<HashMap<String, Vec<u64>>> {
     let mut all: HashMap<String, Vec<u64>> = HashMap::new();
     for delete in deletes {
+        if delete.entry.data_file().file_format() == DataFileFormat::Puffin {
+            let (data_file, positions) = deletion_vectors::read(files, delete.entry.data_file()).await?;
+            all.entry(data_file).or_default().extend(positions);
+            continue;
+        }
         check_format(delete)?;
         let path = delete.entry.data_file().file_path();
         let batches = read_columns(files, delete, |schema| {

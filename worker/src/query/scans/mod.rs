@@ -2,6 +2,7 @@
 
 pub(super) mod compared_scan;
 pub(super) mod deletes;
+mod deletion_vectors;
 pub(super) mod extremes;
 pub(super) mod field_ids;
 pub(crate) mod file_columns;

@@ -10,6 +10,7 @@
 //! - Removed files contain the old rows. Rows that only moved are skipped by comparison with the rewritten files
 //!   (`compared_scan`), which keeps one bit per row in memory.
 //! - An append-only stream needs no comparison.
+//! - The changes before and after another engine's compaction are found separately.
 //!
 //! Never guesses: a snapshot that does not record what happened to each row fails the query.
 
@@ -56,26 +57,26 @@ pub(crate) async fn provider(
 ) -> Result<(Arc<dyn TableProvider>, Vec<(String, String)>)> {
     let location = &scan.metadata_location;
     let metadata = cache.table(&file_io, location, History::Whole).await?;
-    row_lineage::explain(&metadata, scan.from_snapshot, scan.to_snapshot).map_err(|unexplained| {
-        Error::invalid(format!("cannot determine the changes to the table: {unexplained}"))
-            .hint("recreate the stream: CREATE OR REPLACE STREAM …")
-    })?;
-    let from = metadata.snapshot_by_id(scan.from_snapshot).filter(|_| scan.from_snapshot != 0);
-    let something = scan.to_snapshot != 0 && scan.to_snapshot != scan.from_snapshot;
-    let files = match metadata.snapshot_by_id(scan.to_snapshot).filter(|_| something) {
-        Some(to) => cache
-            .changed_files(&file_io, &metadata, from, to)
-            .await
-            .context(|| "reading the changes to a table".to_owned())?,
-        None => ChangedFiles::default(),
-    };
+    let range = (scan.from_snapshot, scan.to_snapshot);
+    let ranges =
+        row_lineage::explained_ranges(&metadata, range, scan.append_only).map_err(|unexplained| {
+            Error::invalid(format!("cannot determine the changes to the table: {unexplained}"))
+                .hint("recreate the stream: CREATE OR REPLACE STREAM …")
+        })?;
+    let mut changed = Vec::new();
+    for (from, to) in ranges {
+        let from = metadata.snapshot_by_id(from).filter(|_| from != 0);
+        let Some(to) = metadata.snapshot_by_id(to) else { continue };
+        let files = cache.changed_files(&file_io, &metadata, from, to).await;
+        changed.push((from, files.context(|| "reading the changes to a table".to_owned())?));
+    }
     let table = IcebergTable::open(file_io, location, 0, Arc::clone(cache), io.clone()).await?;
     let names: Vec<String> = table.spelling().into_iter().map(|(_, name)| name).collect();
     let spelt: Vec<&str> =
         names.iter().map(String::as_str).chain(stevedore_types::schema::CHANGE_COLUMNS).collect();
     let planned = planned_names(spelt.iter().copied());
     let changes = Changes { table, names: planned.clone(), origins: Arc::clone(origins) };
-    let plan = changes.plan(&metadata, files, from, scan.append_only).map_err(|e| from_datafusion(&e))?;
+    let plan = changes.plan(&metadata, changed, scan.append_only).map_err(|e| from_datafusion(&e))?;
     let spelling = planned.into_iter().zip(spelt.into_iter().map(str::to_owned)).collect();
     Ok((Arc::new(ViewTable::new(plan, None)), spelling))
 }
@@ -89,21 +90,39 @@ struct Changes {
 }
 
 impl Changes {
+    /// Takes the first snapshot and the changed files of each range.
     fn plan(
+        &self,
+        metadata: &TableMetadata,
+        changed: Vec<(Option<&SnapshotRef>, ChangedFiles)>,
+        append_only: bool,
+    ) -> DfResult<LogicalPlan> {
+        let mut branches = Vec::new();
+        for (from, files) in changed {
+            branches.extend(self.branches(metadata, files, from, append_only)?);
+        }
+        let mut branches = branches.into_iter();
+        let first = branches.next().map_or_else(|| self.inserted(SnapshotFiles::default()), Ok)?;
+        branches.try_fold(first, |all, branch| all.union(branch.build()?))?.build()
+    }
+
+    fn inserted(&self, files: SnapshotFiles) -> DfResult<LogicalPlanBuilder> {
+        self.rows(self.scan(NEW, files)?, NEW, "INSERT", lit(false))
+    }
+
+    fn branches(
         &self,
         metadata: &TableMetadata,
         files: ChangedFiles,
         from: Option<&SnapshotRef>,
         append_only: bool,
-    ) -> DfResult<LogicalPlan> {
+    ) -> DfResult<Vec<LogicalPlanBuilder>> {
         let ChangedFiles { added, removed } = files;
-        let Some(from) = from else {
-            return self.rows(self.scan(NEW, added)?, NEW, "INSERT", lit(false))?.build();
-        };
+        let Some(from) = from else { return Ok(vec![self.inserted(added)?]) };
         let since = from.sequence_number();
         let later = |number: Number| number_of(NEW, number).gt(lit(since));
         let (appended, rewritten) = by_origin(metadata, added);
-        let mut branches = vec![self.rows(self.scan(NEW, appended)?, NEW, "INSERT", lit(false))?];
+        let mut branches = vec![self.inserted(appended)?];
         let (written, gone) = (!rewritten.data.is_empty(), !removed.data.is_empty());
         if append_only {
             if written {
@@ -127,9 +146,7 @@ impl Changes {
                 branches.push(self.rows(rows, NEW, "INSERT", was_there)?);
             }
         }
-        let mut branches = branches.into_iter();
-        let Some(first) = branches.next() else { return LogicalPlanBuilder::empty(false).build() };
-        branches.try_fold(first, |all, branch| all.union(branch.build()?))?.build()
+        Ok(branches)
     }
 
     fn numbered(&self, files: SnapshotFiles) -> NumberedTable {

@@ -34,6 +34,7 @@ use crate::engine::results::Value;
 use crate::engine::session::handle::{Description, StatementHandle, StatementKind};
 use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
 use crate::jobs::planner::spec::number_target;
+use crate::tables::committer::check_rewritable;
 use crate::tables::locks;
 use crate::tables::locks::TableLock;
 
@@ -158,6 +159,7 @@ impl Engine {
         });
         let location = location.ok_or_else(|| Error::internal("the target of the statement is missing"))?;
         let metadata = self.committer.load(location).await?;
+        check_rewritable(&metadata)?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let sql = changes_sql(mutation, &schema, SourceRows::All)?;
         let mut spec = self.query_spec(handle, sql.clone(), &relations).await?;

@@ -1,0 +1,394 @@
+//! Checks and plans the commits of other engines.
+//!
+//! Beyond the requirements that the engine sends, a commit must keep what Stevedore relies on: its own properties, the field ids
+//! that loads have reserved, the snapshots that streams and transactions need, and files within the table's directory. A conflict
+//! means that the engine may succeed on the table's current version; invalid input, that it cannot.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use iceberg::spec::{
+    FormatVersion, MAIN_BRANCH, ManifestFile, Snapshot, TableMetadata, TableMetadataBuildResult,
+    TableMetadataRef,
+};
+use iceberg::{TableRequirement, TableUpdate};
+use stevedore_iceberg::row_lineage;
+use stevedore_storage::Store;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::load_record::NewRecord;
+use super::pending::build;
+use super::{Committer, PendingCommit, check_column_name};
+
+/// Table properties and snapshot summary keys with this prefix are written only by Stevedore.
+const OWN_PREFIX: &str = "stevedore.";
+const MAX_UPDATES: usize = 1_000;
+/// A snapshot from further in the future would make the snapshots of all other writers seem to go back in time.
+const MAX_CLOCK_LEAD_MS: i64 = 60_000;
+/// The library and other readers reject a snapshot that is older than the table's last change by more than this.
+const MAX_CLOCK_LAG_MS: i64 = 60_000;
+
+/// What another engine asks to commit to one table.
+#[derive(Debug, Clone)]
+pub(crate) struct ExternalCommit {
+    requirements: Vec<TableRequirement>,
+    updates: Vec<TableUpdate>,
+}
+
+/// What the replicated state knows about the table.
+#[derive(Debug, Default)]
+pub(crate) struct Reservations {
+    /// The highest field id that a load has reserved.
+    pub(crate) last_field_id: i32,
+    /// Snapshots that must not expire, and who needs each.
+    pub(crate) snapshots: HashMap<i64, String>,
+}
+
+pub(crate) struct ExternalPlan {
+    pub(crate) pending: PendingCommit,
+    /// The table after the commit.
+    pub(crate) metadata: TableMetadata,
+}
+
+impl ExternalCommit {
+    /// # Errors
+    /// Invalid input for too many updates; unsupported for encryption.
+    pub(crate) fn new(requirements: Vec<TableRequirement>, given: Vec<TableUpdate>) -> Result<Self> {
+        let mut updates: Vec<TableUpdate> = Vec::new();
+        for update in given {
+            match (updates.last_mut(), update) {
+                // Older clients send one update per expired snapshot.
+                (
+                    Some(TableUpdate::RemoveSnapshots { snapshot_ids: all }),
+                    TableUpdate::RemoveSnapshots { snapshot_ids },
+                ) => all.extend(snapshot_ids),
+                (_, TableUpdate::AddEncryptionKey { .. } | TableUpdate::RemoveEncryptionKey { .. }) => {
+                    return Err(Error::not_supported("Iceberg table encryption"));
+                }
+                (_, update) => updates.push(update),
+            }
+        }
+        if updates.len().max(requirements.len()) > MAX_UPDATES {
+            return Err(Error::invalid(format!(
+                "a commit may have at most {MAX_UPDATES} updates and requirements per table"
+            )));
+        }
+        Ok(Self { requirements, updates })
+    }
+
+    pub(crate) fn updates(&self) -> &[TableUpdate] {
+        &self.updates
+    }
+
+    /// Whether it creates a staged table.
+    pub(crate) fn creates(&self) -> bool {
+        self.requirements.contains(&TableRequirement::NotExist)
+    }
+
+    /// Whether it starts the table's history again, as CREATE OR REPLACE does.
+    pub(crate) fn replaces(&self) -> bool {
+        let removes_main = |update: &TableUpdate| matches!(update, TableUpdate::RemoveSnapshotRef { ref_name } if ref_name == MAIN_BRANCH);
+        self.updates.iter().any(removes_main)
+    }
+
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
+        self.updates.iter().filter_map(|update| match update {
+            TableUpdate::AddSnapshot { snapshot } => Some(snapshot),
+            _ => None,
+        })
+    }
+
+    /// Returns the table after the commit, or `None` if the commit has been applied before.
+    fn apply(
+        &self,
+        base: &TableMetadata,
+        reserved: &Reservations,
+        now_ms: UnixMillis,
+    ) -> Result<Option<TableMetadata>> {
+        let (identity, others): (Vec<_>, Vec<_>) = self
+            .requirements
+            .iter()
+            .filter(|requirement| **requirement != TableRequirement::NotExist)
+            .partition(|requirement| matches!(requirement, TableRequirement::UuidMatch { .. }));
+        check_requirements(&identity, base, reserved)?;
+        let is_present = |snapshot: &Snapshot| {
+            let known = base.snapshot_by_id(snapshot.snapshot_id());
+            known.is_some_and(|known| known.manifest_list() == snapshot.manifest_list())
+        };
+        if self.snapshots().next().is_some() && self.snapshots().all(is_present) {
+            return Ok(None);
+        }
+        let built = build(base, None, &self.updates);
+        if !self.creates() && built.as_ref().is_ok_and(|built| changes_nothing(base, built)) {
+            return Ok(None);
+        }
+        check_requirements(&others, base, reserved)?;
+        self.check_snapshots(base, now_ms)?;
+        let metadata = built
+            .map_err(|e| Error::invalid(format!("the updates cannot be applied: {}", e.message())))?
+            .metadata;
+        self.check_history(base, &metadata, reserved)?;
+        if metadata.uuid() != base.uuid() || metadata.location() != base.location() {
+            return Err(Error::invalid("the UUID and the location of a table cannot be changed"));
+        }
+        check_properties(base.properties(), metadata.properties())?;
+        check_field_ids(base, &metadata, reserved.last_field_id)?;
+        check_supported(&metadata)?;
+        Ok(Some(metadata))
+    }
+
+    /// Finds snapshots that were built on an older version, even if no requirement says so.
+    fn check_snapshots(&self, base: &TableMetadata, now_ms: UnixMillis) -> Result<()> {
+        let mut sequence = base.last_sequence_number();
+        for snapshot in self.snapshots() {
+            let id = snapshot.snapshot_id();
+            let summary = &snapshot.summary().additional_properties;
+            if let Some(key) = summary.keys().find(|key| key.starts_with(OWN_PREFIX)) {
+                return Err(Error::invalid(format!("the summary key '{key}' is reserved")));
+            }
+            // Streams use 0 for "no snapshot".
+            if id == 0 || snapshot.sequence_number() > sequence.saturating_add(MAX_UPDATES as i64) {
+                return Err(Error::invalid(format!("snapshot {id} has an invalid id or sequence number")));
+            }
+            if snapshot.timestamp_ms() > now_ms.max(base.last_updated_ms()).saturating_add(MAX_CLOCK_LEAD_MS)
+            {
+                return Err(Error::invalid(format!("the timestamp of snapshot {id} is in the future"))
+                    .hint("synchronize the client's clock"));
+            }
+            let has_old_rows = base.format_version() == FormatVersion::V3
+                && snapshot.first_row_id().is_some_and(|first| first < base.next_row_id());
+            if snapshot.sequence_number() <= sequence
+                || has_old_rows
+                || snapshot.timestamp_ms() < base.last_updated_ms() - MAX_CLOCK_LAG_MS
+            {
+                return Err(Error::conflict(format!(
+                    "the sequence number, first row id or timestamp of snapshot {id} is behind the table's"
+                )));
+            }
+            sequence = snapshot.sequence_number();
+        }
+        Ok(())
+    }
+
+    fn check_history(
+        &self,
+        base: &TableMetadata,
+        new: &TableMetadata,
+        reserved: &Reservations,
+    ) -> Result<()> {
+        let names_main = |requirement: &TableRequirement| matches!(requirement, TableRequirement::RefSnapshotIdMatch { r#ref, .. } if r#ref == MAIN_BRANCH);
+        if self.replaces() {
+            return Ok(());
+        }
+        if let Some(current) = base.current_snapshot_id() {
+            if new.snapshot_by_id(current).is_none() && new.current_snapshot().is_none() {
+                return Err(Error::invalid("the current snapshot cannot expire"));
+            }
+            // Otherwise a client that sends no requirements would discard the rows that were committed since it read the table.
+            let mut ancestors = std::iter::successors(new.current_snapshot_id(), |id| {
+                new.snapshot_by_id(*id)?.parent_snapshot_id()
+            })
+            .take(new.snapshots().len() + 1);
+            if !self.requirements.iter().any(names_main) && !ancestors.any(|id| id == current) {
+                return Err(Error::conflict(format!(
+                    "the new snapshot is not based on the current one, {current}"
+                )));
+            }
+        }
+        match reserved.snapshots.iter().filter(|(id, _)| new.snapshot_by_id(**id).is_none()).min() {
+            Some((id, user)) => {
+                Err(Error::conflict(format!("snapshot {id} cannot expire: {user} still needs it")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn check_requirements(
+    requirements: &[&TableRequirement],
+    base: &TableMetadata,
+    reserved: &Reservations,
+) -> Result<()> {
+    for requirement in requirements {
+        // The catalog reports reserved ids as assigned.
+        if let TableRequirement::LastAssignedFieldIdMatch { last_assigned_field_id } = requirement
+            && *last_assigned_field_id == base.last_column_id().max(reserved.last_field_id)
+        {
+            continue;
+        }
+        requirement.check(Some(base)).map_err(|e| Error::conflict(e.message()))?;
+    }
+    Ok(())
+}
+
+/// The builder also reports a change if it was given what the table has already.
+fn changes_nothing(base: &TableMetadata, built: &TableMetadataBuildResult) -> bool {
+    let new = &built.metadata;
+    built.changes.iter().all(|change| match change {
+        TableUpdate::AddSchema { .. } => new.schemas_iter().len() == base.schemas_iter().len(),
+        TableUpdate::AddSpec { .. } => new.partition_specs_iter().len() == base.partition_specs_iter().len(),
+        TableUpdate::AddSortOrder { .. } => new.sort_orders_iter().len() == base.sort_orders_iter().len(),
+        TableUpdate::SetProperties { .. } | TableUpdate::RemoveProperties { .. } => {
+            new.properties() == base.properties()
+        }
+        _ => false,
+    })
+}
+
+pub(super) fn check_properties(old: &HashMap<String, String>, new: &HashMap<String, String>) -> Result<()> {
+    let is_changed = |key: &&String| key.starts_with(OWN_PREFIX) && old.get(*key) != new.get(*key);
+    match old.keys().chain(new.keys()).filter(is_changed).min() {
+        Some(key) => Err(Error::invalid(format!("the table property '{key}' is read-only"))),
+        None => Ok(()),
+    }
+}
+
+fn check_field_ids(base: &TableMetadata, new: &TableMetadata, last_reserved: i32) -> Result<()> {
+    let last = base.last_column_id().max(last_reserved);
+    for schema in new.schemas_iter().filter(|schema| base.schema_by_id(schema.schema_id()) != Some(schema)) {
+        for (id, name) in schema.field_id_to_name_map() {
+            if *id <= last && base.schemas_iter().all(|known| known.field_by_id(*id).is_none()) {
+                return Err(Error::conflict(format!(
+                    "the field id {id} of the new column '{name}' is taken; the last assigned id is {last}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a table that Stevedore could not read or append to.
+pub(super) fn check_supported(metadata: &TableMetadata) -> Result<()> {
+    if metadata.format_version() == FormatVersion::V1 {
+        return Err(
+            Error::not_supported("Iceberg format version 1").hint("use or upgrade to format version 2")
+        );
+    }
+    if row_lineage::is_reserved(metadata.last_column_id()) {
+        return Err(Error::invalid(format!("the field id {} is reserved", metadata.last_column_id())));
+    }
+    TableSchema::from_metadata(metadata)?
+        .columns
+        .iter()
+        .try_for_each(|column| check_column_name(&column.name))
+}
+
+/// Whether a file lies within a table's directory.
+pub(super) fn is_within(warehouse: &Store, table_location: &str, file: &str) -> bool {
+    let (Ok(table), Ok(file)) = (warehouse.path_of_uri(table_location), warehouse.path_of_uri(file)) else {
+        return false;
+    };
+    let below = file.strip_prefix(&table).and_then(|rest| rest.strip_prefix('/'));
+    below.is_some_and(|below| below.split('/').all(|segment| !matches!(segment, "." | "..")))
+}
+
+impl Committer {
+    /// Plans another engine's commit. Returns `None` if it has been applied before, or changes nothing.
+    ///
+    /// # Errors
+    /// Conflict; invalid input; unsupported; storage.
+    pub(crate) async fn plan_external(
+        &self,
+        warehouse: &Store,
+        base: &TableMetadataRef,
+        commit: &Arc<ExternalCommit>,
+        reserved: Reservations,
+        now_ms: UnixMillis,
+    ) -> Result<Option<ExternalPlan>> {
+        let (own_base, own_commit) = (base.clone(), commit.clone());
+        let applied =
+            tokio::task::spawn_blocking(move || own_commit.apply(&own_base, &reserved, now_ms)).await;
+        let applied = applied.map_err(|e| Error::invalid(format!("the updates cannot be applied: {e}")))?;
+        let Some(metadata) = applied? else { return Ok(None) };
+        // If this commit fails, the client may reuse its manifests with another sequence number, so they must not be cached.
+        let files = NewFiles { reader: Self::new(self.file_io.clone()), committer: self, warehouse, base };
+        for snapshot in commit.snapshots() {
+            files.check(&metadata, snapshot).await?;
+        }
+        let has_new_snapshot = metadata.current_snapshot_id() != base.current_snapshot_id();
+        let totals = if has_new_snapshot { &files.reader } else { self }.totals(&metadata).await?;
+        let mut pending = PendingCommit::new(base, commit.updates.clone(), totals);
+        if commit.replaces() {
+            let record = NewRecord::forgetting(base, now_ms)?;
+            pending.written.push(self.write_record(&record).await?);
+            pending.updates.push(TableUpdate::SetProperties { updates: [record.property].into() });
+        }
+        Ok(Some(ExternalPlan { pending, metadata }))
+    }
+}
+
+/// Checks the files that a commit adds. A file of another table would otherwise become readable through this one.
+struct NewFiles<'a> {
+    /// Reads the new files.
+    reader: Committer,
+    /// Reads those of `base`.
+    committer: &'a Committer,
+    warehouse: &'a Store,
+    base: &'a TableMetadata,
+}
+
+impl NewFiles<'_> {
+    async fn check(&self, metadata: &TableMetadata, snapshot: &Snapshot) -> Result<()> {
+        self.check_within(snapshot.manifest_list())?;
+        let listed = self.reader.manifests_of(metadata, &Arc::new(snapshot.clone())).await;
+        let mut manifests = self.readable(snapshot.manifest_list(), listed).await?;
+        let parent = snapshot.parent_snapshot_id().and_then(|id| self.base.snapshot_by_id(id));
+        let inherited = match parent.or(self.base.current_snapshot()) {
+            Some(parent) => self.committer.manifests_of(self.base, parent).await?,
+            None => Vec::new(),
+        };
+        let known: HashSet<&str> = inherited.iter().map(|manifest| manifest.manifest_path.as_str()).collect();
+        manifests.retain(|manifest| !known.contains(manifest.manifest_path.as_str()));
+        manifests.iter().try_for_each(|manifest| self.check_within(&manifest.manifest_path))?;
+        let mut outside = HashSet::new();
+        let mut loaded = self.reader.load_manifests(&manifests);
+        for file in &manifests {
+            let Some((_, manifest)) = self.readable(&file.manifest_path, loaded.try_next().await).await?
+            else {
+                break;
+            };
+            let files =
+                manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
+            outside.extend(files.filter(|file| self.check_within(file).is_err()).map(str::to_owned));
+        }
+        self.check_inherited(outside, &inherited).await
+    }
+
+    /// A registered table may have had files elsewhere from the start.
+    async fn check_inherited(&self, mut outside: HashSet<String>, inherited: &[ManifestFile]) -> Result<()> {
+        if !outside.is_empty() {
+            self.committer.each_file(inherited, |file| _ = outside.remove(&file)).await?;
+        }
+        outside.iter().min().map_or(Ok(()), |file| self.check_within(file))
+    }
+
+    fn check_within(&self, file: &str) -> Result<()> {
+        if is_within(self.warehouse, self.base.location(), file) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!("'{file}' is outside the table's directory '{}'", self.base.location()))
+            .hint("write the file into that directory, or load it with COPY INTO"))
+    }
+
+    async fn readable<T>(&self, file: &str, read: Result<T>) -> Result<T> {
+        match read {
+            Ok(read) => Ok(read),
+            Err(error) => Err(self.reader.unreadable(file, error).await),
+        }
+    }
+}
+
+impl Committer {
+    /// Blames the client for a file of its own that is missing or damaged.
+    pub(super) async fn unreadable(&self, file: &str, error: Error) -> Error {
+        match self.exists(file).await {
+            Ok(false) => Error::invalid(format!("'{file}' does not exist")),
+            Ok(true) if error.kind() != ErrorKind::Storage => Error::invalid(error.message_with_context()),
+            Ok(true) => error,
+            Err(error) => error,
+        }
+    }
+}
