@@ -81,6 +81,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def serve(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.headers["Transfer-Encoding"] == "chunked":
+            del self.headers["Transfer-Encoding"]
+            while size := int(self.rfile.readline(), 16):
+                body += self.rfile.read(size + 2)[:-2]
+            self.rfile.readline()
         request = Request(self.command, self.path, self.headers, body)
         self.server.requests.append(request)
         status, headers, body = self.server.respond(request)

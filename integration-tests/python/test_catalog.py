@@ -295,6 +295,16 @@ def test_a_dropped_table_is_registered_again_and_a_purged_one_is_gone(rest, conn
     assert "no dropped table" in error_of(connection, "UNDROP TABLE t")
 
 
+def test_overwritten_metadata_cannot_point_at_another_table(tmp_path):
+    with Server(tmp_path / "data") as server:
+        Http(server).data("CREATE TABLE t (id INT)")
+        loaded = Rest(server).ok("GET", "/namespaces/default/tables/t")
+    forged = loaded["metadata"] | {"location": loaded["metadata"]["location"].rpartition("/")[0]}
+    Path(loaded["metadata-location"].removeprefix("file://")).write_text(json.dumps(forged))
+    with Server(tmp_path / "data") as server:
+        assert "names another directory" in Rest(server).error("GET", "/namespaces/default/tables/t")
+
+
 def with_users(server):
     """Returns the administrator's SQL client, and the catalog as the user bob."""
     Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
@@ -370,6 +380,7 @@ def test_s3_credentials_have_a_policy_for_one_table_and_pyiceberg_writes_with_th
         bob.token,
     )
     assert ada.data("SELECT sum(id) FROM t") == [["3"]]
+    assert cloud.doctor("--vend-credentials")[1]["vended credentials"].startswith("FAILED")
     assert "other role" in {cloud.tokens.subject_of(request) for request in cloud.gateway.requests}
 
 

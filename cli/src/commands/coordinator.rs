@@ -276,12 +276,17 @@ fn host_name() -> Result<String> {
     }
 }
 
-pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
+pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     let mut options = StartOptions::default();
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
     let file = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
     args.vending.clone().apply(&file, &mut options)?;
+    Ok(options)
+}
+
+pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
+    let options = start_options(&args)?;
     let config = assemble(args).await?;
     let scheme = scheme(config.tls.as_ref());
     let shutdown = CancellationToken::new();

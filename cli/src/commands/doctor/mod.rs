@@ -10,6 +10,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use clap::{Args, Subcommand};
 use stevedore_coordinator::config::CoordinatorConfig;
+use stevedore_coordinator::node::StartOptions;
 use stevedore_server::tls::{ClusterTls, Role, SecuredListener, ServerTls};
 use stevedore_status::Dialer;
 use stevedore_types::secret::SealingKey;
@@ -76,8 +77,10 @@ pub(super) async fn run(args: DoctorArgs) -> Result<()> {
         None => {
             let scratch = tempfile::tempdir();
             let scratch = scratch.as_ref().ok().map(|folder| folder.path().to_owned());
+            let options = coordinator::start_options(&args.coordinator)?;
             let config = coordinator::assemble_or(args.coordinator, scratch.clone()).await?;
-            check_coordinator(&mut report, &config, Some(&config.data_dir) != scratch.as_ref()).await?;
+            check_coordinator(&mut report, &config, &options, Some(&config.data_dir) != scratch.as_ref())
+                .await?;
         }
     }
     match report.failed {
@@ -90,6 +93,7 @@ pub(super) async fn run(args: DoctorArgs) -> Result<()> {
 async fn check_coordinator(
     report: &mut Report,
     config: &CoordinatorConfig,
+    options: &StartOptions,
     has_data_dir: bool,
 ) -> Result<()> {
     report.record("configuration", config.validate().map(|()| format!("cluster '{}'", config.cluster_id)));
@@ -102,7 +106,7 @@ async fn check_coordinator(
         report.record("sealing key", SealingKey::all_from_text(keys).map(|_| String::new()));
     }
     if has_data_dir || config.warehouse.is_some() {
-        warehouse::check(report, config).await;
+        warehouse::check(report, config, options).await;
     }
     certificates(report, config.cluster_tls.as_ref(), config.tls.as_ref(), Role::Coordinator).await;
     let peers =

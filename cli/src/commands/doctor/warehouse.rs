@@ -4,8 +4,9 @@ use chrono::Utc;
 use futures::StreamExt;
 use stevedore_coordinator::cluster::ClusterMarker;
 use stevedore_coordinator::config::CoordinatorConfig;
+use stevedore_coordinator::node::StartOptions;
 use stevedore_coordinator::tables::stores::connect_warehouse;
-use stevedore_storage::{ListOptions, Store};
+use stevedore_storage::{CredentialVendor, ListOptions, Store};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -34,7 +35,7 @@ const DELETE: Operation = ("delete", ["s3:DeleteObject", "storage.objects.delete
 const ABORT: Operation =
     ("upload cleanup", ["s3:ListBucketMultipartUploads", "storage.multipartUploads.list", AZURE_WRITER]);
 
-pub(super) async fn check(report: &mut Report, config: &CoordinatorConfig) {
+pub(super) async fn check(report: &mut Report, config: &CoordinatorConfig, options: &StartOptions) {
     let warehouse = match connect_warehouse(config).await {
         Ok(warehouse) => warehouse,
         Err(error) => {
@@ -78,6 +79,14 @@ pub(super) async fn check(report: &mut Report, config: &CoordinatorConfig) {
             ABORT.0,
             format!("only a lifecycle rule can remove the uploads of killed workers: {error}"),
         );
+    }
+    if options.vends_credentials {
+        let vended = async {
+            CredentialVendor::new(&warehouse, options.vending_role_arn.clone())?
+                .vend(&store.uri(&path), false)
+                .await
+        };
+        report.record("vended credentials", vended.await.map(|_| String::new()));
     }
     if can_read {
         let owner = ClusterMarker::read(store).await.and_then(|marker| match marker {

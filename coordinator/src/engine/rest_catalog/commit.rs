@@ -303,8 +303,7 @@ impl Engine {
             return Err(unstaged());
         }
         let metadata = self.committer.load(&location).await?;
-        // Whoever may write to a table's directory can put a file there that names another one.
-        if metadata.location() != directory || metadata.uuid() != uuid || metadata.snapshots().len() > 0 {
+        if metadata.uuid() != uuid || metadata.snapshots().len() > 0 {
             return Err(unstaged());
         }
         Ok(Base::Staged(TableVersion { location, metadata }))

@@ -55,6 +55,7 @@ use stevedore_iceberg::metadata_cache::MetadataCache;
 pub use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_iceberg::table_metadata;
 use stevedore_iceberg::table_metadata::History;
+use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::TableContents;
 use stevedore_types::{Error, Result};
 use unused::Unused;
@@ -162,7 +163,12 @@ impl Committer {
 
     async fn read(&self, location: &str, history: History) -> Result<TableMetadataRef> {
         let metadata = self.cache.table(&self.file_io, location, history).await;
-        metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))
+        let metadata = metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))?;
+        // Another engine can overwrite the file. Its location decides which files are deleted, and which credentials cover.
+        if table_directory(location).trim_end_matches('/') != metadata.location().trim_end_matches('/') {
+            return Err(Error::bad_data(format!("the table metadata {location} names another directory")));
+        }
+        Ok(metadata)
     }
 
     /// Deletes files of versions that nothing refers to and nothing ever will. Best effort.

@@ -67,8 +67,7 @@ impl Committer {
     }
 
     /// Removes data files that were read at sequence number `seen` from the table's manifests, along with delete files that
-    /// apply
-    /// to no other data file. Returns the newly written manifests, and those that are kept.
+    /// apply to no other data file. Returns the newly written manifests, and those that are kept.
     async fn without(
         &self,
         metadata: &TableMetadata,

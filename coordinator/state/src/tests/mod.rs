@@ -29,6 +29,7 @@ mod claims;
 mod cleanup;
 mod columns;
 mod endings;
+mod external;
 mod group_commits;
 mod ledger_changes;
 mod levels;

@@ -1,0 +1,54 @@
+use super::*;
+use crate::catalog::Table;
+use crate::catalog::external::ExternalCommand;
+use crate::changes::FieldIds;
+use crate::result::TableCommitOutcome;
+
+fn table_in(name: &str, directory: &str) -> NewTable {
+    NewTable { metadata_location: format!("wh/{directory}/metadata/v0"), ..new_table(name) }
+}
+
+fn commit(created: &[NewTable], changed: &[TableChange]) -> Command {
+    Command::External(ExternalCommand::Commit { created: created.to_vec(), changed: changed.to_vec() })
+}
+
+fn named(world: &World, name: &str) -> Option<Table> {
+    crate::catalog::table(&world.state, "default", name).unwrap()
+}
+
+#[test]
+fn a_commit_of_several_tables_changes_all_or_none() {
+    let mut world = World::new();
+    world.ok(commit(&[table_in("a", "a"), table_in("bb", "b")], &[]));
+    let before = ["a", "bb"].map(|name| named(&world, name).unwrap());
+    let [a, b] =
+        before.each_ref().map(|table| table_change(table, "1", TableChangeKind::Alter { comment: None }));
+    let stale = TableChange { expected_location: "older".into(), ..b.clone() };
+    let late_ids = TableChange { new_field_ids: Some(FieldIds { after: -1, last: 5 }), ..b.clone() };
+    for lost in [stale, late_ids] {
+        let result = world.run(commit(&[table_in("ccc", "c")], &[a.clone(), lost]));
+        assert!(matches!(result, CommandResult::TableCommit(TableCommitOutcome::Moved { .. })), "{result:?}");
+    }
+    world.refused(commit(&[table_in("bb", "c")], std::slice::from_ref(&a)));
+    assert_eq!((named(&world, "a").as_ref(), named(&world, "ccc")), (Some(&before[0]), None));
+    world.ok(commit(&[], &[a.clone(), b.clone()]));
+    let after = ["a", "bb"].map(|name| named(&world, name).unwrap().metadata_location);
+    assert_eq!(after, [a.new_location, b.new_location]);
+}
+
+#[test]
+fn tables_never_share_a_directory() {
+    let mut world = World::new();
+    let register = |table| Command::External(ExternalCommand::Register(table));
+    let undrop = || Command::UndropTable { database: "default".into(), name: "a".into() };
+    world.ok(commit(&[table_in("a", "db/a")], &[]));
+    for directory in ["db/a", "db/a/inner", "db"] {
+        world.refused(commit(&[table_in("bb", directory)], &[]));
+        world.refused(register(table_in("bb", directory)));
+    }
+    world.ok(commit(&[table_in("bb", "db/ab")], &[]));
+    world.ok(Command::DropTable { database: "default".into(), name: "a".into(), if_exists: false });
+    world.refused(commit(&[table_in("ccc", "db/a")], &[]));
+    world.ok(register(table_in("ccc", "db/a")));
+    world.refused(undrop());
+}
