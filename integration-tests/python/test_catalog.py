@@ -275,7 +275,7 @@ def test_a_client_cannot_place_a_table_over_other_files(rest, connection, databa
     assert staged["metadata-location"] is None and rest.send("HEAD", f"{tables}/n").status_code == 404
     assert rest.ok(*create("n", staged["metadata"])) == rest.ok(*create("n", staged["metadata"]))
     run(connection, "DROP TABLE n")
-    assert "overlaps" in rest.error(*create("again", staged["metadata"]))
+    assert "was not staged" in rest.error(*create("again", staged["metadata"]))
 
 
 def test_a_dropped_table_is_registered_again_and_a_purged_one_is_gone(rest, connection, database, table, files):

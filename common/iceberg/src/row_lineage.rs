@@ -158,6 +158,7 @@ pub fn explained_ranges(
             match snapshot.summary().operation {
                 Operation::Replace => {}
                 Operation::Delete if only_inserts => {}
+                Operation::Overwrite if only_inserts && adds_only_deletes(snapshot) => {}
                 _ => return Err(replaced(snapshot)),
             }
             ranges.push((start, previous));
@@ -168,6 +169,12 @@ pub fn explained_ranges(
     ranges.push((start, to));
     ranges.retain(|(from, to)| from != to);
     Ok(ranges)
+}
+
+/// Older versions of Iceberg's Java library call every snapshot with delete files an overwrite.
+fn adds_only_deletes(snapshot: &SnapshotRef) -> bool {
+    let adds = |key| snapshot.summary().additional_properties.get(key).is_some_and(|count| count != "0");
+    adds("added-delete-files") && !adds("added-data-files") && !adds("added-records")
 }
 
 /// [`explains_rows`] for a snapshot.

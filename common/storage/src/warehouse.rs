@@ -162,15 +162,17 @@ impl Warehouse {
         format!("{}/{}", self.root_uri(), segment(database))
     }
 
-    /// Creates the `data` directory of a table in a local warehouse, because DuckDB does not.
+    /// Creates the directories of a table in a local warehouse, because DuckDB does not.
     ///
     /// # Errors
     /// I/O errors.
-    pub async fn create_data_directory(&self, table_location: &str) -> Result<()> {
+    pub async fn create_table_directories(&self, table_location: &str) -> Result<()> {
         if self.spec.root.storage_type() == StorageType::Fs {
             let table = self.store.path_of_uri(table_location)?;
-            tokio::fs::create_dir_all(Path::new("/").join(self.spec.root.path()).join(table).join("data"))
-                .await?;
+            let table = Path::new("/").join(self.spec.root.path()).join(table);
+            for directory in ["data", "metadata"] {
+                tokio::fs::create_dir_all(table.join(directory)).await?;
+            }
         }
         Ok(())
     }

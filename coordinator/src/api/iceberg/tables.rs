@@ -180,8 +180,7 @@ pub(super) async fn create(State(app): App, Extension(context): Extension<Contex
         match staged {
             Some(staged) if is_staged => return Ok(staged),
             Some(LoadedTable { metadata, .. }) => {
-                let location = TableUpdate::SetLocation { location: metadata.location().to_owned() };
-                let updates = vec![TableUpdate::AssignUuid { uuid: metadata.uuid() }, location];
+                let updates = vec![TableUpdate::AssignUuid { uuid: metadata.uuid() }];
                 let commit = ExternalCommit::new(vec![TableRequirement::NotExist], updates)?;
                 engine.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
             }

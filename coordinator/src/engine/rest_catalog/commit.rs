@@ -26,7 +26,7 @@ use crate::engine::statement_results::key_of;
 use crate::security::audit::Entry;
 use crate::tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
-use crate::tables::committer::{ExternalPlan, Reservations, staged_location};
+use crate::tables::committer::{ExternalPlan, Reservations};
 
 /// The replicated command must hold two locations for each table.
 const MAX_TABLES: usize = 50;
@@ -94,17 +94,12 @@ fn needed_snapshots(
     Ok(history.iter().take(oldest + 1).map(|id| (*id, user.clone())).collect())
 }
 
-/// The location and UUID that a commit gives to a new table.
-fn staged_identity(commit: &ExternalCommit) -> Option<(&str, Uuid)> {
-    let (mut table_location, mut table_uuid) = (None, None);
-    for update in commit.updates() {
-        match update {
-            TableUpdate::SetLocation { location } => table_location = Some(location.as_str()),
-            TableUpdate::AssignUuid { uuid } => table_uuid = Some(*uuid),
-            _ => {}
-        }
-    }
-    table_location.zip(table_uuid)
+/// The UUID of the staged table that a commit creates.
+fn staged_uuid(commit: &ExternalCommit) -> Option<Uuid> {
+    commit.updates().iter().find_map(|update| match update {
+        TableUpdate::AssignUuid { uuid } => Some(*uuid),
+        _ => None,
+    })
 }
 
 enum Base {
@@ -267,11 +262,9 @@ impl Engine {
         };
         let mut targets = Vec::new();
         for (name, commit) in commits {
-            targets.push(Target {
-                base: self.base_of(&rights, &name, &commit).await?,
-                name,
-                commit: commit.into(),
-            });
+            if let Some(base) = self.base_of(&rights, &name, &commit).await? {
+                targets.push(Target { base, name, commit: commit.into() });
+            }
         }
         drop(rights);
         let locking = match targets.as_slice() {
@@ -283,29 +276,45 @@ impl Engine {
         match CommitRunner::new(&self.context(), locking).run(&mut commit).await? {
             Finished::TooManyConflicts => Err(Error::conflict("the table changes too often")),
             Finished::Ended(reason) => Err(reason),
-            Finished::Committed(_) | Finished::NothingToCommit => Ok(()),
+            Finished::Committed(_) | Finished::NothingToCommit => {
+                for Target { base, .. } in &commit.targets {
+                    if let Base::Staged(staged) = base {
+                        self.committer
+                            .discard_staged(self.stores.warehouse().store(), staged.metadata.uuid())
+                            .await;
+                    }
+                }
+                Ok(())
+            }
         }
     }
 
-    async fn base_of(&self, rights: &Rights, name: &TableName, commit: &ExternalCommit) -> Result<Base> {
+    /// Returns `None` if the commit has created the table already.
+    async fn base_of(
+        &self,
+        rights: &Rights,
+        name: &TableName,
+        commit: &ExternalCommit,
+    ) -> Result<Option<Base>> {
         if !commit.creates() {
-            return Ok(Base::Existing(name.resolve(rights)?.id));
+            return Ok(Some(Base::Existing(name.resolve(rights)?.id)));
         }
         check_new_name("table", &name.name)?;
-        let unstaged = || {
-            Error::invalid(format!("table '{name}' was not staged with this location and UUID"))
-                .hint("create it with stage-create first")
+        let uuid = staged_uuid(commit);
+        let staged = match uuid {
+            Some(uuid) => self.committer.place_staged(self.stores.warehouse().store(), uuid).await?,
+            None => None,
         };
-        let (directory, uuid) = staged_identity(commit).ok_or_else(unstaged)?;
-        let directory = self.stores.warehouse().store().uri(&self.path_for_table(directory)?);
-        let location = staged_location(&directory, uuid);
-        if !self.committer.exists(&location).await? {
-            return Err(unstaged());
+        if let Some(staged) = staged {
+            let version =
+                TableVersion { location: staged.metadata_location, metadata: staged.metadata.into() };
+            return Ok(Some(Base::Staged(version)));
         }
-        let metadata = self.committer.load(&location).await?;
-        if metadata.uuid() != uuid || metadata.snapshots().len() > 0 {
-            return Err(unstaged());
+        match catalog::table(&*self.replica.read().await?, &name.database, &name.name)? {
+            Some(table) if Some(table.uuid) == uuid => Ok(None),
+            Some(_) => Err(Error::already_exists(format!("table '{name}' already exists"))),
+            None => Err(Error::invalid(format!("table '{name}' was not staged with this UUID"))
+                .hint("create it with stage-create first")),
         }
-        Ok(Base::Staged(TableVersion { location, metadata }))
     }
 }

@@ -125,12 +125,13 @@ impl Engine {
                 Some(location) => self.free_directory(&rights, database, location).await?,
                 None => self.stores.warehouse().table_location(database, &name.name, Uuid::now_v7()),
             });
-            let staged = self.committer.stage_table(table).await?;
-            self.stores.warehouse().create_data_directory(staged.metadata.location()).await?;
+            let warehouse = self.stores.warehouse();
+            let (metadata, metadata_location) = self.committer.stage_table(warehouse.store(), table).await?;
+            warehouse.create_table_directories(metadata.location()).await?;
             Ok(Some(LoadedTable {
-                last_field_id: staged.metadata.last_column_id(),
-                metadata_location: staged.metadata_location,
-                metadata: staged.metadata.into(),
+                last_field_id: metadata.last_column_id(),
+                metadata_location,
+                metadata: metadata.into(),
                 access: FileAccess::ReadWrite,
             }))
         };

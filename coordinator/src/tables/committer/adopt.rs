@@ -15,9 +15,9 @@ use super::pending::apply_updates;
 use super::sweep::file_name;
 use super::{Committer, METADATA_SUFFIX, Totals, failed, load_record};
 
-/// The metadata file of a staged table. The commit that creates the table names it by its location and UUID.
-pub(crate) fn staged_location(table_location: &str, uuid: Uuid) -> String {
-    format!("{}/metadata/00000-{uuid}{METADATA_SUFFIX}", table_location.trim_end_matches('/'))
+/// Where a staged table's metadata waits for its commit. Trino requires that the table's own directory is still empty.
+fn staged_location(warehouse: &Store, uuid: Uuid) -> String {
+    warehouse.uri(&format!("_stevedore/staged/{uuid}.json"))
 }
 
 /// A table whose metadata is written, but that is not in the catalog yet.
@@ -28,11 +28,15 @@ pub(crate) struct Adopted {
 }
 
 impl Committer {
-    /// Writes the metadata of an empty table.
+    /// Writes the metadata of an empty table, and returns it with its temporary location.
     ///
     /// # Errors
     /// Invalid input or unsupported for its definition; storage.
-    pub(crate) async fn stage_table(&self, mut table: TableCreation) -> Result<Adopted> {
+    pub(crate) async fn stage_table(
+        &self,
+        warehouse: &Store,
+        mut table: TableCreation,
+    ) -> Result<(TableMetadata, String)> {
         check_properties(&HashMap::new(), &table.properties)?;
         table.properties = log_properties().into_iter().chain(table.properties).collect();
         let built = TableMetadataBuilder::from_table_creation(table).and_then(TableMetadataBuilder::build);
@@ -40,8 +44,28 @@ impl Committer {
             .map_err(|e| Error::invalid(format!("the table cannot be created: {}", e.message())))?
             .metadata;
         check_supported(&metadata)?;
-        let location = staged_location(metadata.location(), metadata.uuid());
-        self.write_adopted(metadata, &location, Totals::default()).await
+        let (metadata, bytes) =
+            table_metadata::encode(&metadata).map_err(|e| failed("checking new table metadata", e))?;
+        let location = staged_location(warehouse, metadata.uuid());
+        warehouse.put(&warehouse.path_of_uri(&location)?, bytes.into()).await?;
+        Ok((metadata, location))
+    }
+
+    /// Copies the metadata of a staged table into its directory. Returns `None` if no table with this UUID is staged.
+    pub(crate) async fn place_staged(&self, warehouse: &Store, uuid: Uuid) -> Result<Option<Adopted>> {
+        let staged = staged_location(warehouse, uuid);
+        let metadata = match table_metadata::read(&self.file_io, &staged, History::Whole).await {
+            Ok(metadata) => metadata,
+            Err(_) if !self.exists(&staged).await? => return Ok(None),
+            Err(e) => return Err(failed(&format!("reading {staged}"), e)),
+        };
+        let first = format!("{}/metadata/00000-{}{METADATA_SUFFIX}", metadata.location(), Uuid::new_v4());
+        self.write_adopted(metadata, &first, Totals::default()).await.map(Some)
+    }
+
+    /// Deletes the temporary metadata of a staged table that has been created.
+    pub(crate) async fn discard_staged(&self, warehouse: &Store, uuid: Uuid) {
+        self.discard_files(&[staged_location(warehouse, uuid)]).await;
     }
 
     /// Reads the metadata file of an existing table, whose directory must be in the warehouse.

@@ -132,7 +132,8 @@ impl ExternalCommit {
             .metadata;
         self.check_history(base, &metadata, reserved)?;
         if metadata.uuid() != base.uuid() || metadata.location() != base.location() {
-            return Err(Error::invalid("the UUID and the location of a table cannot be changed"));
+            return Err(Error::invalid("the UUID and the location of a table cannot be changed")
+                .hint(format!("its location is '{}'", base.location())));
         }
         check_properties(base.properties(), metadata.properties())?;
         check_field_ids(base, &metadata, reserved.last_field_id)?;

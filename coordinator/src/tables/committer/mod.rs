@@ -32,7 +32,6 @@ mod unused;
 
 use std::sync::Arc;
 
-pub(crate) use adopt::staged_location;
 pub use alter::check_column_name;
 pub use append::Append;
 pub use create::{Created, NewTable, PartitionField};
