@@ -12,6 +12,7 @@ import pyarrow as pa
 import pytest
 import requests
 from azure.storage.blob import UserDelegationKey, _shared_access_signature
+from pyiceberg.catalog.memory import InMemoryCatalog
 from pyiceberg.catalog.rest import RestCatalog
 
 import test_azblob
@@ -169,6 +170,7 @@ def test_bad_commits_change_nothing(rest, connection, database, table):
         (setting(**{"stevedore.loads": "1-x"}), "read-only"),
         ({"updates": setting(a="b")["updates"] * 10_000}, "at most 1000"),
         (schema(type="timestamp_ns"), "timestamp_ns"),
+        (schema(type="long", name="ID"), "differ only in case"),
         (schema(type="long", id=2_147_483_448), "reserved"),
         (snapshot(manifest_list=other.current_snapshot().manifest_list), "outside the table's directory"),
         (snapshot(manifest_list=f"{directory}/../other.avro"), "outside the table's directory"),
@@ -214,6 +216,9 @@ def test_an_idempotency_key_repeats_the_first_success(rest, connection, database
         rest.ok(*request, headers=key)
         rest.ok(*request, headers=key)
         assert rest.error(*request)[:3] in ("404", "409")
+    for name in "cd":
+        rest.ok("POST", tables, {"name": name, "schema": SCHEMA}, headers=key)
+    assert len(rest.ok("GET", tables)["identifiers"]) == 2
 
 
 def test_an_etag_changes_with_the_table_and_refs_omit_old_snapshots(rest, connection, table):
@@ -303,6 +308,18 @@ def test_overwritten_metadata_cannot_point_at_another_table(tmp_path):
     Path(loaded["metadata-location"].removeprefix("file://")).write_text(json.dumps(forged))
     with Server(tmp_path / "data") as server:
         assert "names another directory" in Rest(server).error("GET", "/namespaces/default/tables/t")
+
+
+def test_a_table_of_another_catalog_with_plain_paths_is_registered(server, connection, database):
+    warehouse = server.data_dir.resolve() / "warehouse" / f"old_{database}"
+    old = InMemoryCatalog("old", warehouse=str(warehouse))
+    old.create_namespace("db")
+    table = old.create_table("db.t", pa.schema({"id": pa.int64()}))
+    table.append(pa.table({"id": [1, 2]}))
+    run(connection, f"CREATE TABLE t FROM ICEBERG '{table.metadata_location}'")
+    run(connection, "UPDATE t SET id = 3 WHERE id = 2")
+    Rest(server).client().load_table(f"{database}.t").append(pa.table({"id": [4]}))
+    assert ids(connection) == [1, 3, 4]
 
 
 def with_users(server):

@@ -2,7 +2,7 @@
 //!
 //! In a manifest, partition fields are fields of an Avro record, whose names allow only ASCII letters, digits and `_`. Other
 //! names are escaped, as other engines do. Some engines write them unescaped, or escape them in only one part of the file,
-//! which the library cannot read. Field ids identify the fields, so it is safe to change names while reading a manifest.
+//! which the library cannot read. ClickHouse names them after their source columns, and the library would read NULL. Field ids identify the fields, so it is safe to change names while reading a manifest.
 
 use bytes::Bytes;
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
@@ -71,7 +71,7 @@ fn avro_name(name: &str) -> String {
     spelled
 }
 
-/// Returns the manifest with its partition field names escaped. `None` if the names are already valid, or if the data is not a
+/// Returns the manifest with the escaped names of its partition spec. `None` if it has them already, or if the data is not a
 /// manifest, which the reader then reports.
 fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
     let mut rest = manifest.strip_prefix(MAGIC)?;
@@ -94,20 +94,22 @@ fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
         serde_json::from_slice(value).ok()
     };
     let mut spec = json(b"partition-spec")?;
-    let fields = spec.as_array_mut()?;
-    if fields.iter().all(|field| field["name"].as_str().is_some_and(is_avro_name)) {
-        return None;
-    }
+    let fields = spec.as_array_mut().filter(|fields| !fields.is_empty())?;
     let mut schema = json(b"avro.schema")?;
     let record = ["data_file", "partition"].iter().try_fold(&mut schema, |record, name| {
         let fields = record["fields"].as_array_mut()?;
         Some(&mut fields.iter_mut().find(|field| field["name"] == *name)?["type"])
     })?;
+    let mut is_changed = false;
     for column in record["fields"].as_array_mut()? {
-        let name = Value::from(avro_name(column["name"].as_str()?));
         let field = fields.iter_mut().find(|field| field["field-id"] == column["field-id"])?;
+        let name = Value::from(avro_name(field["name"].as_str()?));
+        is_changed |= field["name"] != name || column["name"] != name;
         field["name"] = name.clone();
         column["name"] = name;
+    }
+    if !is_changed {
+        return None;
     }
     let mut renamed = MAGIC.to_vec();
     put_long(header.len(), &mut renamed);

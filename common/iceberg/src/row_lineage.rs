@@ -142,8 +142,8 @@ pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Res
 }
 
 /// Divides the changes after `from` up to `to` into ranges whose changes are known row by row, oldest first. The ranges omit
-/// snapshots that have no lineage but contribute no change: other engines' compactions and, if only inserted rows matter, their
-/// deletes. Rows have other identities after such a snapshot.
+/// other engines' compactions, which change no rows but give them new identities. If only inserted rows matter, it need not be
+/// known which rows were deleted.
 ///
 /// # Errors
 /// The reason why the changes are not known.
@@ -154,12 +154,10 @@ pub fn explained_ranges(
 ) -> std::result::Result<Vec<(i64, i64)>, LineageGap> {
     let (mut ranges, mut start, mut previous) = (Vec::new(), from, from);
     for snapshot in between(metadata, from, to)? {
-        if !is_explained(snapshot) {
-            match snapshot.summary().operation {
-                Operation::Replace => {}
-                Operation::Delete if only_inserts => {}
-                Operation::Overwrite if only_inserts && adds_only_deletes(snapshot) => {}
-                _ => return Err(replaced(snapshot)),
+        let is_known = is_explained(snapshot) || only_inserts && only_deletes(snapshot);
+        if !is_known {
+            if snapshot.summary().operation != Operation::Replace {
+                return Err(replaced(snapshot));
             }
             ranges.push((start, previous));
             start = snapshot.snapshot_id();
@@ -171,10 +169,16 @@ pub fn explained_ranges(
     Ok(ranges)
 }
 
-/// Older versions of Iceberg's Java library call every snapshot with delete files an overwrite.
-fn adds_only_deletes(snapshot: &SnapshotRef) -> bool {
+/// Some writers call every snapshot with delete files an overwrite.
+fn only_deletes(snapshot: &SnapshotRef) -> bool {
     let adds = |key| snapshot.summary().additional_properties.get(key).is_some_and(|count| count != "0");
-    adds("added-delete-files") && !adds("added-data-files") && !adds("added-records")
+    match snapshot.summary().operation {
+        Operation::Delete => true,
+        Operation::Overwrite => {
+            adds("added-delete-files") && !adds("added-data-files") && !adds("added-records")
+        }
+        Operation::Append | Operation::Replace => false,
+    }
 }
 
 /// [`explains_rows`] for a snapshot.
@@ -308,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_omit_what_other_engines_compact_or_delete() {
+    fn ranges_omit_other_engines_compactions() {
         use Operation::{Append, Delete, Overwrite, Replace};
         let operations = [Append, Append, Replace, Replace, Append, Delete, Append, Overwrite];
         let metadata = table(&operations.map(|operation| (operation, &[][..])));
@@ -316,7 +320,7 @@ mod tests {
         assert_eq!(ranges(1, 5, false), Ok(vec![(1, 2), (4, 5)]));
         assert_eq!(ranges(2, 4, false), Ok(vec![]));
         assert_eq!(ranges(0, 8, false), Ok(vec![(0, 8)]));
-        assert_eq!(ranges(1, 7, true), Ok(vec![(1, 2), (4, 5), (6, 7)]));
+        assert_eq!(ranges(1, 7, true), Ok(vec![(1, 2), (4, 7)]));
         assert!(matches!(ranges(1, 7, false), Err(LineageGap::Replaced { snapshot: 6, .. })));
         assert!(matches!(ranges(1, 8, true), Err(LineageGap::Replaced { snapshot: 8, .. })));
     }

@@ -55,7 +55,8 @@ pub(crate) fn canonical(uri: &str) -> String {
     let aliases = [("s3a://", "s3://"), ("gcs://", "gs://"), ("fs://", "file://")];
     let replaced =
         aliases.iter().find_map(|(alias, scheme)| Some(format!("{scheme}{}", uri.strip_prefix(alias)?)));
-    let local = || uri.strip_prefix("file:/").filter(|path| !path.starts_with('/'));
+    let local =
+        || uri.strip_prefix("file:").unwrap_or(uri).strip_prefix('/').filter(|path| !path.starts_with('/'));
     replaced.or_else(|| local().map(|path| format!("file:///{path}"))).unwrap_or_else(|| uri.to_owned())
 }
 
@@ -71,6 +72,7 @@ mod tests {
             ("gcs://b/t", "gs://b/t"),
             ("s3a://b/t", "s3://b/t"),
             ("file:/t", "file:///t"),
+            ("/t", "file:///t"),
             ("file:///t", "file:///t"),
         ] {
             assert_eq!(canonical(other), ours);

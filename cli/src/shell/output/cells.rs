@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
-use arrow::datatypes::{Field, Schema};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use arrow::json::WriterBuilder as JsonBuilder;
 use arrow::json::writer::LineDelimited;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
@@ -53,12 +53,31 @@ pub(super) fn texts(batch: &RecordBatch, options: &FormatOptions<'_>) -> Result<
     Ok(columns)
 }
 
+/// The type with strings as the keys of all its maps, as JSON requires.
+fn with_text_keys(ty: &DataType) -> DataType {
+    let retyped = |field: &FieldRef, ty| Arc::new(field.as_ref().clone().with_data_type(ty));
+    let nested = |field: &FieldRef| retyped(field, with_text_keys(field.data_type()));
+    match ty {
+        DataType::List(element) => DataType::List(nested(element)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(nested).collect()),
+        DataType::Map(entries, is_sorted)
+            if let DataType::Struct(fields) = entries.data_type()
+                && let [key, value] = &fields[..] =>
+        {
+            let fields = [retyped(key, DataType::Utf8), nested(value)];
+            DataType::Map(retyped(entries, DataType::Struct(fields.into())), *is_sorted)
+        }
+        other => other.clone(),
+    }
+}
+
 /// Each value of a column as JSON text on one line.
 pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
     const KEY: &str = "{\"v\":";
-    let schema = Schema::new(vec![Field::new("v", array.data_type().clone(), true)]);
+    let json_type = with_text_keys(array.data_type());
+    let schema = Schema::new(vec![Field::new("v", json_type.clone(), true)]);
     let lines = || -> std::result::Result<Vec<u8>, arrow::error::ArrowError> {
-        let batch = RecordBatch::try_new(Arc::new(schema), vec![array.clone()])?;
+        let batch = RecordBatch::try_new(Arc::new(schema), vec![arrow::compute::cast(array, &json_type)?])?;
         let mut writer = JsonBuilder::new().with_explicit_nulls(true).build::<_, LineDelimited>(Vec::new());
         writer.write(&batch)?;
         writer.finish()?;
@@ -78,4 +97,22 @@ pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
 /// Escapes control characters, so that a value cannot control the terminal.
 pub(super) fn printable(text: &str, one_line: bool) -> String {
     stevedore_types::printable::printable(text, if one_line { &[] } else { &['\n'] }).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::{Int32Builder, ListBuilder, MapBuilder};
+
+    use super::*;
+
+    #[test]
+    fn a_nested_map_with_numbers_as_keys_is_shown() {
+        let mut lists = ListBuilder::new(MapBuilder::new(None, Int32Builder::new(), Int32Builder::new()));
+        lists.values().keys().append_value(1);
+        lists.values().values().append_value(2);
+        lists.values().append(true).unwrap();
+        lists.append(true);
+        assert_eq!(json_texts("m", &(Arc::new(lists.finish()) as ArrayRef)).unwrap(), [r#"[{"1":2}]"#]);
+    }
 }

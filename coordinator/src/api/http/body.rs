@@ -57,7 +57,10 @@ pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
     body: Body,
     max_bytes: usize,
 ) -> Result<T, HttpError> {
-    let bytes = read_bytes(body, max_bytes).await?;
+    parse_json(read_bytes(body, max_bytes).await?).await
+}
+
+pub(crate) async fn parse_json<T: DeserializeOwned + Send + 'static>(bytes: Vec<u8>) -> Result<T, HttpError> {
     let parsed =
         spawn_blocking(move || serde_json::from_slice(if bytes.is_empty() { b"{}" } else { &bytes }));
     let parsed = parsed.await.map_err(task_failed)?;

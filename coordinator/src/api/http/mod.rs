@@ -7,7 +7,7 @@ mod origin;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-pub(crate) use body::{JSON, discard, json_response, next_chunk, read_bytes, read_json};
+pub(crate) use body::{JSON, discard, json_response, next_chunk, parse_json, read_bytes, read_json};
 pub(crate) use call::{Call, MAX_NAME_BYTES, credential, header};
 use http::StatusCode;
 pub(crate) use origin::{OriginPolicy, check_origin};

@@ -40,8 +40,12 @@ pub(super) async fn list(State(app): App, Extension(context): Extension<Context>
     Ok(json_response(&json!({"namespaces": namespaces, "next-page-token": next})))
 }
 
-pub(super) async fn create(State(app): App, Extension(context): Extension<Context>, body: Body) -> ApiResult {
-    let CreateRequest { namespace, properties } = app.body(body).await?;
+pub(super) async fn create(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let CreateRequest { namespace, properties } = context.body(&app, body).await?;
     let [name] = <[String; 1]>::try_from(namespace.clone()).map_err(|_| {
         Error::not_supported("nested namespaces").hint("a namespace is a database, and has one level")
     })?;
@@ -69,8 +73,12 @@ pub(super) async fn remove(State(app): App, Extension(context): Extension<Contex
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) async fn update(State(app): App, Extension(context): Extension<Context>, body: Body) -> ApiResult {
-    let UpdateRequest { updates, removals } = app.body(body).await?;
+pub(super) async fn update(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let UpdateRequest { updates, removals } = context.body(&app, body).await?;
     let (updates, removals) = (updates.unwrap_or_default(), removals.unwrap_or_default());
     if let Some(key) = removals.iter().find(|key| updates.contains_key(*key)) {
         let error = Error::invalid(format!("the property '{key}' is both updated and removed"));

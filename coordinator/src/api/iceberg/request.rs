@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::errors::{ApiError, ApiResult};
 use super::{App, AppState};
-use crate::api::http::{Call, read_json, reject, task_failed};
+use crate::api::http::{Call, parse_json, read_bytes, reject, task_failed};
 use crate::engine::rest_catalog::TableName;
 use crate::engine::{NO_SESSION, StatementHandle};
 
@@ -41,6 +41,17 @@ impl Context {
             handle.id = derived_id(key, format!("{method} {}", uri.path()).as_bytes());
         }
         Ok(Self { call, handle, uri })
+    }
+
+    /// Reads the request's JSON. It is part of the idempotency key, so a key that is reused cannot suppress another change.
+    pub(super) async fn body<T: DeserializeOwned + Send + 'static>(
+        &mut self,
+        app: &AppState,
+        body: Body,
+    ) -> ApiResult<T> {
+        let bytes = read_bytes(body, app.request_bytes).await?;
+        self.handle.id = derived_id(self.handle.id, &bytes);
+        Ok(parse_json(bytes).await?)
     }
 
     /// Java clients encode a space as `+`.
@@ -92,12 +103,6 @@ impl Context {
         let ended =
             self.call.spawn(change).await.map_err(|e| Error::outcome_unknown(task_failed(e).to_string()))?;
         ended.map_err(ApiError::of_change)
-    }
-}
-
-impl AppState {
-    pub(super) async fn body<T: DeserializeOwned + Send + 'static>(&self, body: Body) -> ApiResult<T> {
-        Ok(read_json(body, self.request_bytes).await?)
     }
 }
 

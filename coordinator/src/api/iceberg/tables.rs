@@ -170,8 +170,12 @@ pub(super) async fn credentials(State(app): App, Extension(context): Extension<C
     Ok(json_response(&json!({"storage-credentials": [entry]})))
 }
 
-pub(super) async fn create(State(app): App, Extension(context): Extension<Context>, body: Body) -> ApiResult {
-    let request: CreateRequest = app.body(body).await?;
+pub(super) async fn create(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let request: CreateRequest = context.body(&app, body).await?;
     let is_staged = request.stage_create == Some(true);
     let name = TableName { database: context.namespace(), name: request.name.clone() };
     let (engine, handle, own_name) = (app.engine.clone(), context.handle.clone(), name.clone());
@@ -198,10 +202,10 @@ pub(super) async fn create(State(app): App, Extension(context): Extension<Contex
 
 pub(super) async fn register(
     State(app): App,
-    Extension(context): Extension<Context>,
+    Extension(mut context): Extension<Context>,
     body: Body,
 ) -> ApiResult {
-    let RegisterRequest { name, metadata_location, overwrite } = app.body(body).await?;
+    let RegisterRequest { name, metadata_location, overwrite } = context.body(&app, body).await?;
     if overwrite == Some(true) {
         return Err(Error::not_supported("registering over an existing table").hint("drop it first").into());
     }
@@ -214,8 +218,12 @@ pub(super) async fn register(
     app.created(&context, &name, context.change(register).await?).await
 }
 
-pub(super) async fn commit(State(app): App, Extension(context): Extension<Context>, body: Body) -> ApiResult {
-    let CommitRequest { identifier, requirements, updates } = app.body(body).await?;
+pub(super) async fn commit(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let CommitRequest { identifier, requirements, updates } = context.body(&app, body).await?;
     let name = context.table();
     if identifier.is_some_and(|identifier| identifier.name != name.name) {
         return Err(
@@ -234,10 +242,10 @@ pub(super) async fn commit(State(app): App, Extension(context): Extension<Contex
 
 pub(super) async fn commit_transaction(
     State(app): App,
-    Extension(context): Extension<Context>,
+    Extension(mut context): Extension<Context>,
     body: Body,
 ) -> ApiResult {
-    let TransactionRequest { table_changes } = app.body(body).await?;
+    let TransactionRequest { table_changes } = context.body(&app, body).await?;
     let commit_of = |CommitRequest { identifier, requirements, updates }| {
         let name = identifier.ok_or_else(|| Error::invalid("a change of a transaction has no identifier"))?;
         Ok((name.into(), ExternalCommit::new(requirements.unwrap_or_default(), updates)?))
@@ -249,8 +257,12 @@ pub(super) async fn commit_transaction(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) async fn rename(State(app): App, Extension(context): Extension<Context>, body: Body) -> ApiResult {
-    let RenameRequest { source, destination } = app.body(body).await?;
+pub(super) async fn rename(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let RenameRequest { source, destination } = context.body(&app, body).await?;
     let (handle, from, to) = (context.handle.clone(), source.into(), destination.into());
     context.change(async move { app.engine.rename_catalog_table(&handle, &from, &to).await }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -143,6 +143,10 @@ impl Committer {
         if metadata.default_partition_spec().fields().iter().any(|p| p.source_id == field.id) {
             return Err(Error::invalid(format!("the table is partitioned by column '{name}'")));
         }
+        if metadata.default_sort_order().fields.iter().any(|sorted| sorted.source_id == field.id) {
+            return Err(Error::invalid(format!("the table is sorted by column '{name}'"))
+                .hint("change its sort order in the engine that set it"));
+        }
         let schema = rebuilt(metadata.current_schema(), fields)?;
         // Keep the property with its exact type, because snapshots that have the column can still be read.
         let removed = [default_property(field.id)];

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use iceberg::spec::{
-    FormatVersion, MAIN_BRANCH, ManifestFile, Snapshot, TableMetadata, TableMetadataBuildResult,
-    TableMetadataRef,
+    FormatVersion, MAIN_BRANCH, ManifestFile, NestedFieldRef, PrimitiveType, Snapshot, TableMetadata,
+    TableMetadataBuildResult, TableMetadataRef,
 };
 use iceberg::{TableRequirement, TableUpdate};
 use stevedore_iceberg::row_lineage;
@@ -270,6 +270,22 @@ pub(super) fn check_supported(metadata: &TableMetadata) -> Result<()> {
     }
     if row_lineage::is_reserved(metadata.last_column_id()) {
         return Err(Error::invalid(format!("the field id {} is reserved", metadata.last_column_id())));
+    }
+    let mut names = HashSet::new();
+    if let Some(name) = metadata
+        .current_schema()
+        .field_id_to_name_map()
+        .values()
+        .find(|name| !names.insert(name.to_lowercase()))
+    {
+        return Err(Error::not_supported(format!("two columns named '{name}' that differ only in case")));
+    }
+    // The library cannot read or write such partition values in manifests.
+    let is_uuid =
+        |field: &&NestedFieldRef| field.field_type.as_primitive_type() == Some(&PrimitiveType::Uuid);
+    if let Some(field) = metadata.default_partition_type().fields().iter().find(is_uuid) {
+        return Err(Error::not_supported(format!("partitioning by the uuid values of '{}'", field.name))
+            .hint("use a bucket transform"));
     }
     TableSchema::from_metadata(metadata)?
         .columns
