@@ -43,7 +43,7 @@ use crate::api::raft_service::RaftMessages;
 use crate::api::sessions::Sessions;
 use crate::api::stage_service::StageFiles;
 use crate::api::worker_service::WorkerSessions;
-use crate::api::{databend, scaling};
+use crate::api::{databend, iceberg, scaling};
 use crate::cluster::backup::Backups;
 use crate::cluster::members::bootstrap::{Placement, find_placement};
 use crate::cluster::members::cluster_marker::ClusterMarker;
@@ -409,8 +409,7 @@ impl Coordinator {
         let http_address = match config.http_listen {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
-                let catalog =
-                    crate::api::iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
+                let catalog = iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
                 let sql = databend::routes(engine.clone(), authenticator, &config, closing.clone());
                 let routes = http_port::routes(readiness.probes(&replica), metrics)
                     .merge(scaling)

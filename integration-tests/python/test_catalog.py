@@ -246,6 +246,20 @@ def test_a_new_column_never_takes_an_id_that_a_load_has_reserved(server, rest, c
     assert run(connection, "SELECT * FROM t WHERE id = 2") == [{"id": 2, "added": None, "loaded": "x"}]
 
 
+def test_a_load_commits_over_new_rows_columns_and_partitioning(server, rest, connection, database, table, files):
+    (files / "a.csv").write_text("2\n")
+    other = rest.client().load_table(f"{database}.t")
+    with server.connect() as loader:
+        run(loader, "BEGIN")
+        run(loader, f"COPY INTO {database}.t FROM @{files.stage} FILE_FORMAT = (TYPE = CSV)")
+        other.update_spec().add_identity("id").commit()
+        other.append(pa.table({"id": [3]}))
+        other.update_schema().union_by_name(pa.schema({"added": pa.int32()})).commit()
+        run(loader, "COMMIT")
+    assert ids(connection) == [1, 2, 3]
+    assert other.refresh().scan(row_filter="id = 2").to_arrow()["id"].to_pylist() == [2]
+
+
 def test_snapshots_that_a_stream_or_transaction_needs_do_not_expire(server, rest, connection, database, table):
     old = rest.ok("GET", table)["metadata"]["current-snapshot-id"]
     expire = {"updates": [{"action": "remove-snapshots", "snapshot-ids": [old]}]}
@@ -291,6 +305,7 @@ def test_a_dropped_table_is_registered_again_and_a_purged_one_is_gone(rest, conn
     assert "overlaps" in error_of(connection, f"CREATE TABLE twin FROM ICEBERG '{location}'")
     assert "does not exist" in error_of(connection, f"CREATE TABLE twin FROM ICEBERG '{location}.json'")
     assert "in the warehouse" in error_of(connection, "CREATE TABLE twin FROM ICEBERG 'file:///tmp/v1.metadata.json'")
+    assert "OR REPLACE" in error_of(connection, f"CREATE OR REPLACE TABLE t FROM ICEBERG '{location}'")
     rest.ok("DELETE", f"{table}?purgeRequested=False")
     run(connection, f"CREATE TABLE t FROM ICEBERG '{location}'")
     run(connection, f"CREATE TABLE IF NOT EXISTS t FROM ICEBERG '{location}'")

@@ -10,7 +10,8 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::create::log_properties;
-use super::external::{check_properties, check_supported, is_within};
+use super::external::{check_properties, check_supported};
+use super::external_files::is_within;
 use super::pending::apply_updates;
 use super::sweep::file_name;
 use super::{Committer, METADATA_SUFFIX, Totals, failed, load_record};

@@ -7,9 +7,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use futures::TryStreamExt;
 use iceberg::spec::{
-    FormatVersion, MAIN_BRANCH, ManifestFile, NestedFieldRef, PrimitiveType, Snapshot, TableMetadata,
+    FormatVersion, MAIN_BRANCH, NestedFieldRef, PrimitiveType, Snapshot, TableMetadata,
     TableMetadataBuildResult, TableMetadataRef,
 };
 use iceberg::{TableRequirement, TableUpdate};
@@ -17,8 +16,9 @@ use stevedore_iceberg::row_lineage;
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::schema::TableSchema;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
+use super::external_files::NewFiles;
 use super::load_record::NewRecord;
 use super::pending::build;
 use super::{Committer, PendingCommit, check_column_name};
@@ -293,15 +293,6 @@ pub(super) fn check_supported(metadata: &TableMetadata) -> Result<()> {
         .try_for_each(|column| check_column_name(&column.name))
 }
 
-/// Whether a file lies within a table's directory.
-pub(super) fn is_within(warehouse: &Store, table_location: &str, file: &str) -> bool {
-    let (Ok(table), Ok(file)) = (warehouse.path_of_uri(table_location), warehouse.path_of_uri(file)) else {
-        return false;
-    };
-    let below = file.strip_prefix(&table).and_then(|rest| rest.strip_prefix('/'));
-    below.is_some_and(|below| below.split('/').all(|segment| !matches!(segment, "." | "..")))
-}
-
 impl Committer {
     /// Plans another engine's commit. Returns `None` if it has been applied before, or changes nothing.
     ///
@@ -334,78 +325,5 @@ impl Committer {
             pending.updates.push(TableUpdate::SetProperties { updates: [record.property].into() });
         }
         Ok(Some(ExternalPlan { pending, metadata }))
-    }
-}
-
-/// Checks the files that a commit adds. A file of another table would otherwise become readable through this one.
-struct NewFiles<'a> {
-    /// Reads the new files.
-    reader: Committer,
-    /// Reads those of `base`.
-    committer: &'a Committer,
-    warehouse: &'a Store,
-    base: &'a TableMetadata,
-}
-
-impl NewFiles<'_> {
-    async fn check(&self, metadata: &TableMetadata, snapshot: &Snapshot) -> Result<()> {
-        self.check_within(snapshot.manifest_list())?;
-        let listed = self.reader.manifests_of(metadata, &Arc::new(snapshot.clone())).await;
-        let mut manifests = self.readable(snapshot.manifest_list(), listed).await?;
-        let parent = snapshot.parent_snapshot_id().and_then(|id| self.base.snapshot_by_id(id));
-        let inherited = match parent.or(self.base.current_snapshot()) {
-            Some(parent) => self.committer.manifests_of(self.base, parent).await?,
-            None => Vec::new(),
-        };
-        let known: HashSet<&str> = inherited.iter().map(|manifest| manifest.manifest_path.as_str()).collect();
-        manifests.retain(|manifest| !known.contains(manifest.manifest_path.as_str()));
-        manifests.iter().try_for_each(|manifest| self.check_within(&manifest.manifest_path))?;
-        let mut outside = HashSet::new();
-        let mut loaded = self.reader.load_manifests(&manifests);
-        for file in &manifests {
-            let Some((_, manifest)) = self.readable(&file.manifest_path, loaded.try_next().await).await?
-            else {
-                break;
-            };
-            let files =
-                manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
-            outside.extend(files.filter(|file| self.check_within(file).is_err()).map(str::to_owned));
-        }
-        self.check_inherited(outside, &inherited).await
-    }
-
-    /// A registered table may have had files elsewhere from the start.
-    async fn check_inherited(&self, mut outside: HashSet<String>, inherited: &[ManifestFile]) -> Result<()> {
-        if !outside.is_empty() {
-            self.committer.each_file(inherited, |file| _ = outside.remove(&file)).await?;
-        }
-        outside.iter().min().map_or(Ok(()), |file| self.check_within(file))
-    }
-
-    fn check_within(&self, file: &str) -> Result<()> {
-        if is_within(self.warehouse, self.base.location(), file) {
-            return Ok(());
-        }
-        Err(Error::invalid(format!("'{file}' is outside the table's directory '{}'", self.base.location()))
-            .hint("write the file into that directory, or load it with COPY INTO"))
-    }
-
-    async fn readable<T>(&self, file: &str, read: Result<T>) -> Result<T> {
-        match read {
-            Ok(read) => Ok(read),
-            Err(error) => Err(self.reader.unreadable(file, error).await),
-        }
-    }
-}
-
-impl Committer {
-    /// Blames the client for a file of its own that is missing or damaged.
-    pub(super) async fn unreadable(&self, file: &str, error: Error) -> Error {
-        match self.exists(file).await {
-            Ok(false) => Error::invalid(format!("'{file}' does not exist")),
-            Ok(true) if error.kind() != ErrorKind::Storage => Error::invalid(error.message_with_context()),
-            Ok(true) => error,
-            Err(error) => error,
-        }
     }
 }

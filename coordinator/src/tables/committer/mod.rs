@@ -15,6 +15,7 @@ mod completeness;
 mod create;
 mod evolve;
 mod external;
+mod external_files;
 mod history;
 mod live_files;
 pub mod load_record;
