@@ -42,14 +42,16 @@ def main() -> None:
     spark = start(folder)
     with open(int(reply_descriptor), "w", buffering=1) as replies:
         for line in sys.stdin:
-            request, error = json.loads(line), None
+            request, rows, error = json.loads(line), [], None
             try:
                 result = spark.sql(request["sql"])
-                if request["output"]:
-                    result.coalesce(1).write.parquet(request["output"])
+                if output := request.get("output"):
+                    result.coalesce(1).write.parquet(output)
+                else:
+                    rows = result.collect()
             except Exception as failure:
                 error = str(failure)
-            print(json.dumps({"error": error}), file=replies)
+            print(json.dumps({"rows": rows, "error": error}, default=str), file=replies)
 
 
 if __name__ == "__main__":

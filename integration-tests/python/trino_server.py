@@ -25,9 +25,13 @@ discovery.uri=http://127.0.0.1:{port}
 
 
 class Trino:
-    """Runs from entering a `with` block until leaving it; a session has the catalog `iceberg` and its schema `s`."""
+    """Runs from entering a `with` block until leaving it; a session starts in the schema `s` of the catalog `iceberg`.
 
-    def __init__(self, folder: Path) -> None:
+    `catalogs` maps the names of further catalogs to their properties files' content.
+    """
+
+    def __init__(self, folder: Path, catalogs: dict[str, str] | None = None) -> None:
+        self.catalog, self.schema = "iceberg", "s"
         self.installed = Path(os.environ["STEVEDORE_TRINO"])
         self.port = free_port()
         self.log = folder / "log"
@@ -36,6 +40,8 @@ class Trino:
         # One plugin of thirty: it starts in seconds.
         (folder / "plugins/iceberg").symlink_to(self.installed / "opt/trino-server/plugin/iceberg")
         (folder / "catalogs/iceberg.properties").write_text(CATALOG.format(metastore=folder / "metastore"))
+        for name, properties in (catalogs or {}).items():
+            (folder / f"catalogs/{name}.properties").write_text(properties)
         (folder / "config").write_text(CONFIG.format(port=self.port))
         settings = {
             "config": folder / "config",
@@ -83,7 +89,7 @@ class Trino:
             return False
 
     def _call(self, path: str, body: bytes | None = None) -> dict[str, Any]:
-        headers = {"X-Trino-User": "test", "X-Trino-Catalog": "iceberg", "X-Trino-Schema": "s"}
+        headers = {"X-Trino-User": "test", "X-Trino-Catalog": self.catalog, "X-Trino-Schema": self.schema}
         # Without it times come in milliseconds.
         headers["X-Trino-Client-Capabilities"] = "PARAMETRIC_DATETIME"
         url = path if path.startswith("http:") else f"http://127.0.0.1:{self.port}{path}"
@@ -102,6 +108,9 @@ class Trino:
             if "nextUri" not in answer:
                 return rows
             answer = self._call(answer["nextUri"])
+
+    def use(self, catalog: str, schema: str) -> None:
+        self.catalog, self.schema = catalog, schema
 
     def register(self, name: str, metadata_location: str) -> None:
         """Opens a table as the guide says."""
