@@ -38,7 +38,18 @@ impl AddressArgs {
             "nodename nor servname",
         ];
         let address = ServerAddress::from_flags_or_env(self.addr.as_deref(), None).address;
-        let found = tokio::net::lookup_host(address.rsplit("://").next().unwrap_or_default()).await;
+        let mut address = address.rsplit("://").next().unwrap_or_default().to_owned();
+        if tokio::net::lookup_host(&address).await.is_ok() {
+            return false;
+        }
+        // The resolver tries a short name last without a domain. A cluster without upstream DNS cannot answer that.
+        let resolver = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        let domain =
+            resolver.lines().find_map(|line| line.strip_prefix("search ")?.split_whitespace().next());
+        if let Some(domain) = domain.filter(|_| !address.contains('.')) {
+            address = address.replacen(':', &format!(".{}.:", domain.trim_end_matches('.')), 1);
+        }
+        let found = tokio::net::lookup_host(address).await;
         found.is_err_and(|error| NO_SUCH_NAME.iter().any(|text| error.to_string().contains(text)))
     }
 
