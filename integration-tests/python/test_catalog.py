@@ -196,6 +196,10 @@ def test_a_commit_to_several_tables_is_atomic(rest, connection, database, table)
     stale = change("u", 8)
     run(connection, "INSERT INTO u VALUES (9)")
     assert rest.error("POST", "/transactions/commit", {"table-changes": [change("t", 2), stale]}).startswith("409")
+    only_asserts = stale | {"updates": []}
+    assert (
+        rest.send("POST", "/transactions/commit", {"table-changes": [change("t", 2), only_asserts]}).status_code == 409
+    )
     assert "each once" in rest.error("POST", "/transactions/commit", {"table-changes": [change("t", 2)] * 2})
     assert (ids(connection), ids(connection, "u")) == ([1], [9])
     both = {"table-changes": [change("t", 2), change("u", 8)]}
@@ -331,6 +335,8 @@ def test_a_table_of_another_catalog_with_plain_paths_is_registered(server, conne
     old.create_namespace("db")
     table = old.create_table("db.t", pa.schema({"id": pa.int64()}))
     table.append(pa.table({"id": [1, 2]}))
+    shallow = old.create_table("db.u", table.schema(), location=f"{warehouse}_u").metadata_location
+    assert "two levels" in error_of(connection, f"CREATE TABLE u FROM ICEBERG '{shallow}'")
     run(connection, f"CREATE TABLE t FROM ICEBERG '{table.metadata_location}'")
     run(connection, "UPDATE t SET id = 3 WHERE id = 2")
     Rest(server).client().load_table(f"{database}.t").append(pa.table({"id": [4]}))

@@ -26,7 +26,10 @@ impl Engine {
             !matches!(segment, "" | "." | "..")
                 && !segment.contains(|c: char| c.is_control() || "*?$'\"\\".contains(c))
         };
-        let (first, rest) = path.split_once('/').unwrap_or((&path, ""));
+        // A later database of this name would have its tables inside, where they would be deleted as orphan files.
+        let (first, rest) = path.split_once('/').ok_or_else(|| {
+            Error::invalid(format!("'{location}' is not at least two levels below the warehouse"))
+        })?;
         // A database may have such a name too. Its tables' directories end with a UUID.
         let has_uuid =
             rest.get(rest.len().saturating_sub(36)..).is_some_and(|end| Uuid::try_parse(end).is_ok());

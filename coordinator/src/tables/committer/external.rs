@@ -123,6 +123,10 @@ impl ExternalCommit {
         }
         let built = build(base, None, &self.updates);
         if !self.creates() && built.as_ref().is_ok_and(|built| changes_nothing(base, built)) {
+            // Without updates, it is no repetition but only asserts something about the table.
+            if self.updates.is_empty() {
+                check_requirements(&others, base, reserved)?;
+            }
             return Ok(None);
         }
         check_requirements(&others, base, reserved)?;

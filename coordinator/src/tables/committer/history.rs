@@ -11,7 +11,7 @@ use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
 use super::sweep::file_name;
-use super::{Committer, HINT, PendingCommit, check_writable, failed, is_own};
+use super::{COMMIT_ID, Committer, HINT, PendingCommit, check_writable, failed, is_own};
 
 /// A lagging stream extends the table's retention by up to this factor.
 const HELD: usize = 10;
@@ -155,8 +155,8 @@ impl Committer {
 
     /// The files that the given snapshots refer to and no other snapshot of the version does.
     ///
-    /// A file that was removed from a table never returns, so it is enough to compare a snapshot with its nearest retained
-    /// neighbors. If the history has branches or gaps, all snapshots are compared.
+    /// Only another engine can add a removed file again, so it is enough to compare a snapshot with its nearest retained neighbors
+    /// and with the snapshots of other engines. If the history has branches or gaps, all snapshots are compared.
     pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<ExpiredFiles> {
         let gone: HashSet<i64> = snapshots.iter().copied().collect();
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
@@ -172,7 +172,7 @@ impl Committer {
         for (place, snapshot) in line.iter().enumerate() {
             if is_gone(snapshot) {
                 going.push(*snapshot);
-            } else if is_beside(place) {
+            } else if is_beside(place) || !snapshot.summary().additional_properties.contains_key(COMMIT_ID) {
                 staying.push(*snapshot);
             }
         }

@@ -453,6 +453,25 @@ async fn commits_and_expiry_keep_refs_and_their_files() {
 }
 
 #[tokio::test]
+async fn a_file_that_another_engine_adds_again_outlives_its_first_snapshot() {
+    let warehouse = Warehouse::new();
+    let committer = &warehouse.committer;
+    let Created { metadata, metadata_location, .. } = warehouse.create(vec![]).await;
+    let rows = |name: &str| append(&metadata, name, vec![data_file(&metadata, name, 1, None)]);
+    let first = committer.append(&metadata_location, &rows("a")).await.unwrap();
+    let replaced = committer.overwrite(&first.metadata_location, &rows("b")).await.unwrap();
+    let again = committer.append(&replaced.metadata_location, &rows("a")).await.unwrap();
+    let mut json = serde_json::to_value(&*committer.load(&again.metadata_location).await.unwrap()).unwrap();
+    let snapshots = json["snapshots"].as_array_mut().unwrap();
+    let last =
+        snapshots.iter_mut().find(|snapshot| snapshot["snapshot-id"].as_i64() == again.snapshot_id).unwrap();
+    last["summary"].as_object_mut().unwrap().remove(COMMIT_ID);
+    let metadata: TableMetadata = serde_json::from_value(json).unwrap();
+    let unused = committer.only_in(&metadata, &[first.snapshot_id.unwrap()]).await.unwrap();
+    assert!(unused.data.is_empty() && !unused.metadata.is_empty(), "{unused:?}");
+}
+
+#[tokio::test]
 async fn a_table_that_is_ahead_of_the_clock_can_be_changed() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;
