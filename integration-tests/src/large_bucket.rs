@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 use axum::http::{Method, StatusCode};
@@ -109,7 +108,6 @@ impl Bucket {
             None if path == BUCKET => {
                 return match *request.method() {
                     Method::GET => self.list(query),
-                    Method::POST => self.delete(request.into_body()).await,
                     _ => build_response(StatusCode::OK, &[], b""),
                 };
             }
@@ -125,28 +123,17 @@ impl Bucket {
         let Some(file) = file_of(key).filter(|file| *file < self.files && !self.is_deleted(*file)) else {
             return build_response(StatusCode::NOT_FOUND, &[], b"<Error><Code>NoSuchKey</Code></Error>");
         };
+        if request.method() == Method::DELETE {
+            self.state.send_if_modified(|state| {
+                state.deleted[file] = true;
+                false
+            });
+            return build_response(StatusCode::NO_CONTENT, &[], b"");
+        }
         let content = (self.content)(file);
         let mut response = serve_content(&request, content.as_bytes(), &etag(file));
         response.headers_mut().insert(LAST_MODIFIED, HeaderValue::from_static(WRITTEN_HTTP));
         response
-    }
-
-    /// Deletes several files by name, like S3's DeleteObjects.
-    async fn delete(&self, body: Body) -> Response {
-        let body = to_bytes(body, 1 << 20).await.unwrap();
-        let body = std::str::from_utf8(&body).unwrap();
-        let mut deleted = "<DeleteResult>".to_owned();
-        for rest in body.split("<Key>").skip(1) {
-            let key = rest.split("</Key>").next().unwrap_or_default();
-            let file = file_of(key).filter(|file| *file < self.files);
-            self.state.send_if_modified(|state| {
-                file.into_iter().for_each(|file| state.deleted[file] = true);
-                false
-            });
-            let _ = write!(deleted, "<Deleted><Key>{key}</Key></Deleted>");
-        }
-        deleted.push_str("</DeleteResult>");
-        build_response(StatusCode::OK, &[(CONTENT_TYPE, "application/xml".to_owned())], deleted.as_bytes())
     }
 
     fn list(&self, query: &str) -> Response {

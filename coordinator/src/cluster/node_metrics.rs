@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metrics::{counter, gauge, histogram};
+use stevedore_types::ErrorKind;
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::worker_group::WorkerGroup;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +44,9 @@ pub async fn keep(replica: Replica, vitals: NodeStats, data_dir: PathBuf, shutdo
     }
     for operation in ["write", "install"] {
         let _ = histogram!("stevedore_raft_snapshot_seconds", "operation" => operation);
+    }
+    for outcome in ["committed", ErrorKind::Conflict.as_str(), ErrorKind::OutcomeUnknown.as_str()] {
+        counter!("stevedore_catalog_commits_total", "outcome" => outcome).increment(0);
     }
     for outcome in ["succeeded", "failed", "cancelled", "skipped"] {
         counter!("stevedore_task_runs_total", "outcome" => outcome).increment(0);
