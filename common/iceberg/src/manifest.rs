@@ -2,7 +2,8 @@
 //!
 //! In a manifest, partition fields are fields of an Avro record, whose names allow only ASCII letters, digits and `_`. Other
 //! names are escaped, as other engines do. Some engines write them unescaped, or escape them in only one part of the file,
-//! which the library cannot read. ClickHouse names them after their source columns, and the library would read NULL. Field ids identify the fields, so it is safe to change names while reading a manifest.
+//! which the library cannot read. ClickHouse names them after their source columns, and the library would read NULL.
+//! Field ids identify the fields, so it is safe to change names while reading a manifest.
 
 use bytes::Bytes;
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};

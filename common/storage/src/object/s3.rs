@@ -67,8 +67,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         }
     };
     let role = spec.value("role_arn");
-    let own_sts = identity::variable(&["AWS_ENDPOINT_URL_STS"]).filter(|_| is_machine);
-    let own_sts = own_sts.map(|url| endpoint_url("AWS_ENDPOINT_URL_STS", &url)).transpose()?;
+    let own_sts = if is_machine { configured_sts_endpoint()? } else { None };
     let mut credentials = match keys {
         Some(keys) => Some(Arc::new(StaticCredentialProvider::new(keys)) as AwsCredentialProvider),
         // A web identity token is a bearer token, so it never goes to the connection's endpoint.
@@ -147,6 +146,12 @@ impl RequestOptions {
         }
         builder.with_request_payer(self.requester_pays)
     }
+}
+
+/// The STS endpoint in the server's environment.
+pub(super) fn configured_sts_endpoint() -> Result<Option<Url>> {
+    const VARIABLE: &str = "AWS_ENDPOINT_URL_STS";
+    identity::variable(&[VARIABLE]).map(|url| endpoint_url(VARIABLE, &url)).transpose()
 }
 
 /// Returns the AWS STS endpoint, or the store's own endpoint for S3-compatible stores, which serve both APIs there.

@@ -206,7 +206,6 @@ fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
     })
 }
 
-/// The SQL type of a stored primitive type when no declared type applies.
 /// The write default of a field in format version 3, as a SQL expression.
 fn write_default(field: &NestedField) -> Option<String> {
     let json = field.write_default.clone()?.try_into_json(&field.field_type).ok()?;
@@ -219,6 +218,7 @@ fn write_default(field: &NestedField) -> Option<String> {
     })
 }
 
+/// The SQL type of a stored primitive type when no declared type applies.
 fn natural_type(primitive: &PrimitiveType) -> Result<SqlType> {
     Ok(match primitive {
         PrimitiveType::Boolean => SqlType::Boolean,

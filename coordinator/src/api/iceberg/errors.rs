@@ -10,7 +10,7 @@ use crate::api::http::{HttpError, json_response};
 
 pub(super) type ApiResult<T = Response> = Result<T, ApiError>;
 
-pub(super) const NO_SUCH_TABLE: &str = "NoSuchTableException";
+const NO_SUCH_TABLE: &str = "NoSuchTableException";
 const NO_SUCH_NAMESPACE: &str = "NoSuchNamespaceException";
 const BAD_REQUEST: &str = "BadRequestException";
 

@@ -380,7 +380,7 @@ impl Engine {
         self.require_of(&self.rights(&handle.who).await?, handle, needs, entry)
     }
 
-    /// [`Engine::require`], for a caller that goes on to resolve names in the same state.
+    /// [`Engine::require`], for a caller that then resolves names in the same state.
     pub(crate) fn require_of(
         &self,
         rights: &Rights,

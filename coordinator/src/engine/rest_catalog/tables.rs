@@ -76,7 +76,7 @@ impl Engine {
         entry.end(self.loaded(&rights, table).await)
     }
 
-    pub(super) async fn loaded(&self, rights: &Rights, table: Table) -> Result<LoadedTable> {
+    async fn loaded(&self, rights: &Rights, table: Table) -> Result<LoadedTable> {
         let metadata = self.committer.load(&table.metadata_location).await?;
         Ok(LoadedTable {
             access: FileAccess::of(rights, &table)?,

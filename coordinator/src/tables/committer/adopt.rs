@@ -9,7 +9,7 @@ use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::create::log_properties;
+use super::create::{log_properties, missing_log_properties};
 use super::external::{check_properties, check_supported};
 use super::external_files::is_within;
 use super::pending::apply_updates;
@@ -111,12 +111,10 @@ impl Committer {
         location: &str,
         (directory, uuid): (&str, Uuid),
     ) -> Result<Adopted> {
-        let mut properties = log_properties();
-        properties.retain(|name, _| !existing.properties().contains_key(name));
         let updates = [
             TableUpdate::AssignUuid { uuid },
             TableUpdate::SetLocation { location: directory.to_owned() },
-            TableUpdate::SetProperties { updates: properties },
+            TableUpdate::SetProperties { updates: missing_log_properties(existing) },
             TableUpdate::RemoveProperties { removals: vec![load_record::NEWEST.to_owned()] },
         ];
         let metadata = apply_updates(existing, Some(location), &updates)?.metadata;

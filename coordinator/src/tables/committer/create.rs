@@ -65,6 +65,13 @@ pub(super) fn log_properties() -> HashMap<String, String> {
     properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
+/// The [`log_properties`] that a table does not set.
+pub(super) fn missing_log_properties(metadata: &TableMetadata) -> HashMap<String, String> {
+    let mut properties = log_properties();
+    properties.retain(|name, _| !metadata.properties().contains_key(name));
+    properties
+}
+
 fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
     let invalid = |e: iceberg::Error| Error::invalid(format!("the table cannot be created: {}", e.message()));
     let (schema, _) = new.schema.to_new_iceberg()?;

@@ -90,8 +90,7 @@ impl ExternalCommit {
 
     /// Whether it starts the table's history again, as CREATE OR REPLACE does.
     pub(crate) fn replaces(&self) -> bool {
-        let removes_main = |update: &TableUpdate| matches!(update, TableUpdate::RemoveSnapshotRef { ref_name } if ref_name == MAIN_BRANCH);
-        self.updates.iter().any(removes_main)
+        self.updates.contains(&TableUpdate::RemoveSnapshotRef { ref_name: MAIN_BRANCH.to_owned() })
     }
 
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
@@ -123,7 +122,7 @@ impl ExternalCommit {
         }
         let built = build(base, None, &self.updates);
         if !self.creates() && built.as_ref().is_ok_and(|built| changes_nothing(base, built)) {
-            // Without updates, it is no repetition but only asserts something about the table.
+            // A commit without updates is not a retry, so its requirements must hold.
             if self.updates.is_empty() {
                 check_requirements(&others, base, reserved)?;
             }
@@ -184,7 +183,10 @@ impl ExternalCommit {
         new: &TableMetadata,
         reserved: &Reservations,
     ) -> Result<()> {
-        let names_main = |requirement: &TableRequirement| matches!(requirement, TableRequirement::RefSnapshotIdMatch { r#ref, .. } if r#ref == MAIN_BRANCH);
+        let names_main = |requirement: &TableRequirement| match requirement {
+            TableRequirement::RefSnapshotIdMatch { r#ref, .. } => r#ref == MAIN_BRANCH,
+            _ => false,
+        };
         if self.replaces() {
             return Ok(());
         }

@@ -50,7 +50,8 @@ impl NewFiles<'_> {
             };
             let files =
                 manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
-            outside.extend(files.filter(|file| self.check_within(file).is_err()).map(str::to_owned));
+            let files = files.filter(|file| !is_within(self.warehouse, self.base.location(), file));
+            outside.extend(files.map(str::to_owned));
         }
         self.check_inherited(outside, &inherited).await
     }
@@ -80,7 +81,7 @@ impl NewFiles<'_> {
 }
 
 impl Committer {
-    /// Blames the client for a file of its own that is missing or damaged.
+    /// Reports a client's missing or damaged file as invalid input, not as a storage error.
     pub(super) async fn unreadable(&self, file: &str, error: Error) -> Error {
         match self.exists(file).await {
             Ok(false) => Error::invalid(format!("'{file}' does not exist")),

@@ -143,8 +143,7 @@ impl Committer {
         snapshots: &[i64],
     ) -> Result<PendingCommit> {
         check_writable(metadata)?;
-        let mut properties = super::create::log_properties();
-        properties.retain(|name, _| !metadata.properties().contains_key(name));
+        let mut properties = super::create::missing_log_properties(metadata);
         properties.insert(LAST_EXPIRY.to_owned(), SystemClock.now_ms().to_string());
         let updates = vec![
             TableUpdate::RemoveSnapshots { snapshot_ids: snapshots.to_vec() },

@@ -164,7 +164,7 @@ impl Committer {
     async fn read(&self, location: &str, history: History) -> Result<TableMetadataRef> {
         let metadata = self.cache.table(&self.file_io, location, history).await;
         let metadata = metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))?;
-        // Another engine can overwrite the file. Its location decides which files are deleted, and which credentials cover.
+        // Another engine can overwrite the file. Its location limits both file deletion and vended credentials.
         if table_directory(location).trim_end_matches('/') != metadata.location().trim_end_matches('/') {
             return Err(Error::bad_data(format!("the table metadata {location} names another directory")));
         }

@@ -44,12 +44,7 @@ pub async fn moment(context: &Context) -> Result<Moment> {
 
 /// The offsets of a table's streams.
 fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
-    let mut offsets = Vec::new();
-    for database in catalog::databases(view)? {
-        let streams = streams::streams_of(view, database.id)?;
-        offsets.extend(streams.iter().filter(|stream| stream.table == table.id).map(|stream| stream.offset));
-    }
-    Ok(offsets)
+    Ok(streams::streams_on(view, table.id)?.iter().map(|(_, stream)| stream.offset).collect())
 }
 
 /// The snapshots of a table that are past retention.

@@ -28,6 +28,16 @@ pub fn streams_of(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Strea
     Ok(streams)
 }
 
+/// The streams on a table, each with the name of its database.
+pub fn streams_on(view: &dyn ReadView, table: TableId) -> Result<Vec<(String, Stream)>> {
+    let mut found = Vec::new();
+    for database in catalog::databases(view)? {
+        let streams = streams_of(view, database.id)?.into_iter().filter(|stream| stream.table == table);
+        found.extend(streams.map(|stream| (database.name.clone(), stream)));
+    }
+    Ok(found)
+}
+
 /// Whether this is the name of a stream's metadata column, which would hide a table column of the same name.
 pub fn is_change_column(name: &str) -> bool {
     CHANGE_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(name))
@@ -38,17 +48,13 @@ pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<O
     if !is_change_column(name) {
         return Ok(None);
     }
-    for database in catalog::databases(view)? {
-        let streams = streams_of(view, database.id)?;
-        if let Some(stream) = streams.into_iter().find(|stream| stream.table == table) {
-            let error = Error::invalid(format!(
-                "the table cannot have a column '{name}': stream '{}.{}' on it has a column of that name",
-                database.name, stream.name
-            ));
-            return Ok(Some(error.about(name).hint("give the column another name, or drop the stream")));
-        }
-    }
-    Ok(None)
+    Ok(streams_on(view, table)?.first().map(|(database, stream)| {
+        let error = Error::invalid(format!(
+            "the table cannot have a column '{name}': stream '{}.{}' on it has a column of that name",
+            database, stream.name
+        ));
+        error.about(name).hint("give the column another name, or drop the stream")
+    }))
 }
 
 /// Returns the streams that `moves` refer to. The inner error means that one of them was consumed or dropped in the meantime.

@@ -7,8 +7,8 @@ use stevedore_types::error::Result;
 use super::{Scope, VendedCredentials};
 use crate::StorageSpec;
 use crate::object::assume_role::{AssumedRole, Role};
-use crate::object::s3::sts_endpoint;
-use crate::object::{endpoint_of, endpoint_url, identity};
+use crate::object::s3::{configured_sts_endpoint, sts_endpoint};
+use crate::object::{endpoint_of, identity};
 
 pub(super) async fn vend(
     spec: &StorageSpec,
@@ -17,8 +17,8 @@ pub(super) async fn vend(
     scope: &Scope,
 ) -> Result<VendedCredentials> {
     let endpoint = endpoint_of(spec)?;
-    let sts = match identity::variable(&["AWS_ENDPOINT_URL_STS"]) {
-        Some(url) => endpoint_url("AWS_ENDPOINT_URL_STS", &url)?,
+    let sts = match configured_sts_endpoint()? {
+        Some(url) => url,
         None => sts_endpoint(endpoint.as_ref(), region)?,
     };
     let partition = role_arn.split(':').nth(1).unwrap_or("aws");
