@@ -220,6 +220,9 @@ impl Coordinator {
             .run_until_cancelled_owned(crate::jobs::progress::measure(live.clone(), metrics.clone()));
         let vendor = || CredentialVendor::new(stores.warehouse(), options.vending_role_arn.clone());
         let vendor = options.vends_credentials.then(vendor).transpose()?;
+        if vendor.is_some() && config.http_listen.is_none() {
+            tracing::warn!("vend_credentials has no effect without an HTTP port; set http too");
+        }
         let context = Context {
             replica: replica.clone(),
             stores: stores.clone(),

@@ -51,7 +51,15 @@ impl Context {
     ) -> ApiResult<T> {
         let bytes = read_bytes(body, app.request_bytes).await?;
         self.handle.id = derived_id(self.handle.id, &bytes);
-        Ok(parse_json(bytes).await?)
+        parse_json(bytes).await.map_err(|failure| {
+            // The library reports any mistake within a schema only by the name of this internal type.
+            if failure.error.message().contains("SchemaEnum") {
+                return Error::invalid("a schema in the request is malformed or has an unsupported type")
+                    .hint("check the type names; geometry, geography and unknown are not supported")
+                    .into();
+            }
+            failure.into()
+        })
     }
 
     /// Java clients encode a space as `+`.

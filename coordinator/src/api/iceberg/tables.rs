@@ -108,7 +108,7 @@ impl AppState {
         }
     }
 
-    /// A client's request for credentials is a wish: without any, it uses its own keys.
+    /// A client that asks for credentials and receives none uses its own keys.
     async fn vend_if_asked(
         &self,
         context: &Context,
@@ -227,7 +227,7 @@ pub(super) async fn commit(
     let name = context.table();
     if identifier.is_some_and(|identifier| identifier.name != name.name) {
         return Err(
-            Error::invalid(format!("the identifier names another table than {}", context.path())).into()
+            Error::invalid(format!("the identifier does not match the table in {}", context.path())).into()
         );
     }
     let commit = ExternalCommit::new(requirements.unwrap_or_default(), updates)?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use iceberg::TableUpdate;
-use iceberg::spec::{MAIN_BRANCH, Operation as SnapshotOperation, TableMetadata};
+use iceberg::spec::{MAIN_BRANCH, Operation as SnapshotOperation, TableMetadataRef};
+use iceberg::util::snapshot::ancestors_of;
 use stevedore_state::accounts::{Grantee, Rights};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
@@ -64,29 +65,22 @@ fn privileges(commit: &ExternalCommit) -> BTreeSet<Privilege> {
 fn needed_snapshots(
     view: &dyn ReadView,
     table: &Table,
-    metadata: &TableMetadata,
+    metadata: &TableMetadataRef,
 ) -> Result<HashMap<i64, String>> {
     let mut starts = Vec::new();
-    for database in catalog::databases(view)? {
-        let streams =
-            streams::streams_of(view, database.id)?.into_iter().filter(|stream| stream.table == table.id);
-        starts.extend(
-            streams.map(|stream| (stream.offset, format!("stream '{}.{}'", database.name, stream.name))),
-        );
+    for (database, stream) in streams::streams_on(view, table.id)? {
+        starts.push((stream.offset, format!("stream '{database}.{}'", stream.name)));
     }
     for transaction in transactions::open_transactions(view)? {
-        // A table that is newer than the transaction has no such version.
-        if let Ok(version) = transactions::version_at_begin(view, &transaction, table.clone()) {
-            starts.push((version.snapshot_id, format!("transaction {}", transaction.id)));
+        match transactions::version_at_begin(view, &transaction, table.clone()) {
+            Ok(version) => starts.push((version.snapshot_id, format!("transaction {}", transaction.id))),
+            // The table is newer than the transaction.
+            Err(error) if error.kind() == ErrorKind::Conflict => {}
+            Err(error) => return Err(error),
         }
     }
-    let history = std::iter::successors(metadata.current_snapshot_id(), |id| {
-        metadata
-            .snapshot_by_id(*id)?
-            .parent_snapshot_id()
-            .filter(|parent| metadata.snapshot_by_id(*parent).is_some())
-    });
-    let history: Vec<i64> = history.take(metadata.snapshots().len()).collect();
+    let history = metadata.current_snapshot_id().into_iter().flat_map(|id| ancestors_of(metadata, id));
+    let history: Vec<i64> = history.map(|snapshot| snapshot.snapshot_id()).collect();
     let place = |(start, user): (Option<i64>, String)| {
         Some((history.iter().position(|id| Some(*id) == start)?, user))
     };
