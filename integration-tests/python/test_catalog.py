@@ -170,7 +170,7 @@ def test_bad_commits_change_nothing(rest, connection, database, table):
         (setting(**{"stevedore.loads": "1-x"}), "read-only"),
         ({"updates": setting(a="b")["updates"] * 10_000}, "at most 1000"),
         (schema(type="timestamp_ns"), "timestamp_ns"),
-        (schema(type="variant"), "the Iceberg type variant"),
+        (schema(type="variant"), "variant is not supported"),
         (schema(type="geometry"), "geometry, geography and unknown are not supported"),
         (schema(type="long", name="ID"), "differ only in case"),
         (schema(type="long", id=2_147_483_448), "reserved"),
