@@ -49,7 +49,11 @@ pub(crate) async fn off_the_runtime<T: Send + 'static>(
     tokio::task::spawn_blocking(parse).await.map_err(ended)?
 }
 
-fn parse(bytes: &[u8], location: &str) -> iceberg::Result<TableMetadata> {
+/// Parses metadata; `location` is for the log. Blocks.
+///
+/// # Errors
+/// Data that is not valid table metadata.
+pub fn parse(bytes: &[u8], location: &str) -> iceberg::Result<TableMetadata> {
     let error = match serde_json::from_slice(bytes) {
         Ok(metadata) => return Ok(metadata),
         Err(error) => error,

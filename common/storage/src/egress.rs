@@ -76,6 +76,11 @@ impl From<EgressRefused> for Error {
     }
 }
 
+/// The policy's error, if it is why a request of [`EgressPolicy::client`] failed.
+pub fn denial(error: &reqwest::Error) -> Option<Error> {
+    find_source::<EgressRefused>(error).map(|refused| refused.clone().into())
+}
+
 /// All attempts to connect failed.
 #[derive(Debug)]
 pub(crate) struct ConnectFailed(HttpError);

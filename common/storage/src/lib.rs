@@ -52,6 +52,8 @@ use hub::HubBackend;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
+pub use object::renewable;
+pub use object::request_signer::RequestSigner;
 pub use object::vending::{CredentialVendor, VendedCredentials};
 use object::{ObjectBackend, Signing};
 use object_store::ObjectStore;
@@ -129,6 +131,35 @@ impl StorageSpec {
             return Err(Error::invalid(format!("the root '{root}' of a store must be a directory")));
         }
         Ok(Self { root, params, secrets, policy })
+    }
+
+    /// The spec of the bucket or file system that holds a URI of Iceberg metadata, without credentials.
+    ///
+    /// # Errors
+    /// Unsupported for stores other than S3, GCS, Azure and local directories.
+    pub fn of_table_uri(uri: &str, policy: StoragePolicy) -> Result<Self> {
+        let mut params = BTreeMap::new();
+        let root = match table_uri::AzureUri::has_scheme(uri) {
+            true => warehouse::azure_location(uri, &mut params)?,
+            false => Location::parse_root(&table_uri::canonical(uri))?,
+        };
+        match root.storage_type() {
+            StorageType::S3 | StorageType::Gcs | StorageType::Azblob | StorageType::Fs => {
+                Ok(Self { params, ..Self::new(root.store_root(), policy) })
+            }
+            other => Err(Error::not_supported(format!("tables in stores of type {other}"))),
+        }
+    }
+
+    /// Asks an S3 bucket for its region.
+    ///
+    /// # Errors
+    /// Storage, if the bucket does not respond.
+    pub async fn detect_region(&self) -> Result<Option<String>> {
+        object::region_of(self).await.map_err(|e| {
+            Error::storage(format!("cannot detect the region of '{}': {}", self.root, egress::root_cause(&e)))
+                .retryable(true)
+        })
     }
 
     /// Returns the spec with a different root in the same store, such as an internal stage under the warehouse.

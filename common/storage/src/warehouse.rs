@@ -191,7 +191,7 @@ fn with_schemes(error: Error) -> Error {
 }
 
 /// Moves the account of an `abfss://` URL to the parameters.
-fn azure_location(root: &str, params: &mut BTreeMap<String, String>) -> Result<Location> {
+pub(crate) fn azure_location(root: &str, params: &mut BTreeMap<String, String>) -> Result<Location> {
     let Some(AzureUri { container, account, cloud, path }) = AzureUri::parse(root) else {
         return Err(Error::invalid("invalid Azure URL")
             .hint("use abfss://container@account.dfs.core.windows.net/path/"));

@@ -37,6 +37,7 @@ pub use crate::compat::in_session::*;
 use crate::flight_token::FlightToken;
 use crate::health::WorkerHealth;
 use crate::slice::SliceExecutor;
+use crate::storage_access::storage_spec;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The capacity of the outgoing message queue.
@@ -273,6 +274,10 @@ impl Session {
                 }
             }
             FromCoordinator::Helpers(helpers) => self.running.set_helpers(helpers),
+            FromCoordinator::Renew(access) => match storage_spec(&access) {
+                Ok(spec) => stevedore_storage::renewable::renew(&spec),
+                Err(error) => tracing::warn!(%error, "renewed credentials cannot be used"),
+            },
             FromCoordinator::ReportAnswer(answer) => self.running.deliver_response(answer).await,
             FromCoordinator::HeartbeatAnswer(answer) => {
                 if has_told {

@@ -11,7 +11,7 @@ use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
 use super::bucket_client::{Api, BucketClient};
 use super::identity::{self, Source};
-use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, retries};
+use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, renewable, retries};
 
 /// Builds the store for a container. Without credentials, access is anonymous.
 pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
@@ -67,6 +67,9 @@ fn is_plain(text: &str, also: &[char]) -> bool {
 }
 
 fn credentials(spec: &StorageSpec, label: &StoreLabel) -> Result<Option<AzureCredentialProvider>> {
+    if let Some(token) = renewable::azure(spec) {
+        return Ok(Some(token));
+    }
     let (builder, copy) = (MicrosoftAzureBuilder::new(), "copy it exactly as the Azure portal shows it");
     let (builder, source) = if let Some(key) = spec.value("account_key") {
         if AzureAccessKey::try_new(&key).is_err() {

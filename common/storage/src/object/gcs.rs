@@ -12,7 +12,7 @@ use super::super::StorageSpec;
 use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
 use super::bucket_client::{Api, BucketClient};
-use super::{ObjectBackend, Signing, endpoint_of, identity, retries};
+use super::{ObjectBackend, Signing, endpoint_of, identity, renewable, retries};
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 
@@ -35,11 +35,14 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
         .with_base_url(&at)
         .with_http_connector(connector.clone())
         .with_retry(retries());
-    let builder = match key {
-        Some(key) => builder.with_service_account_key(key),
-        None if is_machine => builder.with_credentials(identity::google(&label)?),
+    let token = renewable::google(spec);
+    let has_credentials = has_key || is_machine || token.is_some();
+    let builder = match (key, token) {
+        (Some(key), _) => builder.with_service_account_key(key),
+        (None, Some(token)) => builder.with_credentials(token),
+        (None, None) if is_machine => builder.with_credentials(identity::google(&label)?),
         // The credentials are never used, but without them the library would look up this machine's identity.
-        None => builder
+        (None, None) => builder
             .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
                 bearer: String::new(),
             })))
@@ -57,7 +60,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
         true => Signing::with(has_key.then(|| store.clone() as Arc<dyn Signer>)),
         false => Signing::OnlyFor("storage.googleapis.com"),
     };
-    let api = Api::Google { credentials: (has_key || is_machine).then(|| Arc::clone(store.credentials())) };
+    let api = Api::Google { credentials: has_credentials.then(|| Arc::clone(store.credentials())) };
     let bucket = BucketClient { client: connector.client()?, url: format!("{at}/{bucket}"), api, label };
     Ok(ObjectBackend::new(store, bucket, signing))
 }

@@ -11,6 +11,8 @@ mod cloud_store;
 mod gcs;
 pub(crate) mod identity;
 pub(crate) mod listing;
+pub mod renewable;
+pub(crate) mod request_signer;
 mod s3;
 pub(crate) mod vending;
 mod writer;

@@ -23,7 +23,7 @@ use super::super::egress::PolicyConnector;
 use super::super::failure::{StoreLabel, carried};
 use super::assume_role::{AssumedRole, Role};
 use super::bucket_client::{Api, BucketClient};
-use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, retries};
+use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
 
 /// Used for buckets that do not report a region.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -69,7 +69,9 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     let role = spec.value("role_arn");
     let own_sts = if is_machine { configured_sts_endpoint()? } else { None };
     let mut credentials = match keys {
-        Some(keys) => Some(Arc::new(StaticCredentialProvider::new(keys)) as AwsCredentialProvider),
+        Some(keys) => {
+            Some(renewable::aws(spec).unwrap_or_else(|| Arc::new(StaticCredentialProvider::new(keys))))
+        }
         // A web identity token is a bearer token, so it never goes to the connection's endpoint.
         None if is_machine => {
             Some(identity::aws(&own_sts.clone().map_or_else(|| sts_endpoint(None, region), Ok)?, &label)?)

@@ -138,9 +138,7 @@ impl Sources {
     pub(crate) async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
         let file_io = self.file_io(scan.warehouse.as_ref())?;
         let cache = Arc::clone(&self.cache);
-        let mut table =
-            IcebergTable::open(file_io, &scan.metadata_location, scan.snapshot_id, cache, self.io.clone())
-                .await?;
+        let mut table = IcebergTable::open(file_io, scan, cache, self.io.clone()).await?;
         if scan.empty {
             table.forget_snapshot();
         }

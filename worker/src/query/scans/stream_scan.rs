@@ -26,7 +26,7 @@ use iceberg::io::FileIO;
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
 use stevedore_iceberg::row_lineage;
 use stevedore_iceberg::table_metadata::History;
-use stevedore_proto::v1::StreamScan;
+use stevedore_proto::v1::{StreamScan, TableScan};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -70,7 +70,8 @@ pub(crate) async fn provider(
         let files = cache.changed_files(&file_io, &metadata, from, to).await;
         changed.push((from, files.context(|| "reading the changes to a table".to_owned())?));
     }
-    let table = IcebergTable::open(file_io, location, 0, Arc::clone(cache), io.clone()).await?;
+    let current = TableScan { metadata_location: location.clone(), ..TableScan::default() };
+    let table = IcebergTable::open(file_io, &current, Arc::clone(cache), io.clone()).await?;
     let names: Vec<String> = table.spelling().into_iter().map(|(_, name)| name).collect();
     let spelt: Vec<&str> =
         names.iter().map(String::as_str).chain(stevedore_types::schema::CHANGE_COLUMNS).collect();

@@ -38,6 +38,7 @@ use stevedore_iceberg::name_mapping::names_by_id;
 use stevedore_iceberg::row_lineage;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_iceberg::table_metadata::History;
+use stevedore_proto::v1::TableScan;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -96,13 +97,18 @@ impl IcebergTable {
     /// Fails if the metadata cannot be read, the snapshot no longer exists, or a column has an unsupported type.
     pub(crate) async fn open(
         file_io: FileIO,
-        metadata_location: &str,
-        snapshot_id: i64,
+        scan: &TableScan,
         cache: Arc<MetadataReader>,
         io: Handle,
     ) -> Result<Self> {
+        let snapshot_id = scan.snapshot_id;
         let history = if snapshot_id == 0 { History::Current } else { History::Whole };
-        let metadata = cache.table(&file_io, metadata_location, history).await?;
+        let metadata = match scan.metadata_json.as_str() {
+            "" => cache.table(&file_io, &scan.metadata_location, history).await?,
+            json => serde_json::from_str(json)
+                .map(Arc::new)
+                .map_err(|e| Error::internal(format!("the metadata of a table scan is invalid: {e}")))?,
+        };
         let snapshot = match snapshot_id {
             0 => metadata.current_snapshot().cloned(),
             id => Some(metadata.snapshot_by_id(id).cloned().ok_or_else(|| {
