@@ -77,6 +77,13 @@ groups:
         annotations:
           summary: A job has been {{ $labels.phase }} for {{ $value | humanizeDuration }}
           description: "`stevedore status` lists the jobs with their progress."
+      - alert: StevedoreJobInDoubt
+        expr: max by (namespace, job) (stevedore_live_jobs{phase="in_doubt"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The outcome of a commit to an external catalog is unknown
+          description: The table accepts no loads. SHOW JOBS shows the cause, and RESOLVE JOB ends the job.
       - alert: StevedoreJobsFail
         expr: sum by (namespace, job) (increase(stevedore_jobs_ended_total{outcome="aborted"}[15m])) > 0
         labels: {severity: warning}

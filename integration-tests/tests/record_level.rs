@@ -230,6 +230,31 @@ async fn record_reopening(cluster: &Cluster, client: &Client) {
     cluster.find_job_until("reopened", TIMEOUT, "ended", has_ended).await;
 }
 
+/// Loads into the REST catalog of a second cluster.
+async fn record_external_catalog(client: &Client, folder: &Path) {
+    let warehouse = Some((folder.join("lake").to_str().unwrap().to_owned(), Vec::new()));
+    let config =
+        ClusterConfig { coordinators: 1, workers: 1, warehouse, http: true, ..ClusterConfig::default() };
+    let lake = Cluster::start(config).await;
+    let address = format!("{}/iceberg", lake.http_url(0));
+    let create = format!(
+        "CREATE CATALOG far TYPE = ICEBERG CONNECTION = (ADDRESS = '{address}' \"header.x\" = 'example')"
+    );
+    for sql in [
+        &create,
+        "CREATE TABLE far.default.t (id INT) ENABLE_SCHEMA_EVOLUTION = true",
+        "COPY INTO far.default.t FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON)",
+        "CREATE ROLE far_reader",
+        "GRANT SELECT ON far.default.* TO ROLE far_reader",
+        "RESOLVE TABLE far.default.t",
+        "ALTER TABLE far.default.t CLEAR LOAD HISTORY",
+        "INSERT INTO far.default.t (id) VALUES (1)",
+        "DROP CATALOG far",
+    ] {
+        run(client, sql, folder).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes a file of the repository: run it when the open level changes"]
 async fn record() {
@@ -266,6 +291,7 @@ async fn record() {
     cluster.restart_worker(0);
     cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
+    record_external_catalog(&client, &folder).await;
     // Its worker never returns.
     cluster.kill_worker(1);
     wait::until("the warehouse is dropped", || async { client.query("DROP WAREHOUSE etl").await.is_ok() })

@@ -108,6 +108,10 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
             Ok(mut jobs) => loop {
                 match jobs.message().await {
                     Ok(Some(job)) if has_ended(job.phase()) => return Ok(job),
+                    Ok(Some(job)) if job.phase() == JobPhase::Committing && job.error.is_some() => {
+                        // The job is in doubt.
+                        return Err(failure(&job));
+                    }
                     Ok(Some(_)) => heard = Instant::now(),
                     Ok(None) => break Error::unavailable("the server stopped sending job updates"),
                     Err(status) => break error_of_status(&status),

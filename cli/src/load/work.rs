@@ -259,8 +259,11 @@ impl Work<'_> {
         ready: &Ready,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        // A load that tolerates bad rows or has an idempotency key runs only once, so its types must fit all rows.
-        let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some();
+        // A load that tolerates bad rows or has an idempotency key runs only once, and a table of an external catalog cannot be
+        // dropped and created again. So the types must fit all rows.
+        let is_external =
+            stevedore_sql::parse_table_name(self.table)?.database.is_some_and(|name| name.contains('.'));
+        let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some() || is_external;
         let depth =
             if known.is_none() && has_one_try && !self.load.dry_run { Depth::Whole } else { Depth::Sample };
         let mut format = self.format(files, known).await?;

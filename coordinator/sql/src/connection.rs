@@ -38,6 +38,8 @@ pub fn is_secret_option(name: &str) -> bool {
             .iter()
             .any(|part| upper.contains(part))
         || ["ACCOUNT_KEY", "MASTER_KEY", "SAS_KEY", "PRIVATE_KEY"].contains(&upper.as_str())
+        || ["S3.ACCESS-KEY-ID", "AWS_ACCESS_KEY_ID"].contains(&upper.as_str())
+        || upper.starts_with("HEADER.")
 }
 
 /// A connection's storage type and validated options.

@@ -6,6 +6,8 @@
 //! objects. Bad input never causes a panic, because length, nesting and operator chains are limited.
 
 pub mod ast;
+mod catalog_names;
+pub mod catalog_options;
 mod compat;
 pub mod completion;
 pub mod connection;
@@ -24,7 +26,10 @@ pub mod task;
 pub mod variables;
 pub mod view;
 
+use std::collections::BTreeSet;
+
 pub use ast::Statement;
+use catalog_names::Resolver;
 pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
 pub use query::ScanFilter;
 use session::Session;
@@ -55,7 +60,7 @@ pub fn parse(sql: &str) -> Result<Statement> {
 /// # Errors
 /// As [`parse`]; not found, for a variable that is not set.
 pub fn parse_with(sql: &str, variables: &Variables) -> Result<Statement> {
-    script::parse_one(sql, variables, None)
+    Ok(resolved(script::parse_one(sql, variables, None)?, None).0)
 }
 
 /// Parses one statement for execution. Functions such as `current_user()` are replaced with their values.
@@ -63,7 +68,27 @@ pub fn parse_with(sql: &str, variables: &Variables) -> Result<Statement> {
 /// # Errors
 /// As [`parse_with`].
 pub fn parse_in(sql: &str, variables: &Variables, session: &Session<'_>) -> Result<Statement> {
-    script::parse_one(sql, variables, Some(session))
+    Ok(parse_in_catalog(sql, variables, session, None)?.0)
+}
+
+/// Like [`parse_in`], for a session that may be in an external catalog. Also returns the external catalogs that the statement
+/// names.
+///
+/// # Errors
+/// As [`parse_with`].
+pub fn parse_in_catalog(
+    sql: &str,
+    variables: &Variables,
+    session: &Session<'_>,
+    catalog: Option<&str>,
+) -> Result<(Statement, BTreeSet<String>)> {
+    Ok(resolved(script::parse_one(sql, variables, Some(session))?, catalog))
+}
+
+fn resolved(mut statement: Statement, current: Option<&str>) -> (Statement, BTreeSet<String>) {
+    let mut resolver = Resolver { current, named: BTreeSet::new() };
+    resolver.statement(&mut statement);
+    (statement, resolver.named)
 }
 
 /// Returns the functions that the dialect rewrites, which workers therefore do not know. The flag marks aggregates.
@@ -76,14 +101,23 @@ pub fn own_functions() -> Vec<(&'static str, bool)> {
 /// # Errors
 /// As [`parse`], with positions in the whole text.
 pub fn parse_script(sql: &str) -> Result<Vec<(String, Statement)>> {
-    script::parse_all(sql)
+    Ok(script::parse_all(sql)?
+        .into_iter()
+        .map(|(text, statement)| (text, resolved(statement, None).0))
+        .collect())
 }
 
-/// Parses and normalises a table name, `[database.]name`, from a function argument.
+/// Parses and normalises a table name, `[[catalog.]database.]name`, from a function argument.
 ///
 /// # Errors
 /// Invalid input for anything else.
 pub fn parse_table_name(text: &str) -> Result<ast::ObjectRef> {
+    let mut name = marked_table_name(text)?;
+    Resolver::default().object(&mut name);
+    Ok(name)
+}
+
+fn marked_table_name(text: &str) -> Result<ast::ObjectRef> {
     let tokens = lexer::tokenize(text).map_err(|e| e.error)?;
     parser::read_object_ref(text, &tokens)
 }

@@ -14,6 +14,7 @@ use stevedore_types::{Error, Result};
 use crate::ast::{
     AnalyzedQuery, InsertSource, LocationRef, ObjectRef, RelationRef, RelationTarget, Statement,
 };
+use crate::catalog_names::Resolver;
 use crate::lexer::{Token, tokenize};
 use crate::session::Session;
 use crate::variables::{self, Variables};
@@ -59,6 +60,7 @@ impl ViewQuery {
                 | RelationTarget::TableAt { table, .. }
                 | RelationTarget::Target(table) => {
                     table.database = table.database.take().or_else(|| database.map(str::to_owned));
+                    Resolver::default().object(table);
                 }
                 RelationTarget::Stage(files) => match files.location {
                     LocationRef::Stage { .. } => {}
@@ -67,7 +69,7 @@ impl ViewQuery {
                     LocationRef::Uri { .. } => return Err(not_in_a_view("a URL")),
                 },
                 RelationTarget::Stream { stream, .. } => {
-                    return Err(not_in_a_view(&format!("stream '{stream}'")));
+                    return Err(not_in_a_view(&format!("stream '{}'", stream.name)));
                 }
                 RelationTarget::Function(function) => {
                     return Err(not_in_a_view(&format!("the function {}", function.name)));

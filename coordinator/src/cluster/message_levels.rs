@@ -10,6 +10,7 @@ use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
     SchemaScan, SliceSpec, StageScan, StorageAccess, UnloadSource,
 };
+use stevedore_storage::renewable::RENEWAL_ID;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
@@ -131,6 +132,7 @@ fn of_relation(relation: &Relation) -> u32 {
             };
             question.max(highest(scan.iter().map(of_scan)))
         }
+        Some(Target::Table(table)) if !table.metadata_json.is_empty() => 2,
         Some(Target::Table(table)) => highest(table.warehouse.iter().map(of_warehouse)),
         Some(Target::Stream(stream)) => highest(stream.warehouse.iter().map(of_warehouse)),
         Some(Target::Rows(_)) | None => 0,
@@ -143,7 +145,7 @@ fn of_access(access: &StorageAccess) -> u32 {
 
 fn of_warehouse(access: &StorageAccess) -> u32 {
     let is_new = matches!(StorageType::of_uri(&access.root), Ok(StorageType::Azblob | StorageType::Gcs));
-    if is_new { 2 } else { of_access(access) }
+    if is_new || access.params.contains_key(RENEWAL_ID) { 2 } else { of_access(access) }
 }
 
 fn of_scan(scan: &StageScan) -> u32 {

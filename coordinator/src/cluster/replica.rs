@@ -254,7 +254,7 @@ impl Replica {
         self.inner.events.subscribe()
     }
 
-    /// Waits until the job has ended, or its rows are in the table or in its transaction's version of the table.
+    /// Waits until the job has ended or is in doubt, or its rows are in the table or in its transaction's version of the table.
     ///
     /// # Errors
     /// Unavailable if the job does not appear in this node's state.
@@ -264,7 +264,7 @@ impl Replica {
         loop {
             let job = jobs::job(&*self.local(), id)?;
             match job {
-                Some(job) if job.phase.is_ended() || job.prepared => {
+                Some(job) if job.phase.is_ended() || job.prepared || job.doubt().is_some() => {
                     let spec = jobs::job_spec(&*self.local(), id)?;
                     if job.phase.is_committed() && spec.is_some_and(|spec| !spec.consumes.is_empty()) {
                         self.wait_for_checkpoint().await;

@@ -2,13 +2,14 @@
 //!
 //! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
-use stevedore_sql::ast::{AnalyzedQuery, CopyInto, Mutation, Statement};
+use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, Statement};
 
 use super::columns::statements::{
-    CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT, INTEGRATIONS,
-    JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, ROLES, SETTINGS, SHOW_COLUMNS,
-    SHOW_CREATE, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS,
-    VARIABLES, VIEWS, WAREHOUSES, grant_columns, mutation_columns, unload_columns,
+    CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
+    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, ROLES, SETTINGS,
+    SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS,
+    STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VIEWS, WAREHOUSES, grant_columns, mutation_columns,
+    unload_columns,
 };
 use crate::engine::results::Columns;
 
@@ -128,6 +129,19 @@ impl<'a> Class<'a> {
             | Statement::Get(_) => {
                 Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
             }
+            Statement::Catalog(statement) => match **statement {
+                CatalogStatement::Use { .. } => {
+                    Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
+                }
+                CatalogStatement::Show { .. } => listing(CATALOGS),
+                CatalogStatement::ShowCreate { .. } => listing(SHOW_CREATE_CATALOG),
+                CatalogStatement::ShowDatabases { .. } => listing(DATABASES),
+                CatalogStatement::Create { .. }
+                | CatalogStatement::Drop { .. }
+                | CatalogStatement::ResolveJob { .. }
+                | CatalogStatement::ResolveTable { .. }
+                | CatalogStatement::ClearLoadHistory { .. } => command(ResultKind::Nothing),
+            },
             Statement::ShowDatabases { .. } => listing(DATABASES),
             Statement::ShowTables { .. } => listing(TABLES),
             Statement::ShowViews { .. } => listing(VIEWS),

@@ -106,6 +106,8 @@ impl Engine {
             }
             Statement::ShowCreateTable { table } => self.show_create_table(handle, &table).await,
 
+            Statement::Catalog(statement) => self.run_catalog_statement(handle, *statement).await,
+
             // Views.
             Statement::CreateView(create) => self.create_view(handle, &create).await,
             Statement::DropView { view, if_exists } => {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use stevedore_state::command::{Command, JobEnding};
+use stevedore_state::external_catalogs::was_sent;
 use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec};
 use stevedore_state::result::CommandResult;
 use stevedore_types::ids::{JobId, derived_id};
@@ -91,6 +92,9 @@ impl Engine {
     /// Waits for the job to commit its rows and returns it, or returns the reason why it did not.
     pub(super) async fn job_result(&self, id: JobId) -> Result<Job> {
         let job = self.replica.wait_for_job(id).await?;
+        if let Some(doubt) = job.doubt() {
+            return Err(doubt.clone());
+        }
         match job.phase {
             JobPhase::Aborted => Err(job
                 .error
@@ -128,6 +132,13 @@ impl Engine {
             Some(_) => {}
         }
         match self.replica.propose(Command::EndJob { job, end: JobEnding::Cancelled }).await {
+            // The commit may have been sent to an external catalog, and only a fence can stop it.
+            Ok(CommandResult::Job { phase: JobPhase::Committing })
+                if was_sent(&*self.replica.read().await?, job)? =>
+            {
+                let job = self.replica.wait_for_job(job).await?;
+                job.doubt().map_or(Ok(job.phase == JobPhase::Cancelled), |doubt| Err(doubt.clone()))
+            }
             Ok(CommandResult::Job { phase }) => Ok(phase == JobPhase::Cancelled),
             Ok(_) => Ok(false),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

@@ -10,6 +10,7 @@ mod class;
 mod columns;
 mod core;
 mod dispatch;
+mod external;
 mod formats;
 mod history;
 pub(crate) mod job_keys;
@@ -53,6 +54,7 @@ pub use self::session::handle::{
 pub use self::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
 pub(crate) use self::session::settings::{DEFAULT_IDLE_SECONDS, IDEMPOTENCY_KEY, WAREHOUSE};
 use self::session::tuning;
+pub(crate) use self::statements::external_catalogs::first_database;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 pub(crate) use self::statements::tasks::check_fits_task;
 use crate::engine::results::schema_of;

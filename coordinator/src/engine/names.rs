@@ -7,10 +7,10 @@ use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::{self, NotificationIntegration};
-use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
+use stevedore_state::{external_catalogs, transactions};
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use super::columns::system::{columns_of, is_virtual_database};
 use super::core::Engine;
@@ -21,17 +21,28 @@ pub(super) fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String,
     (table.database.clone().unwrap_or_else(|| handle.database.clone()), table.name.clone())
 }
 
-/// Checks that a database exists.
+/// Checks that a database of the cluster's own catalog exists.
 ///
 /// # Errors
-/// Not found; storage.
+/// Not found; unsupported for an external catalog; storage.
 pub(super) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
     if is_virtual_database(name) || catalog::database(view, name)?.is_some() {
         return Ok(());
     }
-    Err(Error::not_found(format!("database '{name}' does not exist"))
+    match external_catalogs::split(view, name)? {
+        Some((catalog, _)) => {
+            Err(Error::not_supported(format!("this operation in the external catalog '{}'", catalog.name)))
+        }
+        None if external_catalogs::catalog(view, name)?.is_some() => Err(no_database(name)
+            .hint(format!("'{name}' is a catalog: write {name}.<database>, or USE CATALOG {name}"))),
+        None => Err(no_database(name)),
+    }
+}
+
+pub(super) fn no_database(name: &str) -> Error {
+    Error::not_found(format!("database '{name}' does not exist"))
         .about(name)
-        .hint("SHOW DATABASES lists them"))
+        .hint("SHOW DATABASES lists them")
 }
 
 /// Looks up a table by name, as the handle's transaction sees it.
@@ -97,12 +108,16 @@ impl Engine {
         qualified(handle, table)
     }
 
-    /// Whether a database exists and is visible to the user.
+    /// Whether a database exists and is visible to the user. An external catalog is not asked.
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
     pub async fn has_database(&self, who: &Identity, name: &str) -> Result<bool> {
-        Ok(is_virtual_database(name) || catalog::database(&*self.seen(who).await?, name)?.is_some())
+        if is_virtual_database(name) {
+            return Ok(true);
+        }
+        let view = self.seen(who).await?;
+        Ok(catalog::database(&*view, name)?.is_some() || external_catalogs::split(&*view, name)?.is_some())
     }
 
     pub(super) fn require_database(&self, view: &dyn ReadView, name: &str) -> Result<()> {
@@ -116,19 +131,6 @@ impl Engine {
         table: &ObjectRef,
     ) -> Result<Table> {
         existing_table(view, handle, table)
-    }
-
-    pub(super) async fn table_if_exists(
-        &self,
-        handle: &StatementHandle,
-        table: &ObjectRef,
-        if_exists: bool,
-    ) -> Result<Option<Table>> {
-        match self.require_table(&*self.replica.read().await?, handle, table) {
-            Ok(table) => Ok(Some(table)),
-            Err(error) if if_exists && error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     pub(super) async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
@@ -230,6 +232,8 @@ pub(super) fn mode_flags(mode: CreateMode) -> (bool, bool) {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use stevedore_types::sql_type::SqlType;
+
+    use stevedore_types::ErrorKind;
 
     use super::*;
 

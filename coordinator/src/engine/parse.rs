@@ -1,10 +1,14 @@
 //! Parses a handle's text into a checked statement, with the settings that apply to it.
 
+use std::collections::BTreeSet;
+
 use stevedore_sql::ast::Statement;
+use stevedore_sql::session::Session;
 use stevedore_state::accounts::Identity;
+use stevedore_state::external_catalogs;
 use stevedore_state::worker_groups::require_worker_group;
-use stevedore_types::Result;
 use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use super::core::Engine;
 use super::session::handle::StatementHandle;
@@ -21,10 +25,11 @@ impl Engine {
         entry: &mut Entry,
     ) -> Result<(Statement, StatementHandle)> {
         let mut handle = handle.clone();
-        let parse = |handle: &StatementHandle| {
-            stevedore_sql::parse_in(&handle.sql, &handle.variables, &handle.facts())
-        };
-        let statement = parse(&handle)?;
+        if handle.database.contains('.') {
+            // The catalog may have been created through another coordinator.
+            self.state_for(&handle).await?;
+        }
+        let (statement, catalogs) = self.parse(&handle)?;
         entry.action(statement.name());
         if let Some(error) = statement.unsupported() {
             return Err(error);
@@ -38,17 +43,39 @@ impl Engine {
                     handle.settings.insert(name, value);
                 }
                 // Parse again, because `version()` was evaluated before the statement's own settings were known.
-                match names_identity.then(|| parse(&handle)).transpose()? {
-                    Some(Statement::WithSettings { statement, .. }) => *statement,
+                match names_identity.then(|| self.parse(&handle)).transpose()? {
+                    Some((Statement::WithSettings { statement, .. }, _)) => *statement,
                     _ => *statement,
                 }
             }
             statement => statement,
         };
+        if !catalogs.is_empty() {
+            let seen = self.seen(&handle.who).await?;
+            for name in catalogs {
+                external_catalogs::require_catalog(&*seen, &name).map_err(|error| {
+                    // Not a missing table, which IF EXISTS and clients would take it for.
+                    let error = Error::invalid(error.message()).about(name).hint("SHOW CATALOGS lists them");
+                    super::pointed(error, &handle)
+                })?;
+            }
+        }
         let mut statement = self.authorized(&mut handle, statement, entry).await?;
         let state = self.replica.local();
         stevedore_sql::view::expand(&mut statement, &|name| self.query_of_view(&state, &handle, name))?;
         Ok((statement, handle))
+    }
+
+    /// Parses a handle's statement in its session's catalog. Also returns the external catalogs that it names.
+    pub(crate) fn parse(&self, handle: &StatementHandle) -> Result<(Statement, BTreeSet<String>)> {
+        let catalog = external_catalogs::catalog_of_session(&*self.replica.local(), &handle.database)?;
+        let facts = match catalog {
+            Some(catalog) => {
+                Session { catalog, database: &handle.database[catalog.len() + 1..], ..handle.facts() }
+            }
+            None => handle.facts(),
+        };
+        stevedore_sql::parse_in_catalog(&handle.sql, &handle.variables, &facts, catalog)
     }
 
     /// Checks that a session may use this setting and value.

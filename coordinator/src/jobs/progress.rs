@@ -148,6 +148,13 @@ pub(crate) fn display_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> 
     Ok(if waits { JobPhase::Committing } else { job.phase })
 }
 
+/// Shown in place of the phase if the outcome of a commit to an external catalog cannot be determined.
+pub(crate) const IN_DOUBT: &str = "in_doubt";
+
+pub(crate) fn phase_name(job: &Job, phase: JobPhase) -> &'static str {
+    if job.doubt().is_some() { IN_DOUBT } else { phase.as_str() }
+}
+
 /// A job's progress and speed. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pace {

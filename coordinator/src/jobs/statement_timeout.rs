@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use stevedore_state::command::{Command, JobEnding};
-use stevedore_state::jobs::{self, JobPhase};
+use stevedore_state::external_catalogs::was_sent;
+use stevedore_state::jobs::{self, Job, JobPhase};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -51,9 +52,15 @@ async fn check_job(
     known: Option<Option<Duration>>,
 ) -> Result<Option<Option<Duration>>> {
     let job = jobs::job(&*context.replica.local(), id)?;
-    let Some(job) = job.filter(|job| matches!(job.phase, JobPhase::Claiming | JobPhase::Running)) else {
-        return Ok(None);
+    // A commit to an external catalog can take long, and a fence can stop it.
+    let can_stop = |job: &Job| match job.phase {
+        JobPhase::Claiming | JobPhase::Running => true,
+        JobPhase::Committing => {
+            job.doubt().is_none() && was_sent(&*context.replica.local(), id).unwrap_or(false)
+        }
+        _ => false,
     };
+    let Some(job) = job.filter(can_stop) else { return Ok(None) };
     let age = Duration::from_millis((context.replica.now_ms() - job.created_on_ms).try_into().unwrap_or(0));
     let timeout = match known {
         Some(timeout) => timeout,

@@ -113,7 +113,16 @@ impl<'a> CommitRunner<'a> {
     /// Planning errors; a rejection by the catalog; outcome unknown.
     pub(crate) async fn run(&mut self, operation: &mut dyn Operation) -> Result<Finished> {
         let Context { replica, committer, .. } = self.context;
-        let catalog = &ReplicatedCatalog { replica, committer };
+        self.run_in(&ReplicatedCatalog { replica, committer }, operation).await
+    }
+
+    /// Like [`Self::run`], in any catalog.
+    pub(crate) async fn run_in(
+        &mut self,
+        catalog: &dyn TableCatalog,
+        operation: &mut dyn Operation,
+    ) -> Result<Finished> {
+        let Context { replica, committer, .. } = self.context;
         let (mut conflicts, mut conflict) = (0, None);
         while conflicts < MAX_CONFLICTS {
             self.lock(conflicts).await;
@@ -154,7 +163,7 @@ impl Attempt<'_> {
             Err(error) => Err(error),
         };
         let files: Vec<String> = self.tables.iter().flat_map(TableChanges::files).collect();
-        committer.discard_files(&files).await;
+        self.catalog.committer().as_ref().unwrap_or(committer).discard_files(&files).await;
         result
     }
 }

@@ -31,6 +31,7 @@ use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, Result, connection_options};
 
+use super::rest_client::RestClients;
 use crate::config::CoordinatorConfig;
 use crate::security::key_ring::KeyRing;
 
@@ -148,6 +149,7 @@ pub struct Stores {
     sealing: Arc<KeyRing>,
     policy: StoragePolicy,
     cache: StoreCache,
+    pub(super) catalogs: RestClients,
 }
 
 /// A source, ready to be listed and read.
@@ -286,7 +288,13 @@ pub fn access_of(spec: &StorageSpec) -> v1::StorageAccess {
 impl Stores {
     /// `policy` is what the operator allows stages to access.
     pub fn new(warehouse: Warehouse, sealing: Arc<KeyRing>, policy: StoragePolicy) -> Arc<Self> {
-        Arc::new(Self { warehouse, sealing, policy, cache: StoreCache::default() })
+        Arc::new(Self {
+            warehouse,
+            sealing,
+            policy,
+            cache: StoreCache::default(),
+            catalogs: RestClients::default(),
+        })
     }
 
     pub fn warehouse(&self) -> &Warehouse {
@@ -321,6 +329,14 @@ impl Stores {
     /// Whether stores without credentials are accessed with the machine's identity.
     pub fn allows_ambient_credentials(&self) -> bool {
         self.policy.allow_ambient_credentials
+    }
+
+    pub(super) fn policy(&self) -> &StoragePolicy {
+        &self.policy
+    }
+
+    pub(super) fn store(&self, spec: &StorageSpec) -> Result<Store> {
+        self.cache.get(spec)
     }
 
     /// Which addresses may be reached.

@@ -11,7 +11,7 @@ use crate::result::CommandResult;
 use crate::view::{ReadView, WriteBatch};
 use crate::write_set::{Outcome, Stop, WriteSet};
 use crate::{
-    accounts, catalog, dedup, jobs, ledger, level, members, sealing, statements, streams,
+    accounts, catalog, dedup, external_catalogs, jobs, ledger, level, members, sealing, statements, streams,
     tasks as scheduled_tasks, transactions, worker_groups,
 };
 
@@ -128,6 +128,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),
+        Command::Catalog(command) => external_catalogs::run(writes, command),
         Command::Stream(command) => streams::command::run(writes, command),
         Command::Task(command) => scheduled_tasks::command::run(writes, command),
         Command::Transaction(command) => transactions::command::run(writes, command),

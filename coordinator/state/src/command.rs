@@ -45,6 +45,7 @@ pub use crate::changes::{
     FieldIds, GroupCommit, JobCommit, JobEnding, ListedFile, NewSlice, NewTable, StageChange, TableChange,
     TableChangeKind, TableCommit, TableContents, WantedColumn,
 };
+use crate::external_catalogs::CatalogCommand;
 use crate::jobs::{FileReport, JobSpec, PurgeOutcome, SkippedFiles, SliceTotals};
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
@@ -379,6 +380,8 @@ pub enum Command {
     View(ViewCommand),
     /// Changes by other engines, through the Iceberg REST catalog.
     External(ExternalCommand),
+    /// External catalogs, and commits to their tables.
+    Catalog(CatalogCommand),
     /// Streams and their offsets.
     Stream(StreamCommand),
     /// Scheduled tasks, their runs, notification integrations.
@@ -457,6 +460,7 @@ impl Command {
             Self::ChangeLedger { .. } => "change_ledger",
             Self::View(command) => command.change.name(),
             Self::External(command) => command.name(),
+            Self::Catalog(command) => command.name(),
             Self::Stream(command) => command.name(),
             Self::Task(command) => command.name(),
             Self::Transaction(command) => command.name(),

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::accounts::{Grantee, Object};
 use crate::catalog::views::ViewId;
+use crate::external_catalogs::CatalogId;
 use crate::view::{KeyValue, ReadView};
 
 /// A key under construction.
@@ -206,6 +207,33 @@ pub(crate) fn file_formats() -> Key {
 }
 pub(crate) fn file_format(name: &str) -> Key {
     file_formats().text(name)
+}
+
+// External catalogs.
+
+pub(crate) fn external_catalogs() -> Key {
+    Key::new(b"Ec")
+}
+pub(crate) fn external_catalog(name: &str) -> Key {
+    external_catalogs().text(name)
+}
+pub(crate) fn dropped_catalog(name: &str) -> Key {
+    Key::new(b"Ed").text(name)
+}
+pub(crate) fn external_writer() -> Key {
+    Key::new(b"Ew")
+}
+pub(crate) fn links() -> Key {
+    Key::new(b"El")
+}
+pub(crate) fn link(table: TableId) -> Key {
+    links().u64(table.0)
+}
+pub(crate) fn link_by_uuid(uuid: Uuid) -> Key {
+    Key::new(b"Eu").uuid(uuid)
+}
+pub(crate) fn sent_job(job: JobId) -> Key {
+    job_details(job).u8(b'E')
 }
 
 // Jobs: records and indexes.
@@ -518,6 +546,10 @@ pub(crate) fn owner(object: &Object) -> Key {
 }
 pub(crate) fn grants() -> Key {
     Key::new(b"Ug")
+}
+/// The grants on an external catalog and on everything in it.
+pub(crate) fn grants_in(catalog: CatalogId) -> Key {
+    grants().u8(b'e').u64(catalog.0)
 }
 pub(crate) fn grants_on(object: &Object) -> Key {
     object.in_key(grants())

@@ -16,6 +16,7 @@ pub mod command;
 mod compat;
 mod dedup;
 pub mod event;
+pub mod external_catalogs;
 pub mod jobs;
 mod keys;
 pub mod ledger;

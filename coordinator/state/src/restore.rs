@@ -10,9 +10,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{DatabaseId, FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
+use uuid::Uuid;
 
 use crate::catalog::{self, Table, objects, tables, views};
 use crate::changes::{NewTable, TableContents};
+use crate::external_catalogs::{self, Link};
 use crate::jobs::{self, trim};
 use crate::ledger::{LedgerEntry, LoadedBy};
 use crate::streams::{self, Stream, StreamMove};
@@ -41,7 +43,7 @@ pub struct TableVersion {
 }
 
 /// A file that was loaded.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoredFile {
     /// The path within the store.
     pub path: String,
@@ -104,6 +106,9 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
             if let Some(job) = jobs::job(writes.view(), id)?.filter(|job| job.phase.is_loading()) {
                 trim::forget_live(writes, &job)?;
             }
+        }
+        for link in external_catalogs::links(writes.view())? {
+            writes.put(keys::link(link.table), &Link { open: None, ..link })?;
         }
         // Passwords may have changed after the backup, and sessions may have been closed.
         accounts::end_all_sessions(writes, GAP)?;
@@ -230,6 +235,15 @@ pub fn undrop_table(
     })
 }
 
+/// Gives an external table the name, commit number and markers of `link`, whose `table` is ignored.
+pub fn put_link(view: &dyn ReadView, now_ms: UnixMillis, writer: Uuid, link: &Link) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        external_catalogs::define::set_writer(writes, writer)?;
+        let table = external_catalogs::define::link(writes, link.uuid, &link.name)?.table;
+        Ok(writes.put(keys::link(table), &Link { table, open: None, ..link.clone() })?)
+    })
+}
+
 /// Removes a stream. Its privileges stay, for [`put_stream`].
 pub fn remove_stream(view: &dyn ReadView, now_ms: UnixMillis, stream: &Stream) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
@@ -290,20 +304,26 @@ pub fn record_loads(
     load: RestoredLoad<'_>,
     files: Vec<RestoredFile>,
 ) -> Result<WriteBatch> {
-    written(view, now_ms, |writes| {
-        let table = require(writes.view(), load.table)?;
-        let store = jobs::create::intern_store(writes, load.store)?;
-        let commit_number = writes.count(|counters| next(&mut counters.commits))?;
-        for RestoredFile { path, file, version, rows, errors, purged } in files {
-            let loaded_on_ms = load.on_ms;
-            let loaded_by =
-                LoadedBy { job: load.job, file, version, rows, errors, loaded_on_ms, commit_number, purged };
-            // Any claims in the backup belong to jobs that have ended.
-            let entry = LedgerEntry { loaded_by: Some(loaded_by), claims: Vec::new() };
-            writes.put(keys::ledger_entry(table.id, table.ledger_generation, store, &path), &entry)?;
-        }
-        Ok(())
-    })
+    written(view, now_ms, |writes| put_loads(writes, load, files))
+}
+
+pub(crate) fn put_loads(
+    writes: &mut WriteSet<'_>,
+    load: RestoredLoad<'_>,
+    files: Vec<RestoredFile>,
+) -> Outcome<()> {
+    let table = require(writes.view(), load.table)?;
+    let store = jobs::create::intern_store(writes, load.store)?;
+    let commit_number = writes.count(|counters| next(&mut counters.commits))?;
+    for RestoredFile { path, file, version, rows, errors, purged } in files {
+        let loaded_on_ms = load.on_ms;
+        let loaded_by =
+            LoadedBy { job: load.job, file, version, rows, errors, loaded_on_ms, commit_number, purged };
+        // Any claims belong to jobs that have ended.
+        let entry = LedgerEntry { loaded_by: Some(loaded_by), claims: Vec::new() };
+        writes.put(keys::ledger_entry(table.id, table.ledger_generation, store, &path), &entry)?;
+    }
+    Ok(())
 }
 
 /// Replays a consumption, if the stream is still at the offset where it started.

@@ -17,7 +17,7 @@ use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
-use crate::{keys, tasks};
+use crate::{external_catalogs, keys, tasks};
 
 /// The ids of the sealing keys in use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,8 @@ pub enum SecretLocation {
     WebhookUrl { integration: String },
     /// The authorization header of a notification integration's webhook.
     WebhookHeader { integration: String },
+    /// A secret option of an external catalog.
+    Catalog { name: String, key: String },
 }
 
 impl SecretLocation {
@@ -76,6 +78,7 @@ impl SecretLocation {
         match self {
             Self::Connection { name, key } => format!("{}/{key}", connection_owner(name)),
             Self::Stage { name, key } => format!("{}/{key}", stage_owner(name)),
+            Self::Catalog { name, key } => format!("{}/{key}", external_catalogs::secret_owner(name)),
             Self::WebhookUrl { integration } => format!("notification/{integration}/url"),
             Self::WebhookHeader { integration } => format!("notification/{integration}/authorization_header"),
         }
@@ -86,6 +89,7 @@ impl SecretLocation {
         match self {
             Self::Connection { name, key: _ } => format!("connection '{name}'"),
             Self::Stage { name, key: _ } => format!("stage '{name}'"),
+            Self::Catalog { name, key: _ } => format!("catalog '{name}'"),
             Self::WebhookUrl { integration } | Self::WebhookHeader { integration } => {
                 format!("notification integration '{integration}'")
             }
@@ -155,6 +159,11 @@ pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
             for (key, sealed) in secrets {
                 found.push((SecretLocation::Stage { name: stage.name.clone(), key }, sealed));
             }
+        }
+    }
+    for catalog in external_catalogs::catalogs(view)? {
+        for (key, sealed) in catalog.secrets {
+            found.push((SecretLocation::Catalog { name: catalog.name.clone(), key }, sealed));
         }
     }
     for integration in tasks::integrations(view)? {
@@ -231,6 +240,13 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretLocation, nonce: &str, sealed
                 && takes(connection.secrets.get_mut(key))
             {
                 writes.put(keys::connection(name), &connection)?;
+            }
+        }
+        SecretLocation::Catalog { name, key } => {
+            if let Some(mut catalog) = external_catalogs::catalog(writes.view(), name)?
+                && takes(catalog.secrets.get_mut(key))
+            {
+                writes.put(keys::external_catalog(name), &catalog)?;
             }
         }
         SecretLocation::Stage { name, key } => {

@@ -22,6 +22,15 @@ pub(crate) enum Stop {
     Failed(Error),
 }
 
+impl Stop {
+    pub(crate) fn context(self, what: String) -> Self {
+        match self {
+            Self::Refused(error) => Self::Refused(error.context(what)),
+            failed => failed,
+        }
+    }
+}
+
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         Self::Failed(error)

@@ -68,6 +68,8 @@ pub enum GrantedOn {
     Connection(String),
     Warehouse(String),
     Task(String),
+    /// An external catalog.
+    Catalog(String),
 }
 
 /// What is granted or revoked.

@@ -5,6 +5,7 @@
 //! catalog state. Secrets are wrapped in [`Secret`](stevedore_types::secret::Secret), so printing a statement is safe.
 
 mod account;
+mod catalog;
 mod copy;
 mod location;
 mod mutation;
@@ -21,6 +22,7 @@ use std::fmt;
 pub use account::{
     AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
 };
+pub use catalog::CatalogStatement;
 pub use copy::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode};
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
@@ -49,24 +51,15 @@ use crate::connection::ConnectionOptions;
 /// The name of a table or another object of a database: `[database.]name`, normalised.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// `None` means the session's current database.
+    /// `None` means the session's current database. That of an external catalog is `catalog.database`.
     pub database: Option<String>,
     pub name: String,
 }
 
-/// Databend's name for the only catalog.
+/// Databend's name for the cluster's own catalog.
 pub const CATALOG: &str = "default";
 /// The Flight SQL name for the same catalog.
 pub const OWN_CATALOG: &str = "stevedore";
-
-/// Rejects an unknown catalog name.
-pub(crate) fn check_catalog(name: &str) -> Result<()> {
-    if name.eq_ignore_ascii_case(CATALOG) || name.eq_ignore_ascii_case(OWN_CATALOG) {
-        return Ok(());
-    }
-    Err(Error::invalid(format!("catalog '{name}' does not exist"))
-        .hint(format!("the only catalog is {CATALOG}: write {CATALOG}.database.name, or database.name")))
-}
 
 impl ObjectRef {
     /// Builds a reference from the normalised parts of `[[catalog.]database.]name`.
@@ -75,8 +68,7 @@ impl ObjectRef {
             return Err(Error::invalid("a name has at most three parts: catalog.database.name"));
         }
         let Some(name) = parts.pop() else { return Err(Error::internal("a name has no parts")) };
-        let database = parts.pop();
-        parts.pop().map_or(Ok(()), |catalog| check_catalog(&catalog))?;
+        let database = parts.pop().map(|database| crate::catalog_names::marked(parts.pop(), database));
         Ok(Self { database, name })
     }
 }
@@ -475,6 +467,7 @@ pub enum Statement {
         /// A job or a query: their ids have the same form.
         id: JobId,
     },
+    Catalog(Box<CatalogStatement>),
     /// Part of the dialect but not implemented yet. Report it with [`Error::not_supported_yet`].
     NotSupportedYet(String),
     /// Will not be implemented. Report it with [`Error::not_supported`].
@@ -586,6 +579,7 @@ impl Statement {
             Self::ShowJobs { .. } => "SHOW JOBS",
             Self::ShowProcesslist { .. } => "SHOW PROCESSLIST",
             Self::Kill { .. } => "KILL",
+            Self::Catalog(statement) => statement.name(),
             Self::NotSupportedYet(_) | Self::NotSupported(_) => "unsupported statement",
         }
     }

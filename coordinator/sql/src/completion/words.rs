@@ -41,6 +41,7 @@ pub(super) const STATEMENTS: &[&str] = &[
 ];
 
 const CREATABLE: &[&str] = &[
+    "CATALOG",
     "CONNECTION",
     "DATABASE",
     "FILE FORMAT",
@@ -55,6 +56,7 @@ const CREATABLE: &[&str] = &[
 ];
 
 const SHOWABLE: &[&str] = &[
+    "CATALOGS",
     "COLUMNS FROM",
     "CONNECTIONS",
     "CREATE STAGE",

@@ -6,8 +6,9 @@ use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
-    ObjectRef, Statement, check_catalog,
+    ObjectRef, Statement,
 };
+use crate::catalog_names::marked;
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
@@ -275,6 +276,9 @@ impl Parser<'_> {
             if self.eat_kw("TABLE") || self.eat_kw("VIEW") || self.eat_kw("STREAM") {
                 return Ok(GrantedOn::Relation(self.object_ref("the name of a table, a view or a stream")?));
             }
+            if self.eat_kw("CATALOG") {
+                return Ok(GrantedOn::Catalog(self.external_catalog_name()?));
+            }
             if self.eat_kw("STAGE") {
                 return Ok(GrantedOn::Stage(self.object_name("the name of a stage")?));
             }
@@ -298,8 +302,9 @@ impl Parser<'_> {
         while self.eat_sym(".") {
             if self.eat_sym("*") {
                 let database = parts.pop().unwrap_or_default();
-                if let Some(catalog) = parts.pop() {
-                    check_catalog(&catalog).map_err(|error| self.at_token(error, token))?;
+                let database = marked(parts.pop(), database);
+                if !parts.is_empty() {
+                    return Err(self.expected_at("catalog.database.*", token));
                 }
                 return Ok(GrantedOn::Database(Some(database)));
             }

@@ -17,12 +17,15 @@ impl Parser<'_> {
         if !self.eat_kw("QUERY") {
             self.eat_kw("JOB");
         }
+        Ok(Statement::Kill { id: self.job_id()? })
+    }
+
+    pub(super) fn job_id(&mut self) -> Result<JobId> {
         let token = self.peek();
         let text = self.string("the id of a job or query in single quotes")?;
-        let id = text.parse::<JobId>().map_err(|_| {
+        text.parse::<JobId>().map_err(|_| {
             let error = Error::invalid("the id of a job or query must be a UUID");
             self.at_token(error.hint("SHOW PROCESSLIST lists the ids"), token)
-        })?;
-        Ok(Statement::Kill { id })
+        })
     }
 }

@@ -5,6 +5,7 @@
 //! token and state what was expected there.
 
 mod account;
+mod catalog;
 mod copy;
 mod insert;
 mod kill;
@@ -71,6 +72,8 @@ impl Parser<'_> {
             "ALTER" => self.alter(),
             "SHOW" => self.show(),
             "DESC" | "DESCRIBE" => self.describe(),
+            "USE" | "SET" if self.is_use_catalog() => self.use_catalog(),
+            "RESOLVE" => self.resolve(),
             "USE" => {
                 self.pos += 1;
                 if self.rest().len() > 1 && self.eat_kw("WAREHOUSE") {
@@ -253,6 +256,7 @@ impl Parser<'_> {
                 self.pos += 2;
                 self.create_file_format(or_replace)
             }
+            "CATALOG" => self.create_catalog(or_replace),
             "VIEW" => self.create_view(or_replace),
             "STREAM" => {
                 self.pos += 1;
@@ -333,6 +337,7 @@ impl Parser<'_> {
                     if_exists,
                 })
             }
+            "CATALOG" => self.drop_catalog(),
             "VIEW" => self.drop_view(),
             "STREAM" => {
                 self.pos += 1;
@@ -412,4 +417,4 @@ impl Parser<'_> {
 }
 
 const CREATABLE: &str =
-    "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, USER, ROLE or TOKEN";
+    "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, CATALOG, USER, ROLE or TOKEN";

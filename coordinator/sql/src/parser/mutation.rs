@@ -154,7 +154,8 @@ impl<'a> Parser<'a> {
             let mut column = self.name("the name of a column")?.text;
             while self.eat_sym(".") {
                 let qualifies = column.eq_ignore_ascii_case(&target.alias)
-                    || target.table.database.as_ref().is_some_and(|db| column.eq_ignore_ascii_case(db));
+                    || crate::catalog_names::qualifiers(&target.table)
+                        .any(|part| column.eq_ignore_ascii_case(part));
                 if !qualifies {
                     let error = Error::invalid(format!("'{column}' is not the target table"))
                         .hint(format!("SET can only assign columns of '{}'", target.alias));

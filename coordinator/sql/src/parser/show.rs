@@ -2,12 +2,12 @@
 
 use stevedore_types::Result;
 
-use crate::ast::Statement;
+use crate::ast::{CatalogStatement, Statement};
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
 const SHOWABLE: &str = "DATABASES, TABLES, VIEWS, COLUMNS, CREATE TABLE, CONNECTIONS, STAGES, FILE FORMATS, STREAMS, TASKS, \
-     NOTIFICATION INTEGRATIONS, WAREHOUSES, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";
+     NOTIFICATION INTEGRATIONS, WAREHOUSES, CATALOGS, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";
 
 impl Parser<'_> {
     pub(super) fn show(&mut self) -> Result<Statement> {
@@ -19,9 +19,9 @@ impl Parser<'_> {
         };
         let kind = kind.to_ascii_uppercase();
         match kind.as_str() {
-            "FUNCTIONS" | "USER" | "INDEXES" | "PROCEDURES" | "METRICS" | "ENGINES" | "CATALOGS"
-            | "STATISTICS" | "SEQUENCES" | "PASSWORD" | "NETWORK" | "LOCKS" | "DROP" | "TABLE"
-            | "DICTIONARIES" | "TAGS" | "WORKERS" => {
+            "FUNCTIONS" | "USER" | "INDEXES" | "PROCEDURES" | "METRICS" | "ENGINES" | "STATISTICS"
+            | "SEQUENCES" | "PASSWORD" | "NETWORK" | "LOCKS" | "DROP" | "TABLE" | "DICTIONARIES" | "TAGS"
+            | "WORKERS" => {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(format!("SHOW {kind}")));
             }
@@ -37,6 +37,10 @@ impl Parser<'_> {
         }
         self.pos += 1;
         let statement = match kind.as_str() {
+            "CATALOGS" => CatalogStatement::Show { like: self.like()? }.into(),
+            "DATABASES" | "SCHEMAS" if self.eat_kw("FROM") || self.eat_kw("IN") => {
+                CatalogStatement::ShowDatabases { catalog: self.catalog_name()?, like: self.like()? }.into()
+            }
             "DATABASES" | "SCHEMAS" => Statement::ShowDatabases { like: self.like()? },
             "TABLES" => {
                 if self.is_kw("HISTORY") {
@@ -64,12 +68,14 @@ impl Parser<'_> {
                 }
                 if self.eat_kw("STAGE") {
                     Statement::ShowCreateStage { name: self.stage_name()? }
+                } else if self.eat_kw("CATALOG") {
+                    CatalogStatement::ShowCreate { name: self.external_catalog_name()? }.into()
                 } else if self.eat_kw("TASK") {
                     Statement::ShowCreateTask { name: self.object_name("the name of a task")? }
                 } else if self.eat_kw("TABLE") || self.eat_kw("VIEW") {
                     Statement::ShowCreateTable { table: self.object_ref("the name of a table")? }
                 } else {
-                    return Err(self.expected("TABLE, VIEW, STAGE or TASK"));
+                    return Err(self.expected("TABLE, VIEW, STAGE, CATALOG or TASK"));
                 }
             }
             "CONNECTIONS" => Statement::ShowConnections { like: self.like()? },

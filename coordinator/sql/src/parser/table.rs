@@ -402,6 +402,9 @@ impl<'a> Parser<'a> {
             let column = self.name("the name of a column")?.text;
             return Ok(Statement::AlterTableDropColumn { table, if_exists, column });
         }
+        if self.eat_kws(&["CLEAR", "LOAD", "HISTORY"]) {
+            return Ok(crate::ast::CatalogStatement::ClearLoadHistory { table, if_exists }.into());
+        }
         if self.eat_kws(&["RENAME", "TO"]) {
             let to = self.object_ref("the new name of the table")?;
             return Ok(Statement::RenameTable { table, if_exists, to });

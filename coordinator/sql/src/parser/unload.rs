@@ -43,9 +43,7 @@ impl Parser<'_> {
             UnloadSource::Query(self.tokens.get(start + 1..self.pos.saturating_sub(1)).unwrap_or(&[]))
         } else {
             let table = self.object_ref("the name of a table, or (SELECT …)")?;
-            let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-            let database = table.database.iter().map(|database| format!("{}.", quoted(database)));
-            UnloadSource::Table(format!("{}{}", database.collect::<String>(), quoted(&table.name)))
+            UnloadSource::Table(crate::catalog_names::quoted(&table))
         };
         let (mut file_format, mut partition) = (None, None);
         let (mut single, mut max_file_size, mut overwrite) = (None, None, None);

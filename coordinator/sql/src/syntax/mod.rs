@@ -9,7 +9,8 @@ pub(crate) use stage_source::read_stage_source;
 use stevedore_types::{Error, Result};
 pub(crate) use types::{read_type, type_extent};
 
-use crate::ast::{CreateMode, ObjectRef, check_catalog};
+use crate::ast::{CreateMode, ObjectRef};
+use crate::catalog_names::marked;
 use crate::lexer::{Tok, Token};
 
 /// How much of an unexpected token an error quotes, in characters.
@@ -220,13 +221,11 @@ impl<'a> Parser<'a> {
     /// `[catalog.]database`.
     pub(crate) fn database_name(&mut self) -> Result<String> {
         let what = "the name of a database";
-        let token = self.peek();
         let first = self.object_name(what)?;
         if !self.eat_sym(".") {
             return Ok(first);
         }
-        check_catalog(&first).map_err(|error| self.at_token(error, token))?;
-        self.object_name(what)
+        Ok(marked(Some(first), self.object_name(what)?))
     }
 
     /// Parses `(name, …)` and returns the names as written. Rejects duplicates.

@@ -236,7 +236,10 @@ fn table_functions_keep_their_arguments() {
     assert!(query("SELECT 1").is_constant);
     for (sql, message) in [
         ("SELECT * FROM copy_history()", "copy_history needs the name of a table"),
-        ("SELECT * FROM copy_history('a.b.c')", "is not a valid table name: catalog 'a' does not exist"),
+        (
+            "SELECT * FROM copy_history('a.b.c.d')",
+            "is not a valid table name: a name has at most three parts",
+        ),
         ("SELECT * FROM copy_history('t', 't')", "copy_history takes one table"),
         (
             "SELECT * FROM copy_history('t', result_limit => 0)",
@@ -389,7 +392,7 @@ fn wrong_queries_point_at_the_place_and_speak_of_the_users_text() {
         ("SELECT $1 FROM t", "$1 refers to a file column by position, but the query reads no stage"),
         ("SELECT t.$1 FROM t, @s x", "'t' is not a stage or location in the query"),
         ("SELECT @s", "a stage is allowed only after FROM or JOIN"),
-        ("SELECT a FROM a.b.c", "catalog 'a' does not exist"),
+        ("SELECT a FROM a.b.c.d", "at most three parts"),
         ("SELECT __rel_0 FROM t", "the name '__rel_0' is reserved (line 1, column 8)"),
         ("SELECT (1", "expected ), found the end of the statement"),
         ("SELECT 1)", "found an unmatched ')' (line 1, column 9)"),
@@ -588,7 +591,7 @@ fn stream_status_is_a_table_and_a_condition() {
         ("SELECT stream_status(a)", "must be constants"),
         ("SELECT stream_status(1)", "must be a string"),
         ("SELECT stream_status('a', 'b')", "takes one stream"),
-        ("SELECT stream_status('a.b.c')", "is not a valid stream name"),
+        ("SELECT stream_status('a.b.c.d')", "is not a valid stream name"),
         ("COPY INTO t FROM (SELECT stream_status('s') FROM @s)", "cannot transform with"),
         ("CREATE TABLE t (a BOOLEAN DEFAULT stream_status('s'))", "contains the function stream_status"),
     ] {
@@ -610,7 +613,7 @@ fn snapshots_are_a_table_function_of_the_database_system() {
         ("SELECT * FROM snapshots('t')", "unknown table function 'snapshots'"),
         ("SELECT * FROM roads.snapshots('t')", "unknown table function 'roads.snapshots'"),
         ("SELECT * FROM system.snapshots()", "system.snapshots needs the name of a table"),
-        ("SELECT * FROM system.snapshots('a.b.c')", "is not a valid table name"),
+        ("SELECT * FROM system.snapshots('a.b.c.d')", "is not a valid table name"),
     ] {
         let error = parse(sql).unwrap_err().to_string();
         assert!(error.contains(expected), "{sql}: {error}");

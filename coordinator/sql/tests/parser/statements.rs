@@ -76,7 +76,7 @@ fn databases_and_short_statements() {
             "CREATE OR REPLACE DATABASE IF NOT EXISTS d",
             "OR REPLACE and IF NOT EXISTS are mutually exclusive (line 1, column 28)",
         ),
-        ("DROP TABLE a.b.c", "catalog 'a' does not exist"),
+        ("DROP TABLE a.b.c.d", "at most three parts"),
         ("DROP TABLE default.a.b.c", "at most three parts"),
         ("DROP TABLE t x", "expected the end of the statement, found 'x' (line 1, column 14)"),
         ("SHOW", "expected DATABASES"),
@@ -755,7 +755,7 @@ fn streams() {
         ("CREATE STREAM s ON TABLE t AT (OFFSET => 1)", "not supported: AT (OFFSET => …)"),
         ("CREATE STREAM s ON TABLE t AT (SNAPSHOT '1')", "expected '=>'"),
         ("CREATE STREAM s ON TABLE t AT ()", "expected TIMESTAMP => …"),
-        ("CREATE STREAM s ON TABLE t AT (STREAM => a.b.c)", "catalog 'a' does not exist"),
+        ("CREATE STREAM s ON TABLE t AT (STREAM => a.b.c.d)", "at most three parts"),
         ("CREATE STREAM s ON TABLE t AT (STREAM =>", "not closed"),
         ("CONSUME STREAM", "name of a stream"),
     ]);

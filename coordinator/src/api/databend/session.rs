@@ -74,7 +74,7 @@ impl Session {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         if let Some(catalog) = given(sent.catalog).filter(|name| name != DEFAULT && name != CATALOG) {
             return Err(Error::not_supported(format!("the catalog '{catalog}'"))
-                .hint("the only catalog is 'default'"));
+                .hint("for an external catalog, set the database to 'catalog.database'"));
         }
         if sent.secondary_roles.as_ref().is_some_and(|roles| !roles.is_empty()) {
             return Err(

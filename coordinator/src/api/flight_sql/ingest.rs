@@ -45,10 +45,6 @@ fn schema_of(message: &FlightData) -> Option<Schema> {
 }
 
 fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
-    if let Some(catalog) = command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
-        return Err(Error::not_found(format!("catalog '{catalog}' does not exist"))
-            .hint(format!("the only catalog is {CATALOG}; databases are schemas in it")));
-    }
     if let Some(option) = command.options.keys().min() {
         return Err(Error::invalid(format!(
             "unknown bulk ingestion option '{option}'; no options are supported"
@@ -72,11 +68,13 @@ fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
         (TableNotExistOption::Unspecified, _) => return Err(unspecified("if_not_exist", "CREATE, FAIL")),
         (_, TableExistsOption::Unspecified) => return Err(unspecified("if_exists", "FAIL, APPEND, REPLACE")),
     };
-    Ok(IngestRequest {
-        database: command.schema.clone().filter(|name| !name.is_empty()),
-        table: command.table.clone(),
-        mode,
-    })
+    let schema = command.schema.clone().filter(|name| !name.is_empty());
+    // The engine reports whether another catalog is missing or external.
+    let database = match command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
+        Some(catalog) => Some(format!("{catalog}.{}", schema.as_deref().unwrap_or("default"))),
+        None => schema,
+    };
+    Ok(IngestRequest { database, table: command.table.clone(), mode })
 }
 
 fn unspecified(option: &str, allowed: &str) -> Error {
@@ -114,9 +112,7 @@ mod tests {
         assert_eq!(request_of(&append).unwrap().database, None);
 
         let elsewhere = CommandStatementIngest { catalog: Some("other".into()), ..append.clone() };
-        assert!(
-            request_of(&elsewhere).unwrap_err().to_string().starts_with("catalog 'other' does not exist")
-        );
+        assert!(request_of(&elsewhere).unwrap().database.unwrap().starts_with("other."));
         let options = [("speed".to_owned(), "fast".to_owned())].into();
         let optional = CommandStatementIngest { options, ..append };
         assert!(

@@ -43,6 +43,12 @@ pub(super) struct Records {
     gap: Option<(UnixMillis, UnixMillis)>,
 }
 
+impl Records {
+    pub(super) fn single(location: String, bytes: Bytes) -> Self {
+        Self { chain: vec![(location, bytes)], gap: None }
+    }
+}
+
 pub(super) struct RecordReader<'a> {
     warehouse: &'a Store,
     backup_ms: UnixMillis,
@@ -139,7 +145,7 @@ pub(super) fn replay(
         };
         for line in lines {
             match line? {
-                Line::After(_) => {}
+                Line::After(_) | Line::Link { .. } => {}
                 Line::Forgotten => seed.write(&restore::forget_loads(&seed.view(), now_ms, table)?)?,
                 Line::Job { id, store, on_ms } => {
                     record(&job, &mut files)?;
@@ -149,14 +155,7 @@ pub(super) fn replay(
                 Line::File(file) => {
                     let is_new = job.as_ref().is_some_and(|(_, _, on_ms)| *on_ms >= backup_ms);
                     made_up.files += u64::from(is_new);
-                    files.push(RestoredFile {
-                        path: file.path,
-                        file: file.index,
-                        version: file.version,
-                        rows: file.rows,
-                        errors: file.errors,
-                        purged: file.purged,
-                    });
+                    files.push(file.into());
                     if files.len() == BATCH {
                         record(&job, &mut files)?;
                     }

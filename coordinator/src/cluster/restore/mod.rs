@@ -5,6 +5,7 @@
 //! keep their latest offsets. Everything else (stages, connections, tasks, users) is as in the backup. Fails without
 //! creating a store if rows could be lost or duplicated and the operator has not accepted that.
 
+mod external;
 mod loads;
 mod opening;
 mod progress;
@@ -150,6 +151,7 @@ pub async fn restore_with(
     let tables =
         Tables { seed: &seed, versions, has_checkpoint, progress, backup_ms: backup.created_on_ms, now_ms };
     let mut restored = tables.restore().await?;
+    external::replay(&seed, warehouse, backup.created_on_ms, now_ms, &mut restored.gaps).await?;
     let streams = Streams {
         committer,
         seed: &seed,

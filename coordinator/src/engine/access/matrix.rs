@@ -118,6 +118,12 @@ const EXAMPLES: &[&str] = &[
     "DESC NOTIFICATION INTEGRATION n",
     "DROP NOTIFICATION INTEGRATION n",
     "SHOW NOTIFICATION INTEGRATIONS",
+    "CREATE CATALOG n TYPE = ICEBERG CONNECTION = (ADDRESS = 'https://c')",
+    "DROP CATALOG n",
+    "SHOW CREATE CATALOG n",
+    "RESOLVE JOB '01940000-0000-7000-8000-000000000000' AS ABORTED",
+    "RESOLVE TABLE t",
+    "ALTER TABLE t CLEAR LOAD HISTORY",
     "CREATE USER n IDENTIFIED BY 'a-password'",
     "CREATE USER n IDENTIFIED BY 'a-password' WITH DEFAULT_ROLE = 'r'",
     "ALTER USER USER() IDENTIFIED BY 'a-password'",
@@ -138,6 +144,7 @@ const EXAMPLES: &[&str] = &[
     "REVOKE SELECT ON t FROM ROLE r",
     "SET ROLE r",
     "SET SECONDARY ROLES NONE",
+    "SHOW CATALOGS",
     "SHOW DATABASES",
     "SHOW TABLES",
     "SHOW VIEWS",
@@ -261,6 +268,7 @@ fn number(statement: &Statement) -> usize {
         Statement::ShowCreateTask { .. } => 92,
         Statement::AlterConnection(_) => 93,
         Statement::RegisterTable { .. } => 94,
+        Statement::Catalog(_) => 95,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -519,7 +527,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 95, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 96, "a statement with a new number has no example");
 }
 
 #[test]

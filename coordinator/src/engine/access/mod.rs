@@ -4,6 +4,7 @@
 //! exist, and IF EXISTS does nothing. For this, names are resolved in the state as the user sees it ([`Seen`]), which listings
 //! also read. Nothing is checked without accounts, or for administrators.
 
+mod external;
 #[cfg(test)]
 mod matrix;
 mod needs;
@@ -14,9 +15,9 @@ mod views;
 use std::sync::Arc;
 
 use stevedore_sql::ast::{GrantedOn, ObjectRef, Statement};
-use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Rights, Seen};
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
 use stevedore_state::view::ReadView;
-use stevedore_state::{catalog, streams, tasks};
+use stevedore_state::{catalog, external_catalogs, streams, tasks};
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
@@ -28,7 +29,7 @@ use super::class::{Class, ResultKind};
 use super::columns::system::is_virtual_database;
 use super::core::Engine;
 use super::formats::no_file_format;
-use super::names::{existing_database, existing_table, qualified};
+use super::names::{existing_database, existing_table, no_database, qualified};
 use super::session::handle::StatementHandle;
 use crate::security::audit::Entry;
 
@@ -126,6 +127,23 @@ impl Check<'_> {
         Ok(Verdict::Allowed)
     }
 
+    /// Finds only objects that the user can see.
+    fn find_seen(&self, on: &On) -> Result<Vec<FoundObject>> {
+        let found = find(&*self.seen, self.handle, on)?;
+        // External databases and tables have no records that the view could hide.
+        match found.first() {
+            Some(FoundObject { object: object @ Object::External(_), name })
+                if !self.rights.sees(object)? =>
+            {
+                Err(match object.kind() {
+                    Kind::Table => Error::not_found(format!("table '{name}' does not exist")),
+                    _ => no_database(name),
+                })
+            }
+            _ => Ok(found),
+        }
+    }
+
     /// A view or a task runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
     fn acting_as(&self, on: &On, owner: &Grantee) -> Result<()> {
         let rights = self.rights;
@@ -149,11 +167,11 @@ impl Check<'_> {
     }
 
     fn need(&self, need: &Need) -> Result<Verdict> {
-        let Self { rights, seen, handle, allows_ambient } = self;
+        let Self { rights, seen: _, handle, allows_ambient } = self;
         let everything = Object::Everything;
         match need {
             Need::Privilege { privilege, on, if_exists } => {
-                let found = match find(&**seen, handle, on) {
+                let found = match self.find_seen(on) {
                     Err(error) if *if_exists && error.kind() == ErrorKind::NotFound => {
                         return Ok(Verdict::NothingToDo);
                     }
@@ -161,7 +179,15 @@ impl Check<'_> {
                 };
                 for FoundObject { object, name } in found {
                     if !rights.may(*privilege, &object)? {
-                        return Err(denied(rights, *privilege, object.kind().as_str(), &name));
+                        let kind = object.kind().as_str();
+                        let error = denied(rights, *privilege, kind, &name);
+                        return Err(match object {
+                            Object::External(_) => error.hint(format!(
+                                "an administrator can run GRANT {privilege} ON {} {name} TO ROLE …",
+                                kind.to_uppercase()
+                            )),
+                            _ => error,
+                        });
                     }
                     // Reading a stream reads its table.
                     if let (Privilege::Select, Object::Stream(id)) = (privilege, &object)
@@ -176,8 +202,7 @@ impl Check<'_> {
                     }
                 }
             }
-            // The lookup finds only objects that the user can see.
-            Need::Sight(on) => drop(find(&**seen, handle, on)?),
+            Need::Sight(on) => drop(self.find_seen(on)?),
             Need::Replacing(privilege, on) => {
                 // An object that the user cannot see still occupies the name.
                 for FoundObject { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
@@ -209,7 +234,7 @@ impl Check<'_> {
                 if rights.may(Privilege::Grant, &everything)? {
                     return Ok(Verdict::Allowed);
                 }
-                for FoundObject { object, name } in find(&**seen, handle, on)? {
+                for FoundObject { object, name } in self.find_seen(on)? {
                     if !rights.may(Privilege::Ownership, &object)? {
                         return Err(denied(rights, Privilege::Ownership, object.kind().as_str(), &name));
                     }
@@ -249,6 +274,11 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
     let one = |object: Object, name: &str| Ok(vec![FoundObject { object, name: name.to_owned() }]);
     match on {
         On::Everything => one(Object::Everything, ""),
+        On::Catalog(name) => one(external_catalogs::require_catalog(view, name)?.object(None, None), name),
+        On::CatalogOf(database) => match external_catalogs::split(view, database)? {
+            Some((catalog, _)) => one(catalog.object(None, None), &catalog.name),
+            None => one(Object::Everything, ""),
+        },
         On::Database(name) => find_database(view, name),
         On::DatabaseOf(table) => find_database(view, table.database.as_deref().unwrap_or(&handle.database)),
         On::Relation(name) => find_relation(view, handle, name),
@@ -281,6 +311,9 @@ fn find_database(view: &dyn ReadView, name: &str) -> Result<Vec<FoundObject>> {
     if is_virtual_database(name) {
         return Ok(Vec::new());
     }
+    if let Some((catalog, database)) = external_catalogs::split(view, name)? {
+        return Ok(vec![FoundObject { object: catalog.object(Some(database), None), name: name.to_owned() }]);
+    }
     existing_database(view, name)?;
     let found = catalog::database(view, name)?;
     let found = found.map(|found| FoundObject { object: Object::Database(found.id), name: name.to_owned() });
@@ -298,6 +331,12 @@ fn find_relation(
         return Ok(Vec::new());
     }
     let full_name = format!("{database}.{name}");
+    if let Some((catalog, database)) = external_catalogs::split(view, &database)? {
+        return Ok(vec![FoundObject {
+            object: catalog.object(Some(database), Some(&name)),
+            name: full_name,
+        }]);
+    }
     if let Some(table) = catalog::table(view, &database, &name)? {
         return Ok(vec![FoundObject { object: Object::Table(table.id), name: full_name }]);
     }
@@ -345,6 +384,7 @@ impl Engine {
             touched::touch_named(entry, &statement);
             touched::touch(entry, (&*Seen::by(&rights), handle), &needs, made);
         }
+        external::check_supported(&*Seen::by(&rights), handle, &statement, &needs)?;
         if !rights.has_accounts() {
             return Ok(statement);
         }

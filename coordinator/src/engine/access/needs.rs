@@ -2,9 +2,9 @@
 //! new statement does not compile until it is added.
 
 use stevedore_sql::ast::{
-    AlterTaskAction, AnalyzedQuery, Change, ConnectionRef, ConnectionSpec, CopyInto, CreateMode, FunctionArg,
-    GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef, RelationRef,
-    RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
+    AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
+    CreateMode, FunctionArg, GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef,
+    RelationRef, RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::Grantee;
@@ -17,6 +17,10 @@ use crate::engine::session::settings::WAREHOUSE;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum On {
     Everything,
+    /// An external catalog.
+    Catalog(String),
+    /// The external catalog of a database, or else the cluster.
+    CatalogOf(String),
     Database(String),
     /// The database that a table is in or will be created in.
     DatabaseOf(ObjectRef),
@@ -89,13 +93,28 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         }
 
         Statement::CreateDatabase { name, mode } => {
-            needs.on(P::CreateDatabase, On::Everything);
+            needs.on(P::CreateDatabase, On::CatalogOf(name.clone()));
             needs.replacing(*mode, P::Drop, || On::Database(name.clone()));
         }
         Statement::DropDatabase { name, if_exists } => {
             needs.existing(P::Drop, On::Database(name.clone()), *if_exists);
         }
         Statement::Use { database } => needs.0.push(Need::Sight(On::Database(database.clone()))),
+        Statement::Catalog(statement) => match &**statement {
+            // A catalog can use any connection, the machine's identity and local directories.
+            CatalogStatement::Create { .. }
+            | CatalogStatement::Drop { .. }
+            | CatalogStatement::ShowCreate { .. }
+            | CatalogStatement::ResolveJob { .. } => needs.on(P::Super, On::Everything),
+            CatalogStatement::ResolveTable { table } => needs.relation(P::Alter, table),
+            CatalogStatement::ClearLoadHistory { table, if_exists } => {
+                needs.existing(P::Alter, On::Relation(table.clone()), *if_exists);
+            }
+            // These find only what the user may see.
+            CatalogStatement::Use { .. }
+            | CatalogStatement::Show { .. }
+            | CatalogStatement::ShowDatabases { .. } => {}
+        },
         Statement::CreateTable(create) => {
             needs.on(P::Create, On::DatabaseOf(create.table.clone()));
             needs.replacing(create.mode, P::Drop, || On::Relation(create.table.clone()));
@@ -340,6 +359,7 @@ impl On {
             GrantedOn::Connection(name) => Self::Connection(name.clone()),
             GrantedOn::Warehouse(name) => Self::Warehouse(name.clone()),
             GrantedOn::Task(name) => Self::Task(name.clone()),
+            GrantedOn::Catalog(name) => Self::Catalog(name.clone()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The objects that a statement touches, for the audit log: those in its requirements, those that it creates, and those that
 //! have no privileges of their own.
 
-use stevedore_sql::ast::{Granted, Grantee, Statement};
+use stevedore_sql::ast::{CatalogStatement, Granted, Grantee, Statement};
 use stevedore_state::catalog::views;
 use stevedore_state::streams;
 use stevedore_state::view::ReadView;
@@ -28,7 +28,7 @@ pub(super) fn touch(
         match need {
             Need::Privilege { on, .. } | Need::Sight(on) | Need::Replacing(_, on) => match on {
                 // The cluster and the warehouse that a statement runs on do not count as touched.
-                On::Everything | On::Warehouse(_) => {}
+                On::Everything | On::CatalogOf(_) | On::Warehouse(_) => {}
                 on => touch_object(entry, on),
             },
             Need::Giving(on) => touch_object(entry, on),
@@ -60,6 +60,9 @@ fn object<'a>(
 ) -> Option<(&'a str, String)> {
     Some(match on {
         On::Everything => ("cluster", "*.*".to_owned()),
+        On::Catalog(name) => ("catalog", name.clone()),
+        // The database being created is recorded separately.
+        On::CatalogOf(_) => return None,
         On::Database(name) => ("database", name.clone()),
         On::DatabaseOf(table) if table.name.is_empty() => {
             ("database", table.database.clone().unwrap_or_else(|| handle.database.clone()))
@@ -96,6 +99,13 @@ pub(super) fn touch_named(entry: &mut Entry, statement: &Statement) {
     let (kind, name) = match statement {
         Statement::CreateDatabase { name, .. } => ("database", name),
         Statement::CreateConnection { name, .. } => ("connection", name),
+        Statement::Catalog(statement) => match &**statement {
+            CatalogStatement::Create { name, .. }
+            | CatalogStatement::Drop { name, .. }
+            | CatalogStatement::ShowCreate { name } => ("catalog", name),
+            CatalogStatement::ResolveJob { id, .. } => return entry.job(id.to_string()),
+            _ => return,
+        },
         Statement::CreateStage(create) => ("stage", &create.name),
         Statement::CreateFileFormat { name, .. } => ("file format", name),
         Statement::CreateTask(create) => ("task", &create.name),

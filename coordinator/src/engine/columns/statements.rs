@@ -32,6 +32,8 @@ pub(crate) const DESC_TABLE: Columns =
 pub(crate) const SHOW_COLUMNS: Columns =
     &[("Field", Text), ("Type", Text), ("Null", Text), ("Default", Text), ("Comment", Text)];
 pub(crate) const SHOW_CREATE: Columns = &[("Table", Text), ("Create Table", Text)];
+pub(crate) const CATALOGS: Columns = &[("Catalogs", Text)];
+pub(crate) const SHOW_CREATE_CATALOG: Columns = &[("Catalog", Text), ("Type", Text), ("Option", Text)];
 pub(crate) const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
 pub(crate) const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
 /// The columns of SHOW CONNECTIONS.

@@ -13,7 +13,7 @@ pub(crate) fn is_virtual_database(name: &str) -> bool {
     VIRTUAL_DATABASES.contains(&name)
 }
 
-/// The name of the only catalog, in Flight SQL and `table_catalog`.
+/// The name of the cluster's own catalog, in Flight SQL and `table_catalog`.
 pub const CATALOG: &str = stevedore_sql::ast::OWN_CATALOG;
 /// The table type that is reported for the tables of these databases.
 pub const SYSTEM_VIEW: &str = "SYSTEM VIEW";

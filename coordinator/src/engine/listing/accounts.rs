@@ -13,6 +13,9 @@ use stevedore_state::{catalog, streams, tasks};
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
+use stevedore_state::accounts::Kind;
+use stevedore_state::external_catalogs::{self, ExternalObject};
+
 use super::like::Like;
 use crate::engine::columns::statements::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
 use crate::engine::core::{Engine, Execution};
@@ -36,7 +39,10 @@ impl<'a> Names<'a> {
         let connections =
             catalog::connections(view)?.into_iter().map(|found| (Object::Connection(found.id), found.name));
         let tasks = tasks::tasks(view)?.into_iter().map(|found| (Object::Task(found.id), found.name));
-        let others = stages.chain(formats).chain(connections).chain(tasks).collect();
+        let catalogs = external_catalogs::catalogs(view)?
+            .into_iter()
+            .map(|found| (found.object(None, None), found.name));
+        let others = stages.chain(formats).chain(connections).chain(tasks).chain(catalogs).collect();
         Ok(Self { view, databases, others })
     }
 
@@ -58,6 +64,14 @@ impl<'a> Names<'a> {
                 catalog::views::by_id(self.view, *id)?.and_then(|view| within(view.database.0, &view.name))
             }
             Object::Warehouse(group) => Some(quoted_name(group.as_str())),
+            Object::External(ExternalObject { catalog, database: Some(database), table }) => {
+                let catalog =
+                    Object::External(ExternalObject { catalog: *catalog, database: None, table: None });
+                let table = table.as_deref().map_or_else(|| "*".to_owned(), quoted_name);
+                self.others
+                    .get(&catalog)
+                    .map(|name| format!("{}.{}.{table}", quoted_name(name), quoted_name(database)))
+            }
             other => self.others.get(other).map(|name| quoted_name(name)),
         })
     }
@@ -65,15 +79,15 @@ impl<'a> Names<'a> {
 
 /// `STAGE landing`, `*.*`, `default.orders`.
 fn on_text(object: &Object, name: &str) -> String {
-    match object {
-        Object::Everything | Object::Database(_) | Object::Table(_) | Object::Stream(_) => name.to_owned(),
-        other => format!("{} {name}", other.kind().as_str().to_uppercase()),
+    match object.kind() {
+        Kind::Everything | Kind::Database | Kind::Table | Kind::Stream => name.to_owned(),
+        other => format!("{} {name}", other.as_str().to_uppercase()),
     }
 }
 
 fn id_of(object: &Object) -> Option<u64> {
     match object {
-        Object::Everything | Object::Warehouse(_) => None,
+        Object::Everything | Object::Warehouse(_) | Object::External(_) => None,
         Object::Database(id) => Some(id.0),
         Object::Table(id) => Some(id.0),
         Object::Stream(id) => Some(id.0),

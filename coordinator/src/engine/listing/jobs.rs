@@ -16,7 +16,7 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::rows::PAGE;
 use crate::engine::session::handle::StatementHandle;
-use crate::jobs::progress::{Pace, display_phase};
+use crate::jobs::progress::{Pace, display_phase, phase_name};
 
 /// The maximum number of ended jobs in `system.jobs`.
 const ENDED_IN_TABLE: usize = 1_000;
@@ -98,7 +98,7 @@ fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
         job.id.to_string().into(),
         job.kind.as_str().into(),
         spec.table_name.into(),
-        phase.as_str().into(),
+        phase_name(&job, phase).into(),
         pace.percent.into(),
         totals.files_done.into(),
         totals.files_total.into(),

@@ -10,6 +10,7 @@ use arrow::compute::concat_batches;
 use stevedore_sql::ScanFilter;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
+use stevedore_state::external_catalogs;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileVersion;
@@ -181,8 +182,12 @@ impl HistoryScan {
 
     /// Restricts the scan for a user, who may see more tables than they can read.
     pub(crate) fn for_user(mut self, rights: &Rights) -> Result<Self> {
-        for (_, table) in &self.tables {
-            if !rights.may(Privilege::Select, &Object::Table(table.id))? {
+        for (database, table) in &self.tables {
+            let object = match external_catalogs::split(&**rights.view(), database)? {
+                Some((catalog, database)) => catalog.object(Some(database), Some(&table.name)),
+                None => Object::Table(table.id),
+            };
+            if !rights.may(Privilege::Select, &object)? {
                 self.unreadable.insert(table.id);
             }
         }

@@ -5,6 +5,7 @@
 mod accounts;
 mod audit_log;
 pub(crate) mod definitions;
+pub(super) mod external_catalogs;
 pub(crate) mod files;
 mod functions;
 mod health;

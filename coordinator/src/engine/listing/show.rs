@@ -1,7 +1,8 @@
 //! SHOW and DESC of databases, tables and their columns.
 
 use stevedore_sql::ast::ObjectRef;
-use stevedore_state::catalog;
+use stevedore_state::accounts::Seen;
+use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
@@ -10,7 +11,7 @@ use super::views::{create_view_statement, schema_of_view};
 use crate::engine::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
 use crate::engine::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
 use crate::engine::core::{Engine, Execution};
-use crate::engine::names::view_of_name;
+use crate::engine::names::{no_database, view_of_name};
 use crate::engine::results::{ColumnKind, Value};
 use crate::engine::session::handle::StatementHandle;
 
@@ -36,8 +37,15 @@ impl Engine {
         database: Option<&str>,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let rights = self.rights(&handle.who).await?;
+        let view = Seen::by(&rights);
         let name = database.unwrap_or(&handle.database);
+        if let Some((catalog, database)) = external_catalogs::split(&*view, name)? {
+            return match rights.sees(&catalog.object(Some(database), None))? {
+                true => self.show_external_tables(&rights, &catalog, database, like).await,
+                false => Err(no_database(name)),
+            };
+        }
         self.require_database(&*view, name)?;
         let like = Like::new(like)?;
         let mut rows = Vec::new();
@@ -95,7 +103,7 @@ impl Engine {
         }
         let schema = match view_of_name(&*view, handle, table)? {
             Some(found) => schema_of_view(&found),
-            None => self.schema_of_table(&self.require_table(&*view, handle, table)?).await?,
+            None => self.schema_of(&self.resolve_table(&*view, handle, table).await?).await?,
         };
         Ok(column_rows(&schema, like, last))
     }
@@ -112,9 +120,9 @@ impl Engine {
                 &[vec![found.name.as_str().into(), create_view_statement(&found).into()]],
             );
         }
-        let table = self.require_table(&*view, handle, table)?;
+        let table = self.resolve_table(&*view, handle, table).await?;
         let text = self.create_statement(&table).await?;
-        Execution::rows(SHOW_CREATE, &[vec![table.name.into(), text.into()]])
+        Execution::rows(SHOW_CREATE, &[vec![table.name.as_str().into(), text.into()]])
     }
 
     /// The columns of a table of `system` or `information_schema`, for DESC and SHOW COLUMNS.

@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 use crate::engine::columns::system::SNAPSHOTS;
 use crate::engine::results::Value;
 use crate::engine::rows::{MAX_ROWS, RowBuffer};
-use crate::tables::committer::{JOB_ID, JOB_IDS};
+use crate::tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
 
 fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
     let summary = snapshot.summary();
@@ -29,7 +29,7 @@ fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
         change("deleted-records"),
         change("added-data-files"),
         change("deleted-data-files"),
-        text(JOB_ID).or_else(|| text(JOB_IDS)).into(),
+        [JOB_ID, JOB_IDS, EXTERNAL_JOB_IDS].into_iter().find_map(text).into(),
         (metadata.current_snapshot_id() == Some(snapshot.snapshot_id())).into(),
         snapshot.manifest_list().into(),
     ]

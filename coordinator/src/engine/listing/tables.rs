@@ -4,7 +4,7 @@ use arrow::datatypes::Schema;
 use iceberg::spec::{TableMetadata, Transform};
 use stevedore_sql::ast::{self, PartitionTransform};
 use stevedore_state::accounts::Identity;
-use stevedore_state::catalog::{self, Table, quoted_name};
+use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::streams;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
@@ -12,6 +12,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use super::views::{all_views, schema_of_view};
 use crate::engine::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
 use crate::engine::core::Engine;
+use crate::engine::external::ResolvedTable;
 use crate::engine::history::streams::with_change_columns;
 use crate::engine::results::schema_of;
 
@@ -57,8 +58,8 @@ pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> 
 
 impl Engine {
     /// The CREATE TABLE statement that reproduces this table's definition.
-    pub(crate) async fn create_statement(&self, table: &Table) -> Result<String> {
-        let metadata = self.committer.load(&table.metadata_location).await?;
+    pub(crate) async fn create_statement(&self, table: &ResolvedTable) -> Result<String> {
+        let metadata = self.metadata_of(table).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let mut text = format!(
             "CREATE {}TABLE {} (\n",

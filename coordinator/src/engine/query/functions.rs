@@ -42,14 +42,14 @@ impl Engine {
         }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.require_table(view, handle, &stevedore_sql::parse_table_name(&name)?)?;
-            let scan = HistoryScan::of_table(table, count("result_limit"));
+            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
             return self.plan_history(handle, relation, reader, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.require_table(view, handle, &stevedore_sql::parse_table_name(&name)?)?;
-            let metadata = self.committer.load(&table.metadata_location).await?;
+            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let metadata = self.metadata_of(&table).await?;
             let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
             return rows_target(&rows);
         }

@@ -20,11 +20,13 @@ use crate::engine::columns::system::{columns_of, is_virtual_database};
 use crate::engine::core::Engine;
 use crate::engine::formats::copy_options_of;
 use crate::engine::history::snapshots::{self, named, pin_of, pinned_metadata};
+use crate::engine::listing::external_catalogs::loaded_tables;
 use crate::engine::listing::load_history::HistoryScan;
 use crate::engine::listing::system_tables::all_tables;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 use crate::jobs::planner::relations;
+use crate::tables::external::ExternalTable;
 use crate::tables::stores::SourcePlan;
 
 impl Engine {
@@ -59,8 +61,8 @@ impl Engine {
                     let (database, name) = self.qualify(handle, name);
                     if database == "system" && name == "load_history" {
                         let rights = self.rights(&handle.who).await?;
-                        let scan =
-                            HistoryScan::of_tables(all_tables(&*Seen::by(&rights))?).for_user(&rights)?;
+                        let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
+                        let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
                         self.plan_history(handle, &relation.name, reader, scan).await?
                     } else {
                         rows_target(&self.virtual_rows(handle, &database, &name).await?)?
@@ -74,7 +76,10 @@ impl Engine {
                     Some(stream) => {
                         self.plan_stream(&*view, handle, stream, StreamOptions::default()).await?
                     }
-                    None => self.plan_table(&*view, handle, name)?,
+                    None => match self.external_table(&*view, handle, name).await? {
+                        Some(table) => external_target(table, None).await?,
+                        None => self.plan_table(&*view, handle, name)?,
+                    },
                 },
                 SqlTarget::Target(name) => self.plan_table(&*view, handle, name)?,
                 SqlTarget::TableAt { table, at } => {
@@ -135,6 +140,10 @@ impl Engine {
             ))
             .about(name));
         }
+        if let Some(table) = self.external_table(view, handle, table).await? {
+            let snapshot_id = self.snapshot_at(handle, table.metadata(), &table.name.to_string(), at).await?;
+            return external_target(table, Some(snapshot_id)).await;
+        }
         let table = self.require_table(view, handle, table)?;
         let pinned = pinned_metadata(handle, &table)?;
         let metadata_location = pinned.unwrap_or(table.metadata_location);
@@ -193,6 +202,16 @@ impl Engine {
             tell_progress: true,
         })
     }
+}
+
+async fn external_target(table: ExternalTable, snapshot_id: Option<i64>) -> Result<RelationTarget> {
+    let metadata = table.metadata_for_scan(snapshot_id).await?;
+    Ok(RelationTarget::ExternalTable {
+        uuid: table.metadata().uuid(),
+        name: table.name,
+        metadata,
+        snapshot_id,
+    })
 }
 
 /// Disables Hive partition columns if HIVE_PARTITIONING is off in the statement, or else in the stage.

@@ -27,7 +27,7 @@ use crate::engine::statement_results::key_of;
 use crate::security::audit::Entry;
 use crate::tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
-use crate::tables::committer::{ExternalPlan, Reservations};
+use crate::tables::committer::{EXTERNAL_PREFIX, ExternalPlan, Reservations};
 
 /// The replicated command must hold two locations for each table.
 const MAX_TABLES: usize = 50;
@@ -55,6 +55,12 @@ fn privileges(commit: &ExternalCommit) -> BTreeSet<Privilege> {
             TableUpdate::RemoveSnapshotRef { ref_name } if ref_name == MAIN_BRANCH => &[P::Drop],
             // Trino adds statistics after each write.
             TableUpdate::SetStatistics { .. } | TableUpdate::SetPartitionStatistics { .. } => &[P::Insert],
+            // The commit marker of another cluster.
+            TableUpdate::SetProperties { updates }
+                if updates.keys().all(|key| key.starts_with(EXTERNAL_PREFIX)) =>
+            {
+                &[P::Insert]
+            }
             _ => &[P::Alter],
         }
     };

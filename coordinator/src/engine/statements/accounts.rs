@@ -170,7 +170,12 @@ impl Engine {
                     .hint("GRANT ROLE account_admin TO … makes an administrator"));
             }
             Granted::Ownership(on) => {
-                AccountCommand::GiveOwnership { object: self.object_of(handle, on).await?, to }
+                let object = self.object_of(handle, on).await?;
+                if let Object::External(_) = object {
+                    return Err(Error::not_supported("ownership in an external catalog")
+                        .hint("grant privileges instead"));
+                }
+                AccountCommand::GiveOwnership { object, to }
             }
             Granted::Privileges { privileges, on } => {
                 let object = self.object_of(handle, on).await?;

@@ -12,8 +12,10 @@ use stevedore_state::streams;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{ErrorKind, Result};
 
+use super::external_tables;
 use crate::context::Context;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::external::ResolvedTable;
 use crate::engine::names::view_of_name;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::statement_results::key_of;
@@ -43,7 +45,7 @@ impl TableEdit {
         }
     }
 
-    async fn plan(
+    pub(super) async fn plan(
         &self,
         committer: &Committer,
         base: &TableMetadataRef,
@@ -91,13 +93,28 @@ impl Operation for AlterTable<'_> {
 }
 
 impl Engine {
+    async fn table_to_alter(
+        &self,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+        if_exists: bool,
+    ) -> Result<Option<ResolvedTable>> {
+        match self.resolve_table(&*self.replica.read().await?, handle, name).await {
+            Err(error) if if_exists && error.kind() == ErrorKind::NotFound => Ok(None),
+            table => table.map(Some),
+        }
+    }
+
     async fn change_table(
         &self,
         handle: &StatementHandle,
-        table: Table,
+        table: ResolvedTable,
         kind: TableChangeKind,
         edit: TableEdit,
     ) -> Result<Execution> {
+        if let Some(external) = table.external {
+            return self.alter_external_table(external, edit).await;
+        }
         let context = &self.context();
         let mut alter = AlterTable { context, statement: key_of(handle), table: &table, kind, edit };
         let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut alter).await?;
@@ -109,7 +126,7 @@ impl Engine {
         handle: &StatementHandle,
         table: &ObjectRef,
     ) -> Result<Execution> {
-        let table = self.require_table(&*self.replica.read().await?, handle, table)?;
+        let table = self.resolve_table(&*self.replica.read().await?, handle, table).await?;
         let edit = TableEdit::Truncate { id: handle.id.to_string(), now_ms: self.replica.now_ms() };
         self.change_table(handle, table, TableChangeKind::Truncate, edit).await
     }
@@ -140,7 +157,7 @@ impl Engine {
         if_exists: bool,
         edit: TableEdit,
     ) -> Result<Execution> {
-        let Some(table) = self.table_if_exists(handle, table, if_exists).await? else {
+        let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };
         for name in edit.new_names() {
@@ -162,7 +179,7 @@ impl Engine {
         if view_of_name(&*self.state_for(handle).await?, handle, table)?.is_some() {
             return self.rename_view(handle, table, to).await;
         }
-        if self.table_if_exists(handle, table, if_exists).await?.is_none() {
+        if self.table_to_alter(handle, table, if_exists).await?.is_none() {
             return Ok(Execution::nothing());
         }
         let (database, name) = self.qualify(handle, table);
@@ -179,16 +196,17 @@ impl Engine {
         options: Vec<(String, String)>,
     ) -> Result<Execution> {
         let options = options::checked(&options)?;
-        let Some(table) = self.table_if_exists(handle, table, if_exists).await? else {
+        let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };
+        if table.external.is_some() {
+            external_tables::check_options(&options)?;
+        }
         // Every option in the statement already applies to all tables.
         if options.is_empty() {
             return Ok(Execution::nothing());
         }
-        let properties =
-            options.iter().map(|(name, value)| (format!("stevedore.option.{name}"), value.clone())).collect();
-        let edit = TableEdit::SetProperties(properties);
+        let edit = TableEdit::SetProperties(options::as_properties(&options));
         self.change_table(handle, table, TableChangeKind::Options(options), edit).await
     }
 }

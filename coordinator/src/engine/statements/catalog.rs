@@ -2,6 +2,7 @@
 
 use stevedore_sql::ast::CreateMode;
 use stevedore_state::command::Command;
+use stevedore_state::external_catalogs;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
@@ -17,6 +18,9 @@ impl Engine {
         name: String,
         mode: CreateMode,
     ) -> Result<Execution> {
+        if let Some((catalog, database)) = external_catalogs::split(&*self.replica.local(), &name)? {
+            return self.create_external_database(&catalog.name, database, mode).await;
+        }
         let (if_not_exists, or_replace) = mode_flags(mode);
         let command = Command::CreateDatabase { name, if_not_exists, or_replace, comment: String::new() };
         self.command(handle, command).await

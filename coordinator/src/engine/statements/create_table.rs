@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::Transform;
-use stevedore_sql::ast::{CreateTable, PartitionTransform};
-use stevedore_state::catalog::{self, Table};
+use stevedore_sql::ast::{CreateMode, CreateTable, PartitionTransform};
+use stevedore_state::catalog;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
+use super::external_tables::is_maintenance_option;
 use crate::cluster::proposal::Proposal;
 use crate::engine::access::{Need, Needs, On};
 use crate::engine::columns::system::is_virtual_database;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::external::{ResolvedTable, external_name};
 use crate::engine::jobs::query_job;
 use crate::engine::listing::tables::partition_fields;
 use crate::engine::names::mode_flags;
@@ -41,6 +43,47 @@ fn transform_of(transform: PartitionTransform) -> Transform {
     }
 }
 
+/// Validates a new table, and returns it without a location, and its options.
+pub(super) fn definition(
+    create: &CreateTable,
+    columns: Vec<Column>,
+) -> Result<(committer::NewTable, BTreeMap<String, String>)> {
+    if !create.cluster_by.is_empty() {
+        return Err(Error::not_supported_yet("CLUSTER BY"));
+    }
+    if columns.is_empty() {
+        return Err(Error::invalid("a table needs at least one column"));
+    }
+    for column in &columns {
+        check_column_name(&column.name)?;
+    }
+    let partition_by = create
+        .partition_by
+        .iter()
+        .map(|field| committer::PartitionField {
+            column: field.column.clone(),
+            transform: transform_of(field.transform),
+        })
+        .collect();
+    let new = committer::NewTable {
+        location: String::new(),
+        schema: TableSchema { columns },
+        partition_by,
+        properties: Default::default(),
+    };
+    Ok((new, options::checked(&create.options)?))
+}
+
+/// Applies IF NOT EXISTS to the result of creating an external table.
+fn unless_existing<T>(created: Result<T>, create: &CreateTable) -> Result<Option<T>> {
+    match created {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && create.mode == CreateMode::IfNotExists => {
+            Ok(None)
+        }
+        created => created.map(Some),
+    }
+}
+
 impl Engine {
     /// Writes the first metadata file of a table.
     pub(crate) async fn write_new_table(
@@ -49,34 +92,11 @@ impl Engine {
         database: &str,
         columns: Vec<Column>,
     ) -> Result<(Created, BTreeMap<String, String>)> {
-        if !create.cluster_by.is_empty() {
-            return Err(Error::not_supported_yet("CLUSTER BY"));
-        }
         if is_virtual_database(database) {
             return Err(Error::denied(format!("database '{database}' is read-only")));
         }
-        if columns.is_empty() {
-            return Err(Error::invalid("a table needs at least one column"));
-        }
-        for column in &columns {
-            check_column_name(&column.name)?;
-        }
-        let options = options::checked(&create.options)?;
-        let location = self.stores.warehouse().table_location(database, &create.table.name, Uuid::now_v7());
-        let partition_by = create
-            .partition_by
-            .iter()
-            .map(|field| committer::PartitionField {
-                column: field.column.clone(),
-                transform: transform_of(field.transform),
-            })
-            .collect();
-        let new = committer::NewTable {
-            location,
-            schema: TableSchema { columns },
-            partition_by,
-            properties: Default::default(),
-        };
+        let (mut new, options) = definition(create, columns)?;
+        new.location = self.stores.warehouse().table_location(database, &create.table.name, Uuid::now_v7());
         Ok((self.committer.create_table(&new).await?, options))
     }
 
@@ -87,15 +107,29 @@ impl Engine {
     ) -> Result<Execution> {
         let (database, name) = self.qualify(handle, &create.table);
         let view = self.replica.read().await?;
-        self.require_database(&*view, &database)?;
+        let external = external_name(&*view, handle, &create.table)?;
+        if external.is_none() {
+            self.require_database(&*view, &database)?;
+        }
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         if catalog::table(&*view, &database, &name)?.is_some() && if_not_exists {
             return Ok(Execution::nothing());
         }
-        let alike = match &create.like {
-            Some(like) => Some(self.expand_like(&self.require_table(&*view, handle, like)?, create).await?),
+        let mut alike = match &create.like {
+            Some(like) => {
+                Some(self.expand_like(&self.resolve_table(&*view, handle, like).await?, create).await?)
+            }
             None => None,
         };
+        if let Some(name) = external {
+            alike.iter_mut().for_each(|alike| alike.options.retain(|(name, _)| !is_maintenance_option(name)));
+            let create = alike.as_ref().unwrap_or(create);
+            unless_existing(
+                self.create_external_table(handle, name, create, create.columns.clone()).await,
+                create,
+            )?;
+            return Ok(Execution::nothing());
+        }
         let create = alike.as_ref().unwrap_or(create);
         let (created, options) = self.write_new_table(create, &database, create.columns.clone()).await?;
         let command = Command::CreateTable(NewTable {
@@ -121,8 +155,8 @@ impl Engine {
     }
 
     /// Expands CREATE TABLE … LIKE with the definition of the other table.
-    async fn expand_like(&self, like: &Table, create: &CreateTable) -> Result<CreateTable> {
-        let metadata = self.committer.load(&like.metadata_location).await?;
+    async fn expand_like(&self, like: &ResolvedTable, create: &CreateTable) -> Result<CreateTable> {
+        let metadata = self.metadata_of(like).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
         Ok(CreateTable {
             partition_by: partition_fields(&metadata, &columns),
@@ -156,7 +190,9 @@ impl Engine {
             }
         }
         if !known {
-            let spec = self.bind_create_table_as(handle, create).await?;
+            let Some(spec) = unless_existing(self.bind_create_table_as(handle, create).await, create)? else {
+                return Ok(Execution::nothing());
+            };
             self.create_job(JobId(handle.id), spec).await?;
         }
         let job = self.job_result(JobId(handle.id)).await?;
@@ -174,9 +210,22 @@ impl Engine {
         };
         let view = self.replica.read().await?;
         let (database, name) = self.qualify(handle, &create.table);
-        self.require_database(&*view, &database)?;
+        let external = external_name(&*view, handle, &create.table)?;
+        if external.is_none() {
+            self.require_database(&*view, &database)?;
+        }
         let (schema, relations, _) = self.query_schema(handle, query).await?;
         let columns = columns_of_query(&schema, &create.columns)?;
+        if let Some(name) = external {
+            if !consumed(&relations).is_empty() {
+                return Err(Error::not_supported("consuming a stream into an external table"));
+            }
+            let table = self.create_external_table(handle, name, create, columns).await?;
+            let table = ResolvedTable::external(&*view, table)?;
+            let field_ids = self.schema_of(&table).await?.columns.iter().map(|column| column.id).collect();
+            let plan = query_plan(handle, query.sql.clone(), relations, field_ids, None);
+            return self.insert_job(handle, &database, table, plan).await;
+        }
         let (created, options) = self.write_new_table(create, &database, columns).await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let field_ids = created.schema.columns.iter().map(|column| column.id).collect();

@@ -34,6 +34,7 @@ use crate::cluster::worker_directory::no_worker;
 use crate::engine::access::{Need, Needs, On};
 use crate::engine::class::Joins;
 use crate::engine::core::Engine;
+use crate::engine::external::external_name;
 use crate::engine::jobs::query_job;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::transactions;
@@ -242,6 +243,13 @@ impl Engine {
         let view = self.replica.read().await?;
         let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
         let (database, name) = self.qualify(handle, &table);
+        if let Some(name) = external_name(&*view, handle, &table)? {
+            return Err(Error::not_supported(format!(
+                "bulk ingestion in the external catalog '{}'",
+                name.catalog
+            ))
+            .hint("use COPY INTO or INSERT"));
+        }
         self.require_database(&*view, &database)?;
         let exists = catalog::table(&*view, &database, &name)?.is_some();
         let creates = match request.mode {

@@ -8,6 +8,7 @@ use stevedore_types::{Error, Result};
 
 use crate::engine::columns::statements::INSERT;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::external::ResolvedTable;
 use crate::engine::jobs::query_job;
 use crate::engine::names::target_columns;
 use crate::engine::query::query_plan;
@@ -28,8 +29,8 @@ impl Engine {
     pub(crate) async fn bind_insert(&self, handle: &StatementHandle, insert: &Insert) -> Result<JobSpec> {
         let view = self.state_for(handle).await?;
         let (database, _) = self.qualify(handle, &insert.table);
-        let table = self.require_table(&*view, handle, &insert.table)?;
-        let schema = self.schema_of_table(&table).await?;
+        let table = self.resolve_table(&*view, handle, &insert.table).await?;
+        let schema = self.schema_of(&table).await?;
         let columns = target_columns(&schema, insert.columns.as_deref(), &insert.table)?;
         let (given, relations) = match &insert.source {
             InsertSource::Values { width, query, .. } => (*width, self.plan_relations(handle, query).await?),
@@ -47,11 +48,22 @@ impl Engine {
         }
         let query = insert.source.query();
         let field_ids = columns.iter().map(|column| column.id).collect();
-        let consumes = consumed(&relations);
         let plan = QueryPlan {
             overwrite: insert.overwrite,
             ..query_plan(handle, query.sql.clone(), relations, field_ids, None)
         };
+        self.insert_job(handle, &database, table, plan).await
+    }
+
+    /// The job that adds the rows of a query to an existing table.
+    pub(super) async fn insert_job(
+        &self,
+        handle: &StatementHandle,
+        database: &str,
+        table: ResolvedTable,
+        plan: QueryPlan,
+    ) -> Result<JobSpec> {
+        let (table, consumes) = (self.open_for_load(table).await?, consumed(&plan.relations));
         let plan = self.store_plan(JobId(handle.id), JobPlan::Query(Box::new(plan))).await?;
         Ok(JobSpec {
             table: Some(table.id),
@@ -78,8 +90,8 @@ impl Engine {
             return Ok(self.describe_query(handle, query, None).await?.parameters);
         };
         let view = self.state_for(handle).await?;
-        let table = self.require_table(&*view, handle, &insert.table)?;
-        let schema = self.schema_of_table(&table).await?;
+        let table = self.resolve_table(&*view, handle, &insert.table).await?;
+        let schema = self.schema_of(&table).await?;
         let columns = target_columns(&schema, insert.columns.as_deref(), &insert.table)?;
         let ty = |place: &Option<usize>| place.and_then(|place| columns.get(place));
         Ok(places

@@ -7,6 +7,8 @@ mod catalog;
 mod connections;
 mod copy;
 mod create_table;
+pub(super) mod external_catalogs;
+mod external_tables;
 mod files;
 pub(crate) mod ingest;
 mod insert;

@@ -2,6 +2,7 @@
 
 use futures::StreamExt;
 use stevedore_sql::ast::AnalyzedQuery;
+use stevedore_state::external_catalogs;
 use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution, SessionChange};
@@ -14,7 +15,11 @@ const MAX_BYTES: usize = 64 << 10;
 
 impl Engine {
     pub(crate) async fn use_database(&self, database: String) -> Result<Execution> {
-        self.require_database(&*self.replica.read().await?, &database)?;
+        let view = self.replica.read().await?;
+        match external_catalogs::split(&*view, &database)? {
+            Some((catalog, database)) => self.require_external_database(&catalog.name, database).await?,
+            None => self.require_database(&*view, &database)?,
+        }
         Ok(Execution::changing(SessionChange::Database(database)))
     }
 

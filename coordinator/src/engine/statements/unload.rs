@@ -94,6 +94,11 @@ impl Engine {
             {
                 self.parts_of(&*self.committer.load(metadata_location).await?, *snapshot_id)
             }
+            [RelationPlan { target: RelationTarget::ExternalTable { metadata, snapshot_id, .. }, .. }]
+                if unload.query.is_row_by_row && !unload.single =>
+            {
+                serde_json::from_str(metadata).map_or(1, |metadata| self.parts_of(&metadata, *snapshot_id))
+            }
             _ => 1,
         };
         let consumes = consumed(&relations);

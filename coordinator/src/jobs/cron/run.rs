@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
 use futures::{FutureExt, StreamExt};
-use stevedore_sql::ast::{Statement, TransactionControl};
+use stevedore_sql::ast::{CatalogStatement, Statement, TransactionControl};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal};
 use stevedore_state::command::Command;
+use stevedore_state::external_catalogs;
 use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
 use stevedore_state::{catalog, jobs};
 use stevedore_types::ids::{JobId, TaskRun, TransactionId};
@@ -22,6 +23,7 @@ use uuid::Uuid;
 use crate::cluster::pause_point::pause_point;
 use crate::engine::{
     Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
+    first_database,
 };
 
 /// How long a run retries transient failures.
@@ -58,8 +60,12 @@ fn change_session(session: &mut StatementHandle, change: SessionChange) {
 }
 
 /// The session change that an already completed statement made.
-fn past_change(sql: &str) -> Result<Option<SessionChange>> {
-    Ok(match stevedore_sql::task::parse(sql)? {
+fn past_change(engine: &Engine, session: &StatementHandle, sql: &str) -> Result<Option<SessionChange>> {
+    Ok(match engine.parse(&StatementHandle { sql: sql.to_owned(), ..session.clone() })?.0 {
+        Statement::Catalog(statement) => match *statement {
+            CatalogStatement::Use { name } => Some(SessionChange::Database(first_database(name.as_deref()))),
+            _ => None,
+        },
         Statement::Use { database } => Some(SessionChange::Database(database)),
         Statement::Set { settings, .. } => {
             let set = settings.into_iter().map(|(name, value)| (name, Some(value)));
@@ -266,7 +272,7 @@ impl<'a> Attempt<'a> {
         };
         for (step, sql) in statements.iter().enumerate() {
             if step < done {
-                if let Some(change) = past_change(sql).map_err(without_query)? {
+                if let Some(change) = past_change(self.engine, &session, sql).map_err(without_query)? {
                     change_session(&mut session, change);
                 }
                 continue;
@@ -332,7 +338,9 @@ impl<'a> Attempt<'a> {
     /// Adds a hint if the task's database was dropped, which is then the real cause of any not-found error.
     fn about_database(&self, run: &Run, error: Error) -> Error {
         let name = &run.definition.database;
-        let gone = matches!(catalog::database(&*self.engine.replica().local(), name), Ok(None));
+        let view = self.engine.replica().local();
+        let gone = matches!(catalog::database(&*view, name), Ok(None))
+            && matches!(external_catalogs::split(&*view, name), Ok(None));
         if error.kind() != ErrorKind::NotFound || !gone {
             return error;
         }

@@ -41,6 +41,7 @@ fn of_query(plan: &QueryPlan) -> u32 {
             };
             question.max(of_source(source)).max(of_format(format))
         }
+        RelationTarget::ExternalTable { .. } => 2,
         RelationTarget::Table { .. } | RelationTarget::Stream { .. } | RelationTarget::Rows(_) => 0,
     };
     plan.relations.iter().map(|relation| of_target(&relation.target)).max().unwrap_or_default()

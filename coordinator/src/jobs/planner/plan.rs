@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::OnError;
 use stevedore_storage::Store;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::ids::{JobId, StreamId, TableId};
 use stevedore_types::{Error, Result};
+use uuid::Uuid;
 
 use crate::tables::stores::SourcePlan;
 
@@ -119,7 +121,10 @@ impl QueryPlan {
     fn sources(&self) -> impl Iterator<Item = &SourcePlan> {
         self.relations.iter().filter_map(|relation| match &relation.target {
             RelationTarget::Stage { source, .. } | RelationTarget::Schema { source, .. } => Some(source),
-            RelationTarget::Table { .. } | RelationTarget::Stream { .. } | RelationTarget::Rows(_) => None,
+            RelationTarget::Table { .. }
+            | RelationTarget::ExternalTable { .. }
+            | RelationTarget::Stream { .. }
+            | RelationTarget::Rows(_) => None,
         })
     }
 }
@@ -148,6 +153,15 @@ pub enum RelationTarget {
         empty: bool,
         /// The snapshot that is read; `None`: the current one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
+        snapshot_id: Option<i64>,
+    },
+    /// A table of an external catalog, as it was when the statement was planned. Feature level 2.
+    ExternalTable {
+        name: ExternalName,
+        uuid: Uuid,
+        /// Its metadata as JSON, without the history.
+        metadata: String,
+        /// The snapshot that is read; `None`: the current one.
         snapshot_id: Option<i64>,
     },
     /// What changed in a table between two snapshots.
@@ -317,6 +331,21 @@ fn encode<T: Serialize>(value: &T) -> Result<String> {
 }
 
 impl JobPlan {
+    /// The external tables that the job reads.
+    pub(crate) fn external_tables(&self) -> Vec<(ExternalName, Uuid)> {
+        let query = match self {
+            Self::Query(plan) => plan,
+            Self::Unload(plan) => &plan.query,
+            Self::Mutation(plan) => &plan.query,
+            Self::Copy(_) | Self::Ingest(_) => return Vec::new(),
+        };
+        let of_relation = |relation: &RelationPlan| match &relation.target {
+            RelationTarget::ExternalTable { name, uuid, .. } => Some((name.clone(), *uuid)),
+            _ => None,
+        };
+        query.relations.iter().filter_map(of_relation).collect()
+    }
+
     /// Returns the string for the job's record. A large plan is written to the warehouse first.
     pub async fn store(&self, job: JobId, warehouse: &Store) -> Result<String> {
         let inline = encode(self)?;

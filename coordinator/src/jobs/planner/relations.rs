@@ -7,6 +7,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy_files::{file_task, format_json};
 use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};
+use crate::tables::external::{self, ExternalTable};
 use crate::tables::stores::{LocationPlan, ResolvedSource, SourcePlan, Stores, access_of};
 
 /// The maximum number of files that one query may read from stages.
@@ -61,6 +62,16 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
                 warehouse: Some(access_of(stores.warehouse().spec())),
                 snapshot_id: snapshot_id.unwrap_or(0),
                 empty: *empty,
+                ..v1::TableScan::default()
+            })
+        }
+        RelationTarget::ExternalTable { name, uuid, metadata, snapshot_id } => {
+            let table =
+                ExternalTable::recent(external::client(stores, view, &name.catalog)?, name, *uuid, 0).await?;
+            v1::relation::Relation::Table(v1::TableScan {
+                metadata_json: metadata.clone(),
+                warehouse: Some(access_of(&table.storage(stores, table.location()).await?.0)),
+                snapshot_id: snapshot_id.unwrap_or(0),
                 ..v1::TableScan::default()
             })
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use iceberg::spec::{Schema, TableMetadata};
+use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, JobSpec};
 use stevedore_state::level::feature_level;
@@ -20,6 +20,7 @@ use super::relations::query_source;
 use crate::config::Scheduling;
 use crate::tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
 use crate::tables::committer::{Committer, Evolution, with_columns};
+use crate::tables::external::ExternalTable;
 use crate::tables::stores::{Stores, access_of};
 
 /// What slices are built from.
@@ -170,7 +171,6 @@ async fn target(
     job: &JobSpec,
     plan: &JobPlan,
 ) -> Result<(v1::TableTarget, BTreeMap<String, String>)> {
-    let new_table = plan.new_table();
     let field_ids = match plan {
         JobPlan::Copy(plan) => &plan.field_ids,
         JobPlan::Query(plan) => &plan.field_ids,
@@ -178,7 +178,65 @@ async fn target(
         JobPlan::Mutation(plan) => &plan.query.field_ids,
         JobPlan::Unload(_) => return Err(Error::internal("an unload has no target table")),
     };
-    let (metadata_location, options) = match (new_table, job.table) {
+    // Use the schema that the plan is based on, even if columns were added since. All slices then write the same schema, and
+    // the commit compares it with the current one.
+    let brought = jobs::job_columns(view, id)?;
+    let schema_id = brought.as_ref().map_or(job.schema_id, |brought| brought.schema_id);
+    let (columns, field_ids) = match brought {
+        Some(brought) => (brought.reserved(), &Vec::new()),
+        None => (Vec::new(), field_ids),
+    };
+    let Destination { metadata, options, data_location, access } =
+        destination(view, context, id, job, plan, schema_id).await?;
+    let schema = metadata.schema_by_id(schema_id).ok_or_else(|| {
+        Error::conflict(format!(
+            "the columns of table '{}' changed while the statement was running",
+            job.table_name
+        ))
+        .hint("run the statement again")
+    })?;
+    let mut target = table_target(&metadata, schema, &columns, &job.table_name, field_ids)?;
+    // The commit also uses the partition spec of the plan, even if another engine has changed the default since.
+    if let Some(spec) = metadata.partition_spec_by_id(job.spec_id) {
+        target.partition_spec = serde_json::to_string(spec.as_ref()).map_err(json)?;
+    }
+    (target.data_location, target.warehouse) = (data_location, Some(access));
+    Ok((target, options))
+}
+
+/// Where a job writes its data files.
+struct Destination {
+    metadata: TableMetadataRef,
+    options: BTreeMap<String, String>,
+    data_location: String,
+    access: v1::StorageAccess,
+}
+
+async fn destination(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    id: JobId,
+    job: &JobSpec,
+    plan: &JobPlan,
+    schema_id: i32,
+) -> Result<Destination> {
+    if let Some(record) = jobs::job(view, id)?
+        && let Some(mut table) = ExternalTable::of_job(context.stores, view, &record).await?
+    {
+        let known = table.metadata();
+        if known.schema_by_id(schema_id).is_none() || known.partition_spec_by_id(job.spec_id).is_none() {
+            table = table.refreshed().await?;
+        }
+        let data_location = table.data_location();
+        let access = access_of(&table.storage(context.stores, &data_location).await?.0);
+        return Ok(Destination {
+            metadata: table.metadata().clone(),
+            options: table.options(),
+            data_location,
+            access,
+        });
+    }
+    let (metadata_location, options) = match (plan.new_table(), job.table) {
         (Some(new), _) => (new.metadata_location.clone(), new.options.clone()),
         (None, Some(table)) => {
             let table = transactions::table_of_job(view, job.transaction, table)?
@@ -188,25 +246,12 @@ async fn target(
         (None, None) => return Err(Error::internal("a job without a table has no target")),
     };
     let metadata = context.committer.load(&metadata_location).await?;
-    // Use the schema that the plan is based on, even if columns were added since. All slices then write the same schema, and
-    // the commit compares it with the current one.
-    let brought = jobs::job_columns(view, id)?;
-    let schema_id = brought.as_ref().map_or(job.schema_id, |brought| brought.schema_id);
-    let (columns, field_ids) = match brought {
-        Some(brought) => (brought.reserved(), &Vec::new()),
-        None => (Vec::new(), field_ids),
-    };
-    let schema = metadata.schema_by_id(schema_id).ok_or_else(|| {
-        Error::conflict(format!(
-            "the columns of table '{}' changed while the statement was running",
-            job.table_name
-        ))
-        .hint("run the statement again")
-    })?;
-    let mut target = table_target(&metadata, schema, &columns, &job.table_name, field_ids)?;
-    target.data_location = format!("{}/data", metadata.location().trim_end_matches('/'));
-    target.warehouse = Some(access_of(context.stores.warehouse().spec()));
-    Ok((target, options))
+    let data_location = format!("{}/data", metadata.location().trim_end_matches('/'));
+    Ok(Destination { metadata, options, data_location, access: access_of(context.stores.warehouse().spec()) })
+}
+
+fn json(error: serde_json::Error) -> Error {
+    Error::internal(format!("table metadata cannot be encoded: {error}"))
 }
 
 /// Describes a table for a worker, including the load's new columns but without an output location.
@@ -223,7 +268,6 @@ pub(super) fn table_target(
     properties.extend(types);
     // Reject a schema that the SQL dialect cannot represent here, rather than on the worker.
     TableSchema::from_iceberg(&schema, &properties)?;
-    let json = |e: serde_json::Error| Error::internal(format!("table metadata cannot be encoded: {e}"));
     Ok(v1::TableTarget {
         name: name.to_owned(),
         table_uuid: metadata.uuid().to_string(),

@@ -15,19 +15,20 @@ use stevedore_state::jobs::{self, Job, JobKind};
 use stevedore_state::statements::{self, StatementCommand};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::KnownGroup;
-use stevedore_state::{catalog, ledger, tasks, worker_groups};
+use stevedore_state::{catalog, external_catalogs, ledger, tasks, worker_groups};
 use stevedore_types::ids::JobId;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
-use super::{transactions, unload};
+use super::{external_upkeep, transactions, unload};
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::workers::Workers;
 use crate::config::DAY_MS;
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::progress::{IN_DOUBT, phase_name};
 use crate::tables::committer::sweep;
 
 /// How often a round runs.
@@ -251,6 +252,17 @@ impl JobCleanup {
         if job.kind == JobKind::Unload {
             return self.sweep_unload(&*view, &job).await;
         }
+        let mut kept = HashSet::new();
+        if committed {
+            for file in jobs::data_files(&*view, &job)?.written {
+                kept.insert(sweep::file_name(&sweep::path_of(&file)?).to_owned());
+            }
+        }
+        if let Some(table) = job.table
+            && external_catalogs::link(&*view, table)?.is_some()
+        {
+            return external_upkeep::sweep(&self.context, &*view, job, kept);
+        }
         let (metadata_location, never_was) = match job.table {
             Some(table) => (metadata_of(&*view, table)?, false),
             None => (self.planned_table(&*view, &job).await?, !committed),
@@ -258,12 +270,6 @@ impl JobCleanup {
         let Some(metadata_location) = metadata_location else { return Ok(()) };
         let table = self.context.committer.load(&metadata_location).await?.location().to_owned();
         let folder = warehouse.store().path_of_uri(&table)?;
-        let mut kept = HashSet::new();
-        if committed {
-            for file in jobs::data_files(&*view, &job)?.written {
-                kept.insert(sweep::file_name(&path_of(&file)?).to_owned());
-            }
-        }
         drop(view);
         let swept = if never_was {
             sweep::sweep_table(warehouse.store(), &folder).await?
@@ -314,12 +320,12 @@ impl JobCleanup {
         let now_ms = self.context.replica.now_ms();
         for id in jobs::live_jobs(&*view)? {
             if let Some(job) = jobs::job(&*view, id)? {
-                let (count, oldest_ms) = by_phase.entry(job.phase.as_str()).or_default();
+                let (count, oldest_ms) = by_phase.entry(phase_name(&job, job.phase)).or_default();
                 *count += 1;
                 *oldest_ms = (*oldest_ms).max(now_ms - job.created_on_ms);
             }
         }
-        for phase in ["claiming", "running", "committing", "purging"] {
+        for phase in ["claiming", "running", "committing", "purging", IN_DOUBT] {
             let (count, oldest_ms) = by_phase.get(phase).copied().unwrap_or_default();
             metrics::gauge!("stevedore_live_jobs", "phase" => phase).set(f64::from(count));
             metrics::gauge!("stevedore_oldest_job_seconds", "phase" => phase).set(oldest_ms as f64 / 1000.0);
@@ -372,17 +378,6 @@ fn committed_all_it_wrote(view: &dyn ReadView, job: JobId) -> Result<bool> {
 
 fn metadata_of(view: &dyn ReadView, table: stevedore_types::ids::TableId) -> Result<Option<String>> {
     Ok(catalog::table_by_id(view, table)?.map(|table| table.metadata_location))
-}
-
-/// The path in a data file's description (Iceberg JSON, as the worker reported it).
-fn path_of(data_file: &str) -> Result<String> {
-    #[derive(serde::Deserialize)]
-    struct DataFile {
-        file_path: String,
-    }
-    serde_json::from_str::<DataFile>(data_file)
-        .map(|file| file.file_path)
-        .map_err(|e| Error::internal(format!("a reported data file cannot be read: {e}")))
 }
 
 #[cfg(test)]

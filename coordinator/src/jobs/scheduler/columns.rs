@@ -22,6 +22,8 @@ use crate::cluster::replica::Replica;
 use crate::context::Context;
 use crate::jobs::planner::evolution::{FileColumns, columns_of_files};
 use crate::jobs::planner::plan::{CopyPlan, EvolutionPlan};
+use crate::tables::committer::{Evolution, assign_ids};
+use crate::tables::external::ExternalTable;
 use crate::tables::stores::ResolvedSource;
 
 /// Claimed files read from the state at a time.
@@ -46,6 +48,10 @@ pub(super) async fn reserve(
     evolution: &EvolutionPlan,
 ) -> Result<()> {
     let Some(found) = find(context, job, source, plan, evolution).await? else { return Ok(()) };
+    if let Some(table) = external_table(context, job).await? {
+        let table = add_to_external(table, &found).await?;
+        return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
+    }
     loop {
         let metadata = metadata_of(context, job).await?;
         let table = TableSchema::from_metadata(&metadata)?;
@@ -60,6 +66,28 @@ pub(super) async fn reserve(
             return Ok(());
         }
     }
+}
+
+async fn external_table(context: &Context, job: JobId) -> Result<Option<ExternalTable>> {
+    let view = context.replica.local();
+    let Some(job) = jobs::job(&*view, job)? else { return Ok(None) };
+    ExternalTable::of_job(&context.stores, &*view, &job).await
+}
+
+/// An external catalog cannot reserve field ids, so the columns are committed before any rows are written.
+async fn add_to_external(table: ExternalTable, found: &FileColumns) -> Result<ExternalTable> {
+    let mut table = table.refreshed().await?;
+    for _ in 0..MAX_ROUNDS {
+        let mut columns = found.new_to(&TableSchema::from_metadata(table.metadata())?)?;
+        if columns.is_empty() {
+            return Ok(table);
+        }
+        assign_ids(&mut columns, table.metadata().last_column_id());
+        let (Ok(newer) | Err(newer)) =
+            table.alter(Evolution { columns }.plan_alone(table.metadata())?).await?;
+        table = newer;
+    }
+    Err(Error::conflict(format!("the columns of table '{}' change too often", table.name)))
 }
 
 /// While there is no worker, the load waits, as its slices would. If a worker disconnects during the request, the request
@@ -125,6 +153,9 @@ fn claimed_files(replica: Replica, job: JobId) -> BoxStream<'static, Result<File
 
 /// The metadata of the table that a job loads into: the current one, or its transaction's.
 pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMetadataRef> {
+    if let Some(table) = external_table(context, job).await? {
+        return Ok(table.metadata().clone());
+    }
     let view = context.replica.read().await?;
     let record = jobs::job(&*view, job)?;
     let table = match record.and_then(|job| Some((job.transaction, job.table?))) {

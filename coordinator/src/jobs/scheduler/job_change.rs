@@ -10,12 +10,12 @@ use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use super::columns;
-use super::loaded_files::loads_of;
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
 use crate::tables::committer::{
     Append, Committer, Evolution, INSERTED_ROWS, PendingCommit, RewrittenRows, TRANSACTION_ID,
 };
+use crate::tables::loaded_files::loads_of;
 
 pub(super) struct JobChange {
     pub(super) append: Append,

@@ -31,8 +31,8 @@ use super::cleanup::JobCleanup;
 use super::decide::{Assignment, JobView, assign};
 use super::helpers::{Helpers, LaneView};
 use super::outages::{Outages, Verdict};
-use super::phases;
 use super::waits::Waits;
+use super::{external_upkeep, phases};
 use crate::cluster::leadership::while_leading;
 use crate::cluster::message_levels;
 use crate::cluster::pause_point::pause_point;
@@ -134,6 +134,7 @@ impl Driver {
         let housekeeping = JobCleanup::new(self.context.clone(), self.workers.clone());
         let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
         let keeper = self.supervisor.spawn(TableMaintenance::new(self.context.clone()).run(term.clone()));
+        let upkeep = self.supervisor.spawn(external_upkeep::run(self.context.clone(), self.workers.clone()));
         let mut next_look = Instant::now();
         let mut is_due = true;
         loop {
@@ -168,6 +169,7 @@ impl Driver {
         jobs.shutdown().await;
         housekeeping.abort();
         keeper.abort();
+        upkeep.abort();
         tracing::info!("no longer leading");
     }
 
@@ -493,7 +495,7 @@ impl Driver {
                 match self.outages.judge(&job, &error).await {
                     Verdict::Unrelated => {}
                     Verdict::Retry(pause) => {
-                        tracing::info!(job = %id, %error, "a job is waiting for the warehouse");
+                        tracing::info!(job = %id, %error, "a job is waiting for the warehouse or a catalog");
                         tokio::time::sleep(pause).await;
                         continue;
                     }

@@ -2,18 +2,19 @@
 //!
 //! - [`decide`] is the pure assignment logic, `helpers` lends idle workers to lanes, and [`job_driver`] polls the state and acts on it.
 //! - [`phases`] has the steps of a job that the leader executes itself, and `columns` those of a load that adds columns.
-//! - [`table_commits`] commits jobs to their tables, and `loaded_files` builds the load record of a commit.
-//! - `outages` makes jobs wait for the warehouse, and `cleanup` does the background work.
+//! - [`table_commits`] commits jobs to their tables, and `external_commits` to those of external catalogs.
+//! - `outages` makes jobs wait for the warehouse, and `cleanup` and `external_upkeep` do the background work.
 //!
 //! All of them read views and propose commands. None of them writes to the state directly.
 
 mod cleanup;
 mod columns;
 pub mod decide;
+pub(crate) mod external_commits;
+mod external_upkeep;
 mod helpers;
 mod job_change;
 pub mod job_driver;
-mod loaded_files;
 pub(crate) mod outages;
 pub mod phases;
 mod rejected_files;

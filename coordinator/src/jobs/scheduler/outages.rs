@@ -1,4 +1,4 @@
-//! Makes jobs wait, with backoff, while the warehouse is unavailable.
+//! Makes jobs wait, with backoff, while the warehouse or an external catalog is unavailable.
 //!
 //! Such failures do not count as attempts of a slice or a step. The waiting times are kept only in memory, so a new leader
 //! restarts them.
@@ -13,6 +13,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind};
 use tokio::time::Instant;
 
+use crate::tables::rest_client::is_outage;
 use crate::tables::warehouse_health::{Outage, Probe, WarehouseHealth};
 
 /// How long a job waits for the warehouse unless configured otherwise.
@@ -57,8 +58,9 @@ impl Outages {
         if !matches!(error.kind(), Storage | Unavailable | PermissionDenied | Internal) {
             return Verdict::Unrelated;
         }
-        let outage = self.health.check(Probe::Write).await;
-        if self.max_wait.is_zero() || (outage.is_none() && !self.health.may_have_caused(error)) {
+        let outage = if is_outage(error) { None } else { self.health.check(Probe::Write).await };
+        let is_known = outage.is_some() || is_outage(error) || self.health.may_have_caused(error);
+        if self.max_wait.is_zero() || !is_known {
             return Verdict::Unrelated;
         }
         let (now, progress) = (Instant::now(), (job.phase, job.accepted_slices));
@@ -96,8 +98,8 @@ fn decide(max_wait: Duration, waited: Duration, outage: Option<&Outage>, error: 
     if waited < max_wait {
         return Verdict::Retry((waited / 4).clamp(MIN_PAUSE, MAX_PAUSE));
     }
-    let error =
-        error.clone().context(format!("the warehouse has been unavailable for {} s", waited.as_secs()));
+    let what = if is_outage(error) { "catalog" } else { "warehouse" };
+    let error = error.clone().context(format!("the {what} has been unavailable for {} s", waited.as_secs()));
     Verdict::GiveUp(error.hint("nothing was changed; check `stevedore status`, then run the statement again"))
 }
 

@@ -4,13 +4,13 @@
 
 use futures::StreamExt;
 use stevedore_state::command::{Command, NewSlice};
-use stevedore_state::jobs;
 use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
+use stevedore_state::{external_catalogs, jobs};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
-use super::{columns, rejected_files, table_commits, transaction_commits, unload};
+use super::{columns, external_commits, rejected_files, table_commits, transaction_commits, unload};
 use crate::cluster::workers::WorkerCapacity;
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
@@ -63,6 +63,11 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
 /// Conflict if the rows no longer fit the table; storage; rejected commands.
 pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     let id = job.id;
+    if let Some(table) = job.table
+        && external_catalogs::link(&*context.replica.local(), table)?.is_some()
+    {
+        return external_commits::commit(context, id, table).await;
+    }
     if job.reopening.is_some() {
         return columns::reopen(context, id).await;
     }

@@ -3,9 +3,12 @@
 //! A commit is Iceberg requirements and updates for one or more tables, together with its [`Effects`] on jobs, the
 //! ledger and streams. All of it happens, or none. Callers use `tables::commit`, which adds locks, retries and cleanup.
 
+mod external;
+pub(crate) mod external_records;
 mod replicated;
 
 use async_trait::async_trait;
+pub(crate) use external::{Observed, RestCatalog, marker_of, require_link};
 use iceberg::spec::TableMetadataRef;
 pub(crate) use replicated::ReplicatedCatalog;
 use stevedore_state::accounts::Grantee;
@@ -17,7 +20,7 @@ use stevedore_state::transactions::TableChangeShape;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 use stevedore_types::{Error, Result};
 
-use super::committer::PendingCommit;
+use super::committer::{Committer, PendingCommit};
 use crate::jobs::planner::plan::NewTablePlan;
 
 #[async_trait]
@@ -28,6 +31,11 @@ pub(crate) trait TableCatalog: Send + Sync {
     /// Commits the changes and the effects atomically. It deletes nothing, and adds the files that it writes to
     /// [`TableChanges::metadata_files`].
     async fn commit(&self, tables: &mut [TableChanges], effects: Effects) -> CommitOutcome;
+
+    /// The committer for the files of the table that was loaded last, if they are not in the warehouse.
+    fn committer(&self) -> Option<Committer> {
+        None
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -62,6 +70,8 @@ pub(crate) enum Effects {
     Job { job: JobId, table: Table, overwrite: bool },
     /// Ends several jobs that only append.
     Jobs { jobs: Vec<JobId>, table: Table },
+    /// Makes the attempts of the open commit to an external table fail.
+    Fence,
     /// Creates the table and ends the job: CREATE TABLE AS.
     CreateTable { job: JobId, table: NewTablePlan },
     /// Records the result of TRUNCATE or ALTER TABLE, so that a retry of the statement changes nothing.

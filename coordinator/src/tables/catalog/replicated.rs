@@ -115,7 +115,7 @@ impl ReplicatedCatalog<'_> {
                         receipt.unused.extend(changes.files());
                     }
                 }
-                Effects::Prepare { .. } | Effects::CreateTable { .. } => {}
+                Effects::Prepare { .. } | Effects::CreateTable { .. } | Effects::Fence => {}
                 Effects::Job { .. }
                 | Effects::Jobs { .. }
                 | Effects::Statement { .. }
@@ -208,6 +208,7 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
             let change = version.table_change(table, kind.clone());
             Command::CommitTable(TableChange { new_field_ids: adds_columns.then_some(ids), ..change })
         }
+        Effects::Fence => return Err(Error::internal("the built-in catalog needs no fence")),
         Effects::Maintenance { table } => {
             Command::CommitTable(version()?.table_change(table, TableChangeKind::Maintenance))
         }

@@ -38,7 +38,7 @@ impl Committer {
         warehouse: &Store,
         mut table: TableCreation,
     ) -> Result<(TableMetadata, String)> {
-        check_properties(&HashMap::new(), &table.properties)?;
+        check_properties(&HashMap::new(), &table.properties, true)?;
         table.properties = log_properties().into_iter().chain(table.properties).collect();
         let built = TableMetadataBuilder::from_table_creation(table).and_then(TableMetadataBuilder::build);
         let metadata = built

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use iceberg::TableUpdate;
 use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
+use iceberg::{TableRequirement, TableUpdate};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
@@ -14,7 +14,9 @@ use super::evolve::Evolution;
 use super::load_record::{Loads, NewRecord};
 use super::pending::apply_updates;
 use super::snapshot::{Change, NewSnapshot, Totals};
-use super::{Committer, PendingCommit, check_writable, failed};
+use super::{
+    COMMIT_ID, Committer, EXTERNAL_JOB_IDS, FENCE, JOB_ID, JOB_IDS, PendingCommit, check_writable, failed,
+};
 
 /// Rows to add.
 #[derive(Debug, Clone)]
@@ -107,6 +109,34 @@ impl Committer {
         Ok(GroupAppend { pending: Some(pending), rejected })
     }
 
+    /// Plans an empty append, which makes every commit fail that is based on the current snapshot. `jobs` is for its summary.
+    pub(crate) async fn plan_fence(
+        &self,
+        metadata: &TableMetadataRef,
+        jobs: String,
+        now_ms: UnixMillis,
+    ) -> Result<PendingCommit> {
+        let fence = Append {
+            data_files: Vec::new(),
+            schema_id: metadata.current_schema_id(),
+            spec_id: metadata.default_partition_spec_id(),
+            job_id: jobs,
+            commit_id: String::new(),
+            now_ms,
+            summary: [(FENCE.to_owned(), String::new())].into(),
+            evolution: None,
+            loads: Loads::None,
+        };
+        let mut pending = self.plan_append(metadata, &fence).await?;
+        pending.requirements.retain(|requirement| {
+            matches!(
+                requirement,
+                TableRequirement::UuidMatch { .. } | TableRequirement::RefSnapshotIdMatch { .. }
+            )
+        });
+        Ok(pending)
+    }
+
     /// Builds the version whose new manifests are `added`.
     async fn finish_append(
         &self,
@@ -152,7 +182,13 @@ impl Committer {
     ) -> Result<PendingCommit> {
         snapshot.assign_row_ids(&mut manifests);
         let totals = change.apply(base.totals);
-        let summary = snapshot.summary(operation, &change, &totals, appends);
+        let mut summary = snapshot.summary(operation, &change, &totals, appends);
+        if self.is_external {
+            let properties = &mut summary.additional_properties;
+            let [one, several, _] = [JOB_ID, JOB_IDS, COMMIT_ID].map(|key| properties.remove(key));
+            let key = if properties.contains_key(FENCE) { FENCE } else { EXTERNAL_JOB_IDS };
+            properties.extend(one.or(several).map(|jobs| (key.to_owned(), jobs)));
+        }
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
         let record = NewRecord::of(&base.metadata, appends, now_ms)?;
         let recorded = async {

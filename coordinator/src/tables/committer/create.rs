@@ -72,7 +72,7 @@ pub(super) fn missing_log_properties(metadata: &TableMetadata) -> HashMap<String
     properties
 }
 
-fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
+pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
     let invalid = |e: iceberg::Error| Error::invalid(format!("the table cannot be created: {}", e.message()));
     let (schema, _) = new.schema.to_new_iceberg()?;
     let mut spec = UnboundPartitionSpec::builder();

@@ -15,7 +15,7 @@ use stevedore_types::{Error, Result};
 
 use super::alter::{check_partition_names, rebuilt};
 use super::append::reads_as;
-use super::pending::schema_updates;
+use super::pending::{PendingCommit, schema_updates};
 
 /// Columns that commit together with rows.
 #[derive(Debug, Clone)]
@@ -37,6 +37,15 @@ pub fn with_columns(schema: &Schema, columns: &[Column]) -> Result<(Schema, Hash
     Ok((rebuilt(schema, fields.collect())?, properties))
 }
 
+/// Gives the columns consecutive field ids after `last_id`.
+pub(crate) fn assign_ids(columns: &mut [Column], mut last_id: i32) {
+    for column in columns {
+        last_id += 1;
+        column.id = last_id;
+        new_iceberg_field(column, column.id, &mut last_id);
+    }
+}
+
 /// The field of a column. Its nested fields get the ids that follow its own, as they were reserved.
 fn reserved_field(column: &Column) -> NestedFieldRef {
     new_iceberg_field(column, column.id, &mut column.id.clone())
@@ -51,6 +60,16 @@ impl Evolution {
         self.columns
             .iter()
             .try_for_each(|column| check_partition_names(metadata, Some(column.id), &column.name))
+    }
+
+    /// Plans a version with the columns and without rows, for a catalog that cannot reserve field ids.
+    pub(crate) fn plan_alone(&self, metadata: &TableMetadata) -> Result<PendingCommit> {
+        self.check_names(metadata)?;
+        Ok(PendingCommit::new(
+            metadata,
+            self.updates(metadata, metadata.current_schema())?.0,
+            Default::default(),
+        ))
     }
 
     /// Returns the updates that add the columns, and the schema of files that were written with `base` plus these columns.

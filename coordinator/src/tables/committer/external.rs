@@ -20,10 +20,11 @@ use stevedore_types::{Error, Result};
 
 use super::external_files::NewFiles;
 use super::load_record::NewRecord;
+use super::options::OPTION_PREFIX;
 use super::pending::build;
-use super::{Committer, PendingCommit, check_column_name};
+use super::{CREATED_BY, Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name};
 
-/// Table properties and snapshot summary keys with this prefix are written only by Stevedore.
+/// Table properties and snapshot summary keys with this prefix are read-only, except those that another cluster needs.
 const OWN_PREFIX: &str = "stevedore.";
 const MAX_UPDATES: usize = 1_000;
 /// A snapshot from further in the future would make the snapshots of all other writers seem to go back in time.
@@ -138,7 +139,8 @@ impl ExternalCommit {
             return Err(Error::invalid("the UUID and the location of a table cannot be changed")
                 .hint(format!("its location is '{}'", base.location())));
         }
-        check_properties(base.properties(), metadata.properties())?;
+        let has_schema = self.updates.iter().any(|update| matches!(update, TableUpdate::AddSchema { .. }));
+        check_properties(base.properties(), metadata.properties(), has_schema)?;
         check_field_ids(base, &metadata, reserved.last_field_id)?;
         check_supported(&metadata)?;
         Ok(Some(metadata))
@@ -150,7 +152,9 @@ impl ExternalCommit {
         for snapshot in self.snapshots() {
             let id = snapshot.snapshot_id();
             let summary = &snapshot.summary().additional_properties;
-            if let Some(key) = summary.keys().find(|key| key.starts_with(OWN_PREFIX)) {
+            if let Some(key) =
+                summary.keys().find(|key| key.starts_with(OWN_PREFIX) && !key.starts_with(EXTERNAL_PREFIX))
+            {
                 return Err(Error::invalid(format!("the summary key '{key}' is reserved")));
             }
             // Streams use 0 for "no snapshot".
@@ -245,8 +249,18 @@ fn changes_nothing(base: &TableMetadata, built: &TableMetadataBuildResult) -> bo
     })
 }
 
-pub(super) fn check_properties(old: &HashMap<String, String>, new: &HashMap<String, String>) -> Result<()> {
-    let is_changed = |key: &&String| key.starts_with(OWN_PREFIX) && old.get(*key) != new.get(*key);
+/// The exact types and defaults of columns can change only together with the schema.
+pub(super) fn check_properties(
+    old: &HashMap<String, String>,
+    new: &HashMap<String, String>,
+    has_schema: bool,
+) -> Result<()> {
+    let is_writable = |key: &str| {
+        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY].iter().any(|prefix| key.starts_with(prefix))
+            || (has_schema && key.starts_with("stevedore.field."))
+    };
+    let is_changed =
+        |key: &&String| key.starts_with(OWN_PREFIX) && !is_writable(key) && old.get(*key) != new.get(*key);
     match old.keys().chain(new.keys()).filter(is_changed).min() {
         Some(key) => Err(Error::invalid(format!("the table property '{key}' is read-only"))),
         None => Ok(()),
@@ -268,7 +282,7 @@ fn check_field_ids(base: &TableMetadata, new: &TableMetadata, last_reserved: i32
 }
 
 /// Rejects a table that Stevedore could not read or append to.
-pub(super) fn check_supported(metadata: &TableMetadata) -> Result<()> {
+pub(crate) fn check_supported(metadata: &TableMetadata) -> Result<()> {
     if metadata.format_version() == FormatVersion::V1 {
         return Err(
             Error::not_supported("Iceberg format version 1").hint("use or upgrade to format version 2")

@@ -10,6 +10,8 @@ use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
 use bytes::Bytes;
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
+use stevedore_state::external_catalogs::Link;
+use stevedore_state::restore::RestoredFile;
 use stevedore_state::streams::StreamMove;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
@@ -56,6 +58,13 @@ pub enum Line {
     File(LoadedFile),
     /// A stream that the job has advanced.
     Stream(StreamMove),
+    /// The first line of a record of an external table: the state of its commits after this one.
+    Link {
+        writer: Uuid,
+        link: Box<Link>,
+        /// The snapshot id of the attempt whose record has the loaded files.
+        attempt: Option<i64>,
+    },
 }
 
 /// A file's entry in a record.
@@ -79,6 +88,12 @@ pub struct LoadedFile {
     /// PURGE was to delete it afterwards.
     #[serde(rename = "d", default, skip_serializing_if = "std::ops::Not::not")]
     pub purged: bool,
+}
+
+impl From<LoadedFile> for RestoredFile {
+    fn from(LoadedFile { index, path, version, rows, errors, purged }: LoadedFile) -> Self {
+        Self { path, file: index, version, rows, errors, purged }
+    }
 }
 
 fn is_zero(count: &u64) -> bool {

@@ -1,4 +1,4 @@
-//! Reads and writes manifests and manifest lists.
+//! Reads and writes manifests and manifest lists. They are named as in Iceberg's Java library, which some stores require.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ impl Committer {
         spec: &PartitionSpec,
         content: ManifestContentType,
     ) -> Result<ManifestWriter> {
-        let location = format!("{}/metadata/{}-m.avro", metadata.location(), Uuid::new_v4());
+        let location = format!("{}/{}-m0.avro", self.manifest_directory(metadata), Uuid::new_v4());
         let output =
             self.file_io.new_output(&location).map_err(|e| failed(&format!("writing {location}"), e))?;
         let spec = manifest::spec_with_avro_names(spec)?;
@@ -115,7 +115,7 @@ impl Committer {
             }
         }
         let location =
-            format!("{}/metadata/snap-{}-{}.avro", metadata.location(), snapshot.id, Uuid::new_v4());
+            format!("{}/snap-{}-1-{}.avro", self.manifest_directory(metadata), snapshot.id, Uuid::new_v4());
         let write = async {
             let output = self.file_io.new_output(&location)?.writer().await?;
             let NewSnapshot { id, parent, sequence_number, row_ids, .. } = *snapshot;

@@ -35,9 +35,11 @@ use std::sync::Arc;
 
 pub use alter::check_column_name;
 pub use append::Append;
+pub(crate) use create::new_metadata;
 pub use create::{Created, NewTable, PartitionField};
+pub(crate) use evolve::assign_ids;
 pub use evolve::{Evolution, with_columns};
-pub(crate) use external::{ExternalCommit, ExternalPlan, Reservations};
+pub(crate) use external::{ExternalCommit, ExternalPlan, Reservations, check_supported};
 use futures::{StreamExt, stream};
 pub(crate) use history::last_expiry_ms;
 pub use history::{ExpiredFiles, Moment, Retention};
@@ -75,6 +77,15 @@ pub const COMMIT_ID: &str = "stevedore.commit-id";
 /// The summary key for the transaction that created a snapshot. Other transactions see the snapshot only once it has committed.
 pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
 
+/// Starts the table property with the commit marker, and the summary keys of commits to an external catalog.
+pub(crate) const EXTERNAL_PREFIX: &str = "stevedore.commit.";
+/// The summary key for the comma-separated job ids in an external catalog. That may be another cluster, which reserves
+/// [`JOB_ID`] for its own jobs.
+pub(crate) const EXTERNAL_JOB_IDS: &str = "stevedore.commit.jobs";
+/// The summary key that marks a fence, with the ids of the jobs that it was meant to stop.
+pub(crate) const FENCE: &str = "stevedore.commit.fence";
+/// The property of an external table with the id of the statement that created it.
+pub(crate) const CREATED_BY: &str = "stevedore.created-by";
 /// The file in a table's metadata directory that points to the current version. It contains that version's file name,
 /// without [`METADATA_SUFFIX`].
 pub const HINT: &str = "version-hint.text";
@@ -128,6 +139,7 @@ pub struct Committer {
     cache: Arc<MetadataCache>,
     merges: Arc<Merges>,
     unused: Arc<Unused>,
+    is_external: bool,
 }
 
 impl Committer {
@@ -137,6 +149,20 @@ impl Committer {
             cache: Arc::new(MetadataCache::new(CACHE_BYTES)),
             merges: Arc::default(),
             unused: Arc::default(),
+            is_external: false,
+        }
+    }
+
+    /// A committer for the store of a table in an external catalog. It shares this one's caches.
+    pub(crate) fn for_external_table(&self, file_io: FileIO) -> Self {
+        Self { file_io, is_external: true, ..self.clone() }
+    }
+
+    /// The directory for new manifests. Only external tables can choose it, as [`next_location`] explains.
+    fn manifest_directory(&self, metadata: &TableMetadata) -> String {
+        match metadata.properties().get("write.metadata.path").filter(|_| self.is_external) {
+            Some(path) => path.trim_end_matches('/').to_owned(),
+            None => format!("{}/metadata", metadata.location().trim_end_matches('/')),
         }
     }
 

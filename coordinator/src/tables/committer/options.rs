@@ -1,12 +1,14 @@
 //! Table options that control how a table is written and maintained.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use stevedore_types::{Error, Result};
 
 use super::Retention;
 use crate::config::Scheduling;
 
+/// Starts the table property that repeats an option.
+pub(crate) const OPTION_PREFIX: &str = "stevedore.option.";
 /// The target size of data files.
 pub const TARGET_FILE_SIZE: &str = "target_file_size";
 /// How long a snapshot is kept after it was replaced.
@@ -29,6 +31,10 @@ const DEFAULT_HOURS: i64 = 5 * 24;
 const DEFAULT_MAX_SNAPSHOTS: usize = 500;
 /// This many of the newest snapshots are kept, regardless of age.
 const MIN_KEPT_SNAPSHOTS: usize = 100;
+
+pub(crate) fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
+    options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone())).collect()
+}
 
 /// The target size of a table's data files.
 pub fn target_file_bytes(options: &BTreeMap<String, String>, scheduling: &Scheduling) -> u64 {

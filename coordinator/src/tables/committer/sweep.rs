@@ -28,8 +28,23 @@ pub fn file_name(path: &str) -> &str {
 /// # Errors
 /// Storage; earlier deletions are not undone.
 pub async fn sweep_job(warehouse: &Store, table: &str, job: JobId, kept: &HashSet<String>) -> Result<u64> {
-    let prefix = format!("{table}/data/{job}-");
-    delete(warehouse, &prefix, |path| !kept.contains(file_name(path))).await
+    sweep_data(warehouse, &format!("{table}/data"), job, kept).await
+}
+
+/// Like [`sweep_job`], for the directory of the data files.
+pub(crate) async fn sweep_data(store: &Store, data: &str, job: JobId, kept: &HashSet<String>) -> Result<u64> {
+    delete(store, &format!("{data}/{job}-"), |path| !kept.contains(file_name(path))).await
+}
+
+/// The path in a data file's description (Iceberg JSON, as the worker reported it).
+pub(crate) fn path_of(data_file: &str) -> Result<String> {
+    #[derive(serde::Deserialize)]
+    struct DataFile {
+        file_path: String,
+    }
+    serde_json::from_str::<DataFile>(data_file)
+        .map(|file| file.file_path)
+        .map_err(|e| Error::internal(format!("a reported data file cannot be read: {e}")))
 }
 
 /// Deletes the whole directory of a table that was never created, because its CREATE TABLE AS did not commit.

@@ -7,6 +7,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
 
 use crate::catalog::views::{self, ViewId};
+use crate::external_catalogs::ExternalObject;
 use crate::keys::Key;
 use crate::view::ReadView;
 use crate::{catalog, streams};
@@ -30,6 +31,8 @@ pub enum Object {
     /// A scheduled task.
     Task(TaskId),
     View(ViewId),
+    /// An external catalog, or a database or table in it. Feature level 2.
+    External(ExternalObject),
 }
 
 /// The type of an [`Object`].
@@ -46,6 +49,8 @@ pub enum Kind {
     Warehouse,
     Task,
     View,
+    /// An external catalog.
+    Catalog,
 }
 
 impl Kind {
@@ -62,6 +67,7 @@ impl Kind {
             Self::Warehouse => "warehouse",
             Self::Task => "task",
             Self::View => "view",
+            Self::Catalog => "catalog",
         }
     }
 
@@ -74,6 +80,17 @@ impl Kind {
                 &[P::Select, P::Insert, P::Update, P::Delete, P::Create, P::Alter, P::Drop, P::Super]
             }
             Self::Table => &[P::Select, P::Insert, P::Update, P::Delete, P::Alter, P::Drop, P::Super],
+            Self::Catalog => &[
+                P::Select,
+                P::Insert,
+                P::Update,
+                P::Delete,
+                P::Create,
+                P::Alter,
+                P::Drop,
+                P::Super,
+                P::CreateDatabase,
+            ],
             Self::View => &[P::Select, P::Alter, P::Drop],
             Self::Stream => &[P::Select, P::Drop],
             Self::Stage => &[P::Read, P::Write],
@@ -97,6 +114,9 @@ impl Object {
             Self::Warehouse(_) => Kind::Warehouse,
             Self::Task(_) => Kind::Task,
             Self::View(_) => Kind::View,
+            Self::External(ExternalObject { table: Some(_), .. }) => Kind::Table,
+            Self::External(ExternalObject { database: Some(_), .. }) => Kind::Database,
+            Self::External(_) => Kind::Catalog,
         }
     }
 
@@ -104,6 +124,7 @@ impl Object {
     pub(crate) fn within(&self, view: &dyn ReadView) -> Result<Option<Self>> {
         Ok(match self {
             Self::Everything => None,
+            Self::External(object) => Some(object.parent().map_or(Self::Everything, Self::External)),
             Self::Table(id) => catalog::table_by_id(view, *id)?.map(|table| Self::Database(table.database)),
             Self::View(id) => views::by_id(view, *id)?.map(|found| Self::Database(found.database)),
             Self::Stream(id) => {
@@ -131,6 +152,10 @@ impl Object {
             Self::Warehouse(group) => key.u8(b'w').text(group.as_str()).end(),
             Self::View(id) => key.u8(b'v').u64(id.0),
             Self::Task(id) => key.u8(b'k').u64(id.0),
+            Self::External(ExternalObject { catalog, database, table }) => {
+                let [database, table] = [database, table].map(|name| name.as_deref().unwrap_or_default());
+                key.u8(b'e').u64(catalog.0).text(database).end().text(table).end()
+            }
         }
     }
 }

@@ -14,6 +14,7 @@ use super::{
     with_their_roles,
 };
 use crate::catalog::objects::DEFAULT_DATABASE;
+use crate::external_catalogs::ExternalObject;
 use crate::view::ReadView;
 use crate::{catalog, jobs, keys};
 
@@ -284,8 +285,16 @@ impl Rights {
                 Ok(true)
             }
             Object::Database(id) => self.sees_something_in(*id),
+            Object::External(object) if object.table.is_none() => self.has_grant_in(object),
             _ => Ok(false),
         }
+    }
+
+    fn has_grant_in(&self, parent: &ExternalObject) -> Result<bool> {
+        let grants: Vec<Grant> = keys::read_all(&*self.view, &keys::grants_in(parent.catalog))?;
+        let is_within = |object: &Object| matches!(object, Object::External(of) if parent.database.is_none() || of.database == parent.database);
+        let is_own = |grant: &Grant| self.holder.iter().any(|holder| holder.grantees.contains(&grant.to));
+        Ok(grants.iter().any(|grant| is_own(grant) && is_within(&grant.object)))
     }
 
     fn sees_something_in(&self, database: DatabaseId) -> Result<bool> {

@@ -11,6 +11,7 @@ use stevedore_types::privilege::Privilege;
 
 use super::{Object, Rights};
 use crate::catalog::{Connection, Database, Stage};
+use crate::external_catalogs::ExternalCatalog;
 use crate::keys;
 use crate::tasks::{Run, Task};
 use crate::transactions::ClientTransaction;
@@ -36,6 +37,7 @@ impl Seen {
             [b'C', b'w', ..] => Object::View(of(key, value)?),
             [b'C', b's', ..] => Object::Stage(of::<Stage>(key, value)?.id),
             [b'C', b'c', ..] => Object::Connection(of::<Connection>(key, value)?.id),
+            [b'E', b'c', ..] => of::<ExternalCatalog>(key, value)?.object(None, None),
             [b'S', b'n', ..] => Object::Stream(of(key, value)?),
             [b'T', b't', ..] => Object::Task(of::<Task>(key, value)?.id),
             [b'T', b'r', ..] => Object::Task(of::<Run>(key, value)?.task),

@@ -74,7 +74,9 @@ pub fn database_properties(view: &dyn ReadView, database: &Database) -> Result<B
 
 /// Whether any table has ever had this UUID.
 pub fn has_uuid(view: &dyn ReadView, uuid: uuid::Uuid) -> Result<bool> {
-    Ok(keys::read_all::<Table>(view, &keys::tables())?.iter().any(|table| table.uuid == uuid))
+    Ok(keys::read_all::<Table>(view, &keys::tables())?
+        .iter()
+        .any(|table| table.uuid == uuid && !table.is_external()))
 }
 
 /// All tables, including those that UNDROP can restore.

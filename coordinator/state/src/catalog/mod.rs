@@ -80,6 +80,37 @@ pub struct Table {
     pub dropped_on_ms: Option<UnixMillis>,
 }
 
+impl Table {
+    /// The record that holds the ledger of a table in an external catalog. It is in no database and has no metadata.
+    pub fn external(id: TableId, uuid: Uuid, created_on_ms: UnixMillis) -> Self {
+        Self {
+            id,
+            database: DatabaseId(0),
+            name: String::new(),
+            uuid,
+            metadata_location: String::new(),
+            schema_id: 0,
+            spec_id: 0,
+            last_field_id: 0,
+            epoch: 1,
+            ledger_generation: 1,
+            created_on_ms,
+            updated_on_ms: created_on_ms,
+            comment: String::new(),
+            transient: false,
+            options: BTreeMap::new(),
+            num_rows: 0,
+            data_size: 0,
+            snapshot_id: None,
+            dropped_on_ms: None,
+        }
+    }
+
+    pub fn is_external(&self) -> bool {
+        self.database == DatabaseId(0)
+    }
+}
+
 fn is_zero(id: &i32) -> bool {
     *id == 0
 }

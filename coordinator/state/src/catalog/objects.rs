@@ -16,7 +16,7 @@ use crate::command::Command;
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{keys, sealing, streams};
+use crate::{external_catalogs, keys, sealing, streams};
 
 pub(crate) const DEFAULT_DATABASE: &str = "default";
 const RESERVED_DATABASES: [&str; 2] = ["system", "information_schema"];
@@ -83,6 +83,7 @@ pub(crate) fn create_database(
 ) -> Outcome<CommandResult> {
     check_name("database", name)?;
     check_not_reserved(name)?;
+    external_catalogs::define::check_database_name(writes, name)?;
     if let Some(database) = catalog::database(writes.view(), name)? {
         if if_not_exists {
             return Ok(CommandResult::Created { id: database.id.0, created: false });
@@ -232,6 +233,7 @@ pub(crate) fn drop_connection(
         let error = Error::conflict(format!("connection '{name}' cannot be dropped: {}", named_by(&users)));
         return refuse(error.hint("drop those stages first, or give them another connection"));
     }
+    external_catalogs::define::check_connection_unused(writes, name)?;
     writes.delete(keys::connection(name));
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })

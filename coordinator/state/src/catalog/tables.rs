@@ -84,6 +84,9 @@ pub(crate) fn create_table(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome
 
 /// Writes a table's record.
 pub(crate) fn put(writes: &mut WriteSet<'_>, table: &Table) -> Outcome<()> {
+    if table.is_external() {
+        return Ok(writes.put(keys::table(table.id), table)?);
+    }
     transactions::keep_version(writes, table)?;
     writes.put(keys::table(table.id), table)?;
     writes.event(Event::TableChanged { table: table.id });

@@ -5,7 +5,7 @@
 use stevedore_types::file_format::FileFormat;
 
 use super::Command;
-use crate::accounts::{AccountCommand, NewToken, UserChange};
+use crate::accounts::{AccountCommand, NewToken, Object, UserChange};
 use crate::catalog::StageFormat;
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
@@ -15,7 +15,7 @@ use crate::changes::{
 };
 use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
 use crate::members::{Description, MemberCommand};
-use crate::sealing::SealingCommand;
+use crate::sealing::{SealingCommand, SecretLocation};
 use crate::statements::{self, StatementCommand};
 use crate::streams::{NewStream, StreamCommand};
 use crate::tasks::{Schedule, TaskCommand, TaskDefinition, Tick};
@@ -140,6 +140,7 @@ impl Command {
                 }
                 ExternalCommand::Register(table) => of_new_table(table).max(NEW_IN_2),
             },
+            Self::Catalog(_) => NEW_IN_2,
             Self::Stream(command) => of_stream_command(command),
             Self::Task(command) => of_task_command(command),
             Self::Transaction(command) => of_transaction_command(command),
@@ -462,6 +463,7 @@ fn of_member_command(command: &MemberCommand) -> u32 {
 
 fn of_sealing_command(command: &SealingCommand) -> u32 {
     match command {
+        SealingCommand::Reseal { place: SecretLocation::Catalog { .. }, .. } => NEW_IN_2,
         SealingCommand::Use { key_id: _ }
         | SealingCommand::Reseal { place: _, nonce: _, sealed: _ }
         | SealingCommand::Retire { key_id: _, older: _ } => NEW_IN_1,
@@ -470,6 +472,9 @@ fn of_sealing_command(command: &SealingCommand) -> u32 {
 
 fn of_account_command(command: &AccountCommand) -> u32 {
     match command {
+        AccountCommand::Grant { object: Object::External(_), .. }
+        | AccountCommand::Revoke { object: Object::External(_), .. }
+        | AccountCommand::GiveOwnership { object: Object::External(_), .. } => NEW_IN_2,
         AccountCommand::CreateUser {
             name: _,
             password: _,

@@ -47,7 +47,8 @@ pub(crate) fn reserve(
         Some(_) => transactions::table_of_job(writes.view(), job.transaction, table.id)?,
         None => None,
     };
-    if seen.map_or(table.schema_id, |seen| seen.schema_id) != schema_id {
+    // An external catalog has assigned the ids already.
+    if !table.is_external() && seen.map_or(table.schema_id, |seen| seen.schema_id) != schema_id {
         return Ok(CommandResult::Columns(ColumnsOutcome::Moved));
     }
     check(wanted)?;

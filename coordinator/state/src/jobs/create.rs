@@ -9,7 +9,7 @@ use crate::event::Event;
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec, plan};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{catalog, keys, ledger, transactions, worker_groups};
+use crate::{catalog, external_catalogs, keys, ledger, transactions, worker_groups};
 
 const MAX_SPEC_BYTES: usize = 60 * 1024;
 const MAX_KEY_BYTES: usize = 512;
@@ -186,6 +186,13 @@ fn check_target(writes: &WriteSet<'_>, spec: &JobSpec) -> Outcome<u64> {
     let Some(table) = table else {
         return refuse(Error::not_found(format!("table '{}' does not exist any more", spec.table_name)));
     };
+    if let Some(link) = external_catalogs::link(writes.view(), id)? {
+        if spec.transaction.is_some() || !spec.consumes.is_empty() {
+            let what = format!("transactions and streams with the external table '{}'", link.name);
+            return refuse(Error::not_supported(what));
+        }
+        external_catalogs::define::require(writes, &link.name.catalog)?;
+    }
     if table.epoch != spec.epoch {
         let error = Error::conflict(format!(
             "table '{}' was truncated or overwritten while the statement was planned",

@@ -5,6 +5,7 @@ use stevedore_types::Error;
 use stevedore_types::ids::JobId;
 
 use crate::changes::JobEnding;
+use crate::external_catalogs::commits::defer_ending;
 use crate::jobs::create::{put, require};
 use crate::jobs::{self, Job, JobKind, JobPhase};
 use crate::result::CommandResult;
@@ -16,18 +17,23 @@ const MAX_ERROR_CHARS: usize = 4000;
 pub(crate) fn end(writes: &mut WriteSet<'_>, id: JobId, ending: &JobEnding) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
     // The first ending in the log wins, and a commit counts as one. The result reports which it was.
-    if job.phase.is_loading() {
-        match ending {
-            JobEnding::Aborted(error) => abort(writes, &mut job, error.clone())?,
-            // The output files are being renamed. Let that finish, so that the output is complete.
-            JobEnding::Cancelled if job.kind == JobKind::Unload && job.phase == JobPhase::Committing => {}
-            JobEnding::Cancelled => {
-                job.error = Some(Error::cancelled("the job was cancelled; nothing was loaded"));
-                leave_loading(writes, &mut job, JobPhase::Cancelled)?;
-            }
-        }
+    if job.phase.is_loading() && !defer_ending(writes, &job, ending)? {
+        end_loading(writes, &mut job, ending)?;
     }
     Ok(CommandResult::Job { phase: job.phase })
+}
+
+/// Ends a job that is still loading.
+pub(crate) fn end_loading(writes: &mut WriteSet<'_>, job: &mut Job, ending: &JobEnding) -> Outcome<()> {
+    match ending {
+        JobEnding::Aborted(error) => abort(writes, job, error.clone()),
+        // The output files are being renamed. Let that finish, so that the output is complete.
+        JobEnding::Cancelled if job.kind == JobKind::Unload && job.phase == JobPhase::Committing => Ok(()),
+        JobEnding::Cancelled => {
+            job.error = Some(Error::cancelled("the job was cancelled; nothing was loaded"));
+            leave_loading(writes, job, JobPhase::Cancelled)
+        }
+    }
 }
 
 /// Aborts a job that is still loading.

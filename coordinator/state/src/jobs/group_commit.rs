@@ -12,7 +12,7 @@ use crate::changes::GroupCommit;
 use crate::jobs::commit::{check_layout, check_table, finish, swap_metadata_location};
 use crate::jobs::create::{require, require_spec, wrong_phase};
 use crate::jobs::end::abort;
-use crate::jobs::{self, JobKind, JobPhase};
+use crate::jobs::{self, JobKind};
 use crate::result::{CommandResult, GroupCommitOutcome};
 use crate::streams;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -41,8 +41,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome
         if !appends || job.transaction.is_some() || job.table != Some(target.table) {
             return refuse(Error::invalid(format!("job {id} cannot commit together with others")));
         }
-        let is_ready = matches!(job.phase, JobPhase::Running | JobPhase::Committing) && job.all_accepted();
-        if !is_ready || jobs::job_columns(writes.view(), *id)?.is_some() {
+        if !job.is_ready() || jobs::job_columns(writes.view(), *id)?.is_some() {
             return refuse(wrong_phase(&job, "it cannot commit yet"));
         }
         if !spec.consumes.iter().all(|wanted| consumed.insert(wanted.stream)) {

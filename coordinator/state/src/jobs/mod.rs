@@ -313,7 +313,7 @@ pub struct Job {
     pub created_on_ms: UnixMillis,
     /// When the job ended, or when it committed if it is still purging.
     pub ended_on_ms: Option<UnixMillis>,
-    /// Why it was aborted.
+    /// Why it was aborted, or is in doubt.
     pub error: Option<Error>,
     pub committed: Option<CommitSummary>,
     /// A sequence number of commits in log order, independent of clocks.
@@ -372,6 +372,16 @@ impl Job {
     /// Whether every slice is accepted.
     pub fn all_accepted(&self) -> bool {
         self.reopening.is_none() && self.accepted_slices + self.cut_slices == self.slices
+    }
+
+    /// Whether only its commit remains.
+    pub fn is_ready(&self) -> bool {
+        matches!(self.phase, JobPhase::Running | JobPhase::Committing) && self.all_accepted()
+    }
+
+    /// Why it is unknown whether an external catalog has applied the job's commit.
+    pub fn doubt(&self) -> Option<&Error> {
+        self.error.as_ref().filter(|_| self.phase == JobPhase::Committing)
     }
 
     /// Adds an accepted slice to the counters.

@@ -30,6 +30,7 @@ mod cleanup;
 mod columns;
 mod endings;
 mod external;
+mod external_catalogs;
 mod group_commits;
 mod ledger_changes;
 mod levels;

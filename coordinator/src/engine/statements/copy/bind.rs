@@ -2,18 +2,18 @@
 
 use futures::{StreamExt, stream};
 use stevedore_sql::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
-use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::{Column, TableSchema, new_iceberg_field};
+use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
 use crate::engine::access::Needs;
 use crate::engine::core::Engine;
+use crate::engine::external::ResolvedTable;
 use crate::engine::formats::copy_options_of;
 use crate::engine::names::target_columns;
 use crate::engine::session::handle::StatementHandle;
@@ -21,7 +21,7 @@ use crate::engine::session::settings::group_of;
 use crate::jobs::planner::evolution::columns_of_files;
 use crate::jobs::planner::plan::{CopyPlan, TransformPlan};
 use crate::security::audit::Entry;
-use crate::tables::committer::Evolution;
+use crate::tables::committer::{Evolution, assign_ids};
 use crate::tables::stores::SourcePlan;
 
 /// A COPY, bound to the objects that it names.
@@ -29,7 +29,7 @@ pub(crate) struct BoundCopy {
     /// `database.table`, for messages.
     pub(crate) table_name: String,
     /// The target table.
-    pub(crate) table: Table,
+    pub(crate) table: ResolvedTable,
     /// The statement's options, falling back to the stage's.
     pub(crate) options: CopyOptions,
     pub(crate) plan: CopyPlan,
@@ -56,7 +56,7 @@ impl Engine {
     ) -> Result<BoundCopy> {
         let view = self.state_for(handle).await?;
         let (database, _) = self.qualify(handle, &copy.table);
-        let table = self.require_table(&*view, handle, &copy.table)?;
+        let table = self.resolve_table(&*view, handle, &copy.table).await?;
         let (mut source, stage) = self.stores.plan(
             &*view,
             &handle.user,
@@ -86,7 +86,7 @@ impl Engine {
         self.require_known_options(&options)?;
         source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
         let format = self.resolve_format(&*view, copy.file_format.as_ref(), stage.as_ref())?;
-        let schema = self.schema_of_table(&table).await?;
+        let schema = self.schema_of(&table).await?;
         let columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
         let transform = match &copy.source {
             CopySource::Location(_) => None,
@@ -125,7 +125,7 @@ impl Engine {
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
         let found = columns_of_files(&self.workers, &group, &source, &bound.plan, evolution, files).await?;
-        let metadata = self.committer.load(&bound.table.metadata_location).await?;
+        let metadata = self.metadata_of(&bound.table).await?;
         let mut columns = found.new_to(&TableSchema::from_metadata(&metadata)?)?;
         for column in &columns {
             if let Some(error) = streams::hides_column(&*self.replica.local(), bound.table.id, &column.name)?
@@ -133,12 +133,7 @@ impl Engine {
                 return Err(error);
             }
         }
-        let mut last_id = metadata.last_column_id().max(bound.table.last_field_id);
-        for column in &mut columns {
-            last_id += 1;
-            column.id = last_id;
-            new_iceberg_field(column, column.id, &mut last_id);
-        }
+        assign_ids(&mut columns, metadata.last_column_id().max(bound.table.last_field_id));
         let new = Evolution { columns };
         new.check_names(&metadata)?;
         Ok(new.columns)

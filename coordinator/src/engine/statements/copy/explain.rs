@@ -122,9 +122,9 @@ impl Engine {
             report.problem("options", error);
         }
         let view = self.replica.read().await?;
-        let table = report.check("table", self.require_table(&*view, handle, &copy.table));
+        let table = report.check("table", self.resolve_table(&*view, handle, &copy.table).await);
         let schema = match &table {
-            Some(table) => report.check("table", self.schema_of_table(table).await),
+            Some(table) => report.check("table", self.schema_of(table).await),
             None => None,
         };
         let (files, pattern) = (copy.files.clone(), copy.pattern.clone());
@@ -176,7 +176,7 @@ impl Engine {
         let found = self.listed(&bound, schema).await;
         let Some(found) = report.check("files", found) else { return report.finish() };
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
-        let metadata = self.committer.head(&bound.table.metadata_location).await;
+        let metadata = self.metadata_of(&bound.table).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
         let for_load = |fleet| slots::for_table(fleet, &metadata);
         self.files_section(&mut report, &found, &group, for_load).await;

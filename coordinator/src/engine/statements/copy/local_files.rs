@@ -27,7 +27,7 @@ impl Engine {
         needs.relation(Privilege::Insert, &name);
         self.require(handle, &needs, &mut Entry::default()).await?;
         let view = &*self.replica.read().await?;
-        let table = self.require_table(view, handle, &name)?;
+        let table = self.resolve_table(view, handle, &name).await?;
         let uploads = StoreLedger::of_uploads(view, &table)?;
         let local_store = Location::parse("fs:///")?.identity(&Default::default());
         let in_place = StoreLedger::open(view, &table, &[local_store])?;

@@ -56,7 +56,7 @@ impl Engine {
         if !source.declared_aliases().is_empty() {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;
         }
-        let on_error = plan.on_error;
+        let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         Ok(JobSpec {
             kind: JobKind::Copy,

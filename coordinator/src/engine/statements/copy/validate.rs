@@ -62,7 +62,7 @@ impl Engine {
         columns: &[Column],
         question: CopyQuestion,
     ) -> Result<v1::QuerySpec> {
-        let metadata = self.committer.load(&bound.table.metadata_location).await?;
+        let metadata = self.metadata_of(&bound.table).await?;
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         copy_check(&source, &metadata, &bound.table_name, &bound.plan, files, columns, question)
     }

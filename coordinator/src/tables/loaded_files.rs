@@ -12,7 +12,7 @@ use crate::tables::committer::load_record::{Line, LineWriter, LoadedFile};
 const PAGE: usize = 1_000;
 
 /// The load record of a job whose slices are accepted.
-pub(super) async fn loads_of(context: &Context, job: &Job, spec: &JobSpec) -> Result<Loads> {
+pub(crate) async fn loads_of(context: &Context, job: &Job, spec: &JobSpec) -> Result<Loads> {
     if job.files == 0 && spec.consumes.is_empty() {
         return Ok(Loads::None);
     }
