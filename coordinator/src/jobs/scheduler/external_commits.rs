@@ -44,7 +44,7 @@ pub(super) async fn commit(context: &Context, job: JobId, table: TableId) -> Res
         let (link, _) = require_link(&*context.replica.local(), table)?;
         let Some(open) = &link.open else { return Err(error) };
         let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
-        let is_in_doubt = !error.is_retryable() || failing_for >= DOUBT_AFTER;
+        let is_in_doubt = !is_transient(&error) || failing_for >= DOUBT_AFTER;
         if is_in_doubt && let Err(error) = report_doubt(context, &link, &error).await {
             tracing::debug!(%job, %error, "the doubt about a commit was not recorded");
         }
@@ -73,12 +73,17 @@ pub(crate) fn blocked(link: &Link, open: &OpenCommit) -> Error {
         .hint("SHOW JOBS has the cause; RESOLVE JOB ends the job")
 }
 
+fn is_transient(error: &Error) -> bool {
+    error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown
+}
+
 fn is_loading(context: &Context, job: JobId) -> Result<bool> {
     Ok(jobs::job(&*context.replica.local(), job)?.is_some_and(|job| job.phase.is_loading()))
 }
 
 async fn report_doubt(context: &Context, link: &Link, cause: &Error) -> Result<()> {
-    let Some(open) = &link.open else { return Ok(()) };
+    // The message of a lasting failure may differ each time, so it is recorded only once.
+    let Some(open) = link.open.as_ref().filter(|open| open.doubt.is_none()) else { return Ok(()) };
     let job = open.jobs.first().map(JobId::to_string).unwrap_or_default();
     let doubt = Error::outcome_unknown(format!(
         "job {job} is in doubt, because the outcome of its commit to table '{}' cannot be determined: {}",
@@ -88,10 +93,6 @@ async fn report_doubt(context: &Context, link: &Link, cause: &Error) -> Result<(
     .hint(format!(
         "Stevedore keeps checking; to state the outcome, run RESOLVE JOB '{job}' AS COMMITTED or AS ABORTED"
     ));
-    // The message of a lasting failure may differ each time, so it is recorded only once.
-    if open.doubt.is_some() {
-        return Ok(());
-    }
     tracing::warn!(%job, table = %link.name, %cause, "a job is in doubt");
     RestCatalog::new(context).propose(link, CommitStep::Doubt(doubt)).await
 }
@@ -210,7 +211,7 @@ impl JobGroup<'_> {
                     jobs.push(id);
                     appends.push(append);
                 }
-                Err(error) if error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown => {
+                Err(error) if is_transient(&error) => {
                     return Err(error);
                 }
                 Err(error) => self.abort(id, error).await?,
