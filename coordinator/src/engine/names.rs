@@ -120,6 +120,11 @@ impl Engine {
         Ok(catalog::database(&*view, name)?.is_some() || external_catalogs::split(&*view, name)?.is_some())
     }
 
+    /// Whether an external catalog exists and is visible to the user.
+    pub(crate) async fn has_external_catalog(&self, who: &Identity, name: &str) -> Result<bool> {
+        Ok(external_catalogs::catalog(&*self.seen(who).await?, name)?.is_some())
+    }
+
     pub(super) fn require_database(&self, view: &dyn ReadView, name: &str) -> Result<()> {
         existing_database(view, name)
     }

@@ -24,6 +24,11 @@ impl FlightSql {
         if command.temporary {
             return unsupported("temporary tables");
         }
+        if let Some(catalog) = &command.catalog
+            && self.engine.has_external_catalog(&session.who(), catalog).await.map_err(status_of)?
+        {
+            return unsupported(&format!("bulk ingestion in the external catalog '{catalog}'"));
+        }
         let request = request_of(&command).map_err(status_of)?;
         let first = rows.peek().await.and_then(|first| first.as_ref().ok());
         let schema = first.and_then(schema_of).ok_or_else(|| {
@@ -45,6 +50,10 @@ fn schema_of(message: &FlightData) -> Option<Schema> {
 }
 
 fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
+    if let Some(catalog) = command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
+        return Err(Error::not_found(format!("catalog '{catalog}' does not exist"))
+            .hint(format!("use the catalog {CATALOG}; databases are schemas in it")));
+    }
     if let Some(option) = command.options.keys().min() {
         return Err(Error::invalid(format!(
             "unknown bulk ingestion option '{option}'; no options are supported"
@@ -68,13 +77,11 @@ fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
         (TableNotExistOption::Unspecified, _) => return Err(unspecified("if_not_exist", "CREATE, FAIL")),
         (_, TableExistsOption::Unspecified) => return Err(unspecified("if_exists", "FAIL, APPEND, REPLACE")),
     };
-    let schema = command.schema.clone().filter(|name| !name.is_empty());
-    // The engine reports whether another catalog is missing or external.
-    let database = match command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
-        Some(catalog) => Some(format!("{catalog}.{}", schema.as_deref().unwrap_or("default"))),
-        None => schema,
-    };
-    Ok(IngestRequest { database, table: command.table.clone(), mode })
+    Ok(IngestRequest {
+        database: command.schema.clone().filter(|name| !name.is_empty()),
+        table: command.table.clone(),
+        mode,
+    })
 }
 
 fn unspecified(option: &str, allowed: &str) -> Error {
@@ -112,7 +119,9 @@ mod tests {
         assert_eq!(request_of(&append).unwrap().database, None);
 
         let elsewhere = CommandStatementIngest { catalog: Some("other".into()), ..append.clone() };
-        assert!(request_of(&elsewhere).unwrap().database.unwrap().starts_with("other."));
+        assert!(
+            request_of(&elsewhere).unwrap_err().to_string().starts_with("catalog 'other' does not exist")
+        );
         let options = [("speed".to_owned(), "fast".to_owned())].into();
         let optional = CommandStatementIngest { options, ..append };
         assert!(
