@@ -1226,7 +1226,6 @@ class TestRestore:
             result = in_background(racing.copy)
             wait_for_arrival()
             assert attempts[racing].deliver().status == 200
-        with fails():
+        with fails("received an earlier commit"):
             result()
-        racing.assert_rows(racing.files)
-        racing.assert_files_exist()
+        racing.check()

@@ -165,7 +165,8 @@ impl<'a> RestCatalog<'a> {
     /// Adds the commit with this marker to the ledger, if the cluster sent it and was then restored from a backup. Returns
     /// whether it did.
     pub(crate) async fn recover(&self, link: &Link, writer: Uuid, marker: Option<Marker>) -> Result<bool> {
-        let Some(marker) = marker.filter(|marker| link.open.is_none() && marker.number == link.number + 1)
+        let is_open = |id| link.open.as_ref().is_some_and(|open| open.attempts.contains(&id));
+        let Some(marker) = marker.filter(|marker| marker.number == link.number + 1 && !is_open(marker.id))
         else {
             return Ok(false);
         };
@@ -175,12 +176,12 @@ impl<'a> RestCatalog<'a> {
         let Some((location, bytes)) = record else { return Ok(false) };
         let steps = tokio::task::spawn_blocking(|| external_records::recovery_steps(location, bytes)).await;
         let steps = steps.map_err(|e| Error::internal(format!("reading a load record: {e}")))??;
-        let after = Link { number: marker.number, markers: vec![marker], ..link.clone() };
+        let after = Link { number: marker.number, markers: vec![marker], open: None, ..link.clone() };
         external_records::write_outcome(self.context, writer, &after, LedgerEffect::Loaded(marker.id))
             .await?;
-        for step in
-            steps.into_iter().chain([CommitStep::Accept { marker: Some(marker), clears_ledger: false }])
-        {
+        let close = link.open.as_ref().map(|_| CommitStep::Settle(Settlement::Superseded { id: marker.id }));
+        let accept = CommitStep::Accept { marker: Some(marker), clears_ledger: false };
+        for step in close.into_iter().chain(steps).chain([accept]) {
             match self.propose(link, step).await {
                 // Another statement has done it.
                 Err(error) if error.kind() == ErrorKind::Conflict => break,

@@ -82,6 +82,8 @@ pub enum Settlement {
     Applied { id: i64 },
     /// The catalog denied the only attempt.
     Denied { snapshot_id: i64, error: Error },
+    /// The table has the marker of an attempt from before a restore, so no attempt of this commit can be applied.
+    Superseded { id: i64 },
     /// RESOLVE JOB.
     Resolved { is_committed: bool },
 }

@@ -125,6 +125,14 @@ fn settle(writes: &mut WriteSet<'_>, link: &mut Link, open: &OpenCommit, how: &S
         {
             return abort_all(writes, open, error);
         }
+        // The earlier commit is recovered under this number.
+        Settlement::Superseded { id } if !open.attempts.contains(id) && open.fence != Some(*id) => {
+            let error = Error::conflict(format!(
+                "table '{}' received an earlier commit while it was being loaded",
+                link.name
+            ));
+            return abort_all(writes, open, &error.hint("nothing was loaded; run the statement again"));
+        }
         Settlement::Resolved { is_committed: true } if open.doubt.is_some() => {
             link.markers = open.attempts.iter().map(marker).collect();
             commit_all(writes, open, None)?;
@@ -133,7 +141,10 @@ fn settle(writes: &mut WriteSet<'_>, link: &mut Link, open: &OpenCommit, how: &S
             link.markers.extend(open.fence.iter().map(marker));
             abort_all(writes, open, &Error::conflict("the job was in doubt, and was resolved as aborted"))?;
         }
-        Settlement::Applied { .. } | Settlement::Denied { .. } | Settlement::Resolved { .. } => {
+        Settlement::Applied { .. }
+        | Settlement::Denied { .. }
+        | Settlement::Superseded { .. }
+        | Settlement::Resolved { .. } => {
             return refuse(moved_on(link));
         }
     }

@@ -161,6 +161,16 @@ fn recovering_a_commit_aborts_the_loads_that_could_repeat_it() {
 }
 
 #[test]
+fn a_commit_is_not_superseded_by_its_own_attempt() {
+    let (mut world, table, jobs) = World::committing();
+    let superseded = |id| step(table, 1, CommitStep::Settle(Settlement::Superseded { id }));
+    world.refused(superseded(11));
+    world.ok(superseded(12));
+    assert_eq!(jobs.map(|job| world.job(job).phase), [JobPhase::Aborted; 2]);
+    assert_eq!((world.link(table).number, world.link(table).open), (0, None));
+}
+
+#[test]
 fn a_dotted_name_belongs_to_one_catalog() {
     let database = |name: &str| Command::CreateDatabase {
         name: name.into(),
