@@ -60,6 +60,7 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
+pub use retry::parse_retry_after;
 use sha2::{Digest, Sha256};
 use stevedore_types::connection_options::{self, USE_MACHINE_IDENTITY};
 use stevedore_types::error::{Error, Result};

@@ -241,6 +241,11 @@ impl Error {
         self.0.retryable
     }
 
+    /// Whether a request that is safe to repeat may succeed later: the error is retryable, or the outcome is unknown.
+    pub fn is_transient(&self) -> bool {
+        self.is_retryable() || self.kind() == ErrorKind::OutcomeUnknown
+    }
+
     /// Whether the only cause was a concurrent change, so that redoing the operation on the current state may succeed.
     pub fn is_lost_race(&self) -> bool {
         self.kind() == ErrorKind::Conflict && self.is_retryable()

@@ -104,7 +104,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// There is no default, so that a new statement cannot keep a mark.
+    /// The match has no wildcard arm, so that the compiler reports a new statement whose names are not resolved.
     pub(crate) fn statement(&mut self, statement: &mut Statement) {
         use Statement as S;
         match statement {

@@ -25,7 +25,7 @@ use crate::tables::external::{self, ExternalTable};
 use crate::tables::rest_client::RestClient;
 
 /// How long a load waits for the leader to settle a commit that is in doubt.
-const DOUBT_PATIENCE: Duration = Duration::from_secs(5);
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A table of any catalog.
@@ -159,7 +159,7 @@ impl Engine {
             external.storage(&self.stores, uri).await?;
         }
         let (mut link, writer) = self.link(&external).await?;
-        let deadline = Instant::now() + DOUBT_PATIENCE;
+        let deadline = Instant::now() + DOUBT_TIMEOUT;
         while let Some(open) = link.open.as_ref().filter(|open| open.doubt.is_some()) {
             if Instant::now() > deadline {
                 return Err(blocked(&link, open));

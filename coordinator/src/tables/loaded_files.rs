@@ -1,4 +1,4 @@
-//! Builds a job's load record from the state: the list of loaded files that its commit stores next to the table.
+//! Builds a job's load record from the state: the list of loaded files that is stored with its commit.
 
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobSpec};
 use stevedore_state::view::ReadView;

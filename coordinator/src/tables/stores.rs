@@ -344,6 +344,15 @@ impl Stores {
         self.policy.egress()
     }
 
+    /// The options of a stored connection, with its secrets decrypted.
+    pub(crate) fn open_connection(&self, connection: &catalog::Connection) -> Result<ConnectionOptions> {
+        Ok(ConnectionOptions {
+            storage_type: StorageType::parse(&connection.storage_type)?,
+            secrets: self.open_all(&connection_owner(&connection.name), &connection.secrets)?,
+            params: connection.params.clone(),
+        })
+    }
+
     pub(crate) fn open_all(
         &self,
         owner: &str,

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::tables::committer::Append;
 
 /// The maximum number of jobs that commit together.
-const MAX_GROUP_SIZE: usize = 128;
+pub(crate) const MAX_GROUP_SIZE: usize = 128;
 /// A version costs the same for one job as for a hundred. After a group commit, the next group waits for more jobs for this
 /// multiple of the commit's duration, up to a limit that clients do not notice.
 const GATHER_TIMES: u32 = 2;

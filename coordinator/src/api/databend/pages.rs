@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use serde_json::{Value, json};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -177,7 +177,7 @@ impl Query {
 
     /// Whether the query failed in a way that a retry may fix.
     pub(super) fn may_run_again(&self) -> bool {
-        matches!(&self.progress.lock().end, Some(Err(error)) if error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown)
+        matches!(&self.progress.lock().end, Some(Err(error)) if error.is_transient())
     }
 
     pub(super) fn is_being_read(&self) -> bool {

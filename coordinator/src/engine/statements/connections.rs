@@ -1,7 +1,7 @@
 //! CREATE and ALTER CONNECTION.
 
 use stevedore_sql::ast::{AlterConnection, CreateMode};
-use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_sql::connection::ConnectionOptions;
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::connection_owner;
@@ -50,12 +50,7 @@ impl Engine {
         }
         let current = catalog::require_connection(&*view, &alter.name)?;
         let owner = connection_owner(&current.name);
-        let options = ConnectionOptions {
-            storage_type: StorageType::parse(&current.storage_type)?,
-            secrets: self.stores.open_all(&owner, &current.secrets)?,
-            params: current.params,
-        };
-        let options = options.altered(alter.set, &alter.unset)?;
+        let options = self.stores.open_connection(&current)?.altered(alter.set, &alter.unset)?;
         // Owning a connection does not include the right to use the machine's identity.
         if options.wants_machine_identity() && self.stores.allows_ambient_credentials() {
             let mut needs = Needs::default();

@@ -17,7 +17,7 @@ use crate::tables::external::ExternalTable;
 
 const MAX_CONFLICTS: u32 = 10;
 
-fn not_external(what: &str) -> Error {
+fn unsupported(what: &str) -> Error {
     Error::not_supported(format!("{what} in an external catalog"))
 }
 
@@ -28,7 +28,7 @@ pub(super) fn is_maintenance_option(name: &str) -> bool {
 pub(super) fn check_options(options: &BTreeMap<String, String>) -> Result<()> {
     match options.keys().find(|name| is_maintenance_option(name)) {
         Some(name) => {
-            Err(not_external(&format!("option {name}")).hint("the catalog's owner maintains its tables"))
+            Err(unsupported(&format!("option {name}")).hint("the catalog's owner maintains its tables"))
         }
         None => Ok(()),
     }
@@ -42,7 +42,7 @@ impl Engine {
         mode: CreateMode,
     ) -> Result<Execution> {
         if mode == CreateMode::OrReplace {
-            return Err(not_external("CREATE OR REPLACE DATABASE"));
+            return Err(unsupported("CREATE OR REPLACE DATABASE"));
         }
         let client = self.catalog_client(catalog)?;
         let is_new = !client.has_database(database).await?
@@ -68,10 +68,10 @@ impl Engine {
         columns: Vec<Column>,
     ) -> Result<ExternalTable> {
         if create.mode == CreateMode::OrReplace {
-            return Err(not_external("CREATE OR REPLACE TABLE"));
+            return Err(unsupported("CREATE OR REPLACE TABLE"));
         }
         if create.transient {
-            return Err(not_external("CREATE TRANSIENT TABLE"));
+            return Err(unsupported("CREATE TRANSIENT TABLE"));
         }
         let (mut new, options) = definition(create, columns)?;
         check_options(&options)?;

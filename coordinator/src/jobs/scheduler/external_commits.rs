@@ -13,7 +13,7 @@ use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::{CommitStep, Link, MAX_ATTEMPTS, OpenCommit};
 use stevedore_state::jobs::{self, Job};
 use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
 use super::rejected_files;
@@ -22,8 +22,8 @@ use crate::tables::catalog::{Effects, Observed, RestCatalog, TableChanges, requi
 use crate::tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use crate::tables::committer::{Append, Loads, PendingCommit, sweep};
 use crate::tables::rest_client::is_outage;
+use crate::tables::table_queues::MAX_GROUP_SIZE;
 
-const MAX_GROUP_SIZE: usize = 128;
 /// Failures in a row on a table that does not change, after which attempts give way to a fence, and a fence to doubt.
 const MAX_STALLED_ATTEMPTS: u32 = 6;
 const MAX_STALLED_FENCES: u32 = 3;
@@ -44,7 +44,7 @@ pub(super) async fn commit(context: &Context, job: JobId, table: TableId) -> Res
         let (link, _) = require_link(&*context.replica.local(), table)?;
         let Some(open) = &link.open else { return Err(error) };
         let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
-        let is_in_doubt = !is_transient(&error) || failing_for >= DOUBT_AFTER;
+        let is_in_doubt = !error.is_transient() || failing_for >= DOUBT_AFTER;
         if is_in_doubt && let Err(error) = report_doubt(context, &link, &error).await {
             tracing::debug!(%job, %error, "the doubt about a commit was not recorded");
         }
@@ -71,10 +71,6 @@ pub(crate) fn blocked(link: &Link, open: &OpenCommit) -> Error {
     let job = open.jobs.first().map(JobId::to_string).unwrap_or_default();
     Error::conflict(format!("table '{}' cannot be loaded while job {job} is in doubt", link.name))
         .hint("SHOW JOBS has the cause; RESOLVE JOB ends the job")
-}
-
-fn is_transient(error: &Error) -> bool {
-    error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown
 }
 
 fn is_loading(context: &Context, job: JobId) -> Result<bool> {
@@ -211,7 +207,7 @@ impl JobGroup<'_> {
                     jobs.push(id);
                     appends.push(append);
                 }
-                Err(error) if is_transient(&error) => {
+                Err(error) if error.is_transient() => {
                     return Err(error);
                 }
                 Err(error) => self.abort(id, error).await?,

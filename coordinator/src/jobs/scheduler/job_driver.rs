@@ -503,7 +503,7 @@ impl Driver {
                 }
             }
             tries += 1;
-            let transient = error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown;
+            let transient = error.is_transient();
             let most = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
             // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < most) {

@@ -10,10 +10,9 @@ use iceberg::spec::TableMetadataRef;
 use iceberg::{TableRequirement, TableUpdate};
 use serde_json::Value;
 use stevedore_sql::catalog_options::{CatalogOptions, DEFAULT_LOCATION, SIGNING_REGION};
-use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_sql::connection::StorageType;
 use stevedore_state::external_catalogs::{self, CONNECTION_NAME, ExternalName, Link, secret_owner};
 use stevedore_state::jobs::Job;
-use stevedore_state::sealing::connection_owner;
 use stevedore_state::view::ReadView;
 use stevedore_state::{accounts, catalog};
 use stevedore_storage::{StorageSpec, Store, file_io};
@@ -40,14 +39,8 @@ pub(crate) fn connect(
     name: &str,
     options: CatalogOptions,
 ) -> Result<RestClient> {
-    let connection = match connection_of(view, &options.params)? {
-        Some(connection) => Some(ConnectionOptions {
-            storage_type: StorageType::parse(&connection.storage_type)?,
-            secrets: stores.open_all(&connection_owner(&connection.name), &connection.secrets)?,
-            params: connection.params,
-        }),
-        None => None,
-    };
+    let stored = connection_of(view, &options.params)?;
+    let connection = stored.map(|stored| stores.open_connection(&stored)).transpose()?;
     let has_tables = |ty| matches!(ty, StorageType::S3 | StorageType::Gcs | StorageType::Azblob);
     if connection.as_ref().is_some_and(|connection| !has_tables(connection.storage_type)) {
         return Err(Error::invalid("the connection of a catalog must be of type s3, gcs or azblob"));

@@ -15,7 +15,7 @@ use url::{Url, form_urlencoded};
 
 use super::http::{Transport, parse_url};
 
-/// Assumed for a token whose response does not state its lifetime, and the most that is believed.
+/// The default and the maximum lifetime of a token.
 const TOKEN_LIFETIME_SECONDS: u64 = 3600;
 
 pub(super) enum Auth {

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use stevedore_sql::catalog_options::CatalogOptions;
 use stevedore_storage::egress::{EgressPolicy, root_cause};
+use stevedore_storage::parse_retry_after;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
@@ -142,10 +143,7 @@ impl Transport {
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let of_date =
-        || (chrono::DateTime::parse_from_rfc2822(text).ok()?.to_utc() - chrono::Utc::now()).to_std().ok();
-    text.parse().ok().map(Duration::from_secs).or_else(of_date)
+    parse_retry_after(headers.get(RETRY_AFTER)?.to_str().ok()?, chrono::Utc::now())
 }
 
 /// Parses the URL in an option.
