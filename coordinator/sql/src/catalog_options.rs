@@ -117,6 +117,11 @@ impl CatalogOptions {
         if let [first, second, ..] = methods[..] {
             return Err(Error::invalid(format!("options '{first}' and '{second}' cannot be used together")));
         }
+        if self.get(AUTH_TYPE) == Some("google")
+            && let Some(key) = [SIGNING_NAME, SIGNING_REGION].into_iter().find(|key| has(key))
+        {
+            return Err(Error::invalid(format!("option '{key}' needs \"{AUTH_TYPE}\" = 'sigv4'")));
+        }
         let of_oauth = TOKEN_PARAMETERS.into_iter().chain([TOKEN_ENDPOINT]).map(|key| (key, CREDENTIAL));
         let of_aws = [
             (SIGNING_NAME, AUTH_TYPE),

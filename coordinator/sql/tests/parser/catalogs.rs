@@ -72,6 +72,14 @@ fn invalid_options_are_named() {
         ("ADDRESS = 'https://c' TOKEN = 't' CREDENTIAL = 'c'", "cannot be used together"),
         ("ADDRESS = 'https://c' SCOPE = 's'", "'scope' needs 'credential'"),
         (
+            r#"ADDRESS = 'https://c' "rest.auth.type" = 'google' "rest.signing-name" = 'glue'"#,
+            r#"'rest.signing-name' needs "rest.auth.type" = 'sigv4'"#,
+        ),
+        (
+            r#"ADDRESS = 'https://c' "rest.auth.type" = 'Google' "rest.signing-region" = 'us-east-1'"#,
+            r#"'rest.signing-region' needs "rest.auth.type" = 'sigv4'"#,
+        ),
+        (
             "ADDRESS = 'https://c' ACCESS_DELEGATION = 'remote-signing'",
             "must be 'vended-credentials' or 'none'",
         ),
