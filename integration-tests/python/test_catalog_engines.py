@@ -340,6 +340,34 @@ def test_replacing_a_table_clears_its_load_history(db, kind, engine):
     db.check(cities(1, 2), engine)
 
 
+@sql_engines
+def test_row_sources_are_invisible_and_lost_only_in_rewritten_rows(db, kind, engine):
+    create_table(db, 1, 2, 3)
+    db.copy(4)
+    db.check(cities(1, 2, 3, 4), engine)
+    table = f"stevedore.{db.name}.t"
+    metadata_tables = {
+        "duckdb": [f"iceberg_metadata({table})", f"iceberg_column_stats({table})"],
+        "spark": [f"{table}.{name}" for name in ["files", "entries", "partitions"]],
+        "trino": [f'"t${name}"' for name in ["files", "partitions"]],
+    }
+    for name in metadata_tables[kind]:
+        assert engine.rows(f"SELECT {'to_json(struct(*))' if kind == 'spark' else '*'} FROM {name}")
+    assert len(db.table().inspect.files()) == len(db.table().inspect.entries()) == 2
+
+    if kind == "spark":
+        engine.rows("ALTER TABLE t SET TBLPROPERTIES ('write.update.mode' = 'merge-on-read')")
+        engine.rows(f"CALL system.rewrite_manifests('{db.name}.t')")
+    engine.rows("UPDATE t SET city = 'theirs' WHERE id = 2")
+    [[job]] = db.rows("SELECT source$job FROM t WHERE id = 1")
+    of_job = f"SELECT id, source$row FROM t WHERE source$job = '{job}'"
+    assert "pruned=[1 files" in str(db.rows(f"EXPLAIN {of_job}"))
+    assert db.rows(of_job) == [[1, 1], [3, 3]]
+    run(db.connection, "OPTIMIZE TABLE t")
+    assert db.rows(of_job) == [[1, 1], [3, 3]]
+    assert db.rows("SELECT id, source$file FROM t WHERE source$foreign") == [[2, None]]
+
+
 @engines("spark", "trino")
 def test_compaction_and_expiry_keep_streams_and_the_load_history(db, kind, engine):
     if kind == "spark":

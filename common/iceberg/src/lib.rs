@@ -1,4 +1,4 @@
-//! Reading Iceberg metadata, for coordinators and workers: table metadata, manifests, name mappings and row lineage.
+//! Reading Iceberg metadata, for coordinators and workers: table metadata, manifests, name mappings, row lineage and row sources.
 //!
 //! Never commits a table: the coordinator does that.
 
@@ -7,5 +7,7 @@ pub mod manifest;
 pub mod metadata_cache;
 pub mod name_mapping;
 pub mod row_lineage;
+pub mod row_source;
+pub mod source_bounds;
 pub mod table_file;
 pub mod table_metadata;

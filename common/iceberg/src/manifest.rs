@@ -1,17 +1,25 @@
-//! Manifests of tables whose partition columns have arbitrary names.
+//! Reads manifests, and adapts their headers where the Iceberg library would fail or lose information.
+//!
+//! The library drops the bounds of fields that are not in a manifest's schema, so the fields of [`source_bounds`] are added to it
+//! while it is parsed.
 //!
 //! In a manifest, partition fields are fields of an Avro record, whose names allow only ASCII letters, digits and `_`. Other
 //! names are escaped, as other engines do. Some engines write them unescaped, or escape them in only one part of the file,
 //! which the library cannot read. ClickHouse names them after their source columns, and the library would read NULL.
 //! Field ids identify the fields, so it is safe to change names while reading a manifest.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
 use iceberg::io::FileIO;
-use iceberg::spec::{Manifest, ManifestEntry, ManifestFile, ManifestStatus, PartitionSpec};
+use iceberg::spec::{
+    Manifest, ManifestEntry, ManifestEntryRef, ManifestFile, ManifestMetadata, ManifestStatus, PartitionSpec,
+    Schema,
+};
 use serde_json::Value;
 use stevedore_types::error::{Error, Result};
 
+use crate::source_bounds;
 use crate::table_metadata::off_the_runtime;
 
 const MAGIC: &[u8] = b"Obj\x01";
@@ -26,10 +34,9 @@ pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest>
         Some(key) => EncryptedInputFile::new(input, StandardKeyMetadata::decode(key)?).read().await?,
         None => input.read().await?,
     };
-    let parse = move || Manifest::parse_avro(&with_avro_names(&bytes).map_or(bytes, Bytes::from));
-    let (entries, metadata) = off_the_runtime(parse).await?.into_parts();
+    let (entries, metadata) = off_the_runtime(move || parse(&bytes)).await?;
     let inherited = |entry| {
-        let mut entry: ManifestEntry = std::sync::Arc::unwrap_or_clone(entry);
+        let mut entry: ManifestEntry = Arc::unwrap_or_clone(entry);
         entry.snapshot_id.get_or_insert(file.added_snapshot_id);
         // In tables upgraded from format version 1, all older manifests have sequence number 0.
         if entry.status == ManifestStatus::Added || file.sequence_number == 0 {
@@ -39,6 +46,18 @@ pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest>
         entry
     };
     Ok(Manifest::new(metadata, entries.into_iter().map(inherited).collect()))
+}
+
+fn parse(bytes: &[u8]) -> iceberg::Result<(Vec<ManifestEntryRef>, ManifestMetadata)> {
+    // The library reports why the data is not a manifest.
+    let Some(mut file) = AvroFile::parse(bytes) else { return Ok(Manifest::parse_avro(bytes)?.into_parts()) };
+    file.escape_partition_names();
+    let schema = file.add_bound_fields();
+    let (entries, mut metadata) = Manifest::parse_avro(&file.to_bytes())?.into_parts();
+    if let Some(schema) = schema {
+        metadata.schema = Arc::new(schema);
+    }
+    Ok((entries, metadata))
 }
 
 /// Returns the partition spec with its field names escaped for use in manifests.
@@ -72,62 +91,74 @@ fn avro_name(name: &str) -> String {
     spelled
 }
 
-/// Returns the manifest with the escaped names of its partition spec. `None` if it has them already, or if the data is not a
-/// manifest, which the reader then reports.
-fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
-    let mut rest = manifest.strip_prefix(MAGIC)?;
-    let mut header: Vec<(&[u8], Vec<u8>)> = Vec::new();
-    loop {
-        let count = take_long(&mut rest)?;
-        if count == 0 {
-            break;
-        }
-        if count < 0 {
-            // Skip the byte length of this block.
-            take_long(&mut rest)?;
-        }
-        for _ in 0..count.unsigned_abs() {
-            header.push((take_bytes(&mut rest)?, take_bytes(&mut rest)?.to_vec()));
-        }
-    }
-    let json = |key: &[u8]| -> Option<Value> {
-        let (_, value) = header.iter().find(|(known, _)| *known == key)?;
-        serde_json::from_slice(value).ok()
-    };
-    let mut spec = json(b"partition-spec")?;
-    let fields = spec.as_array_mut().filter(|fields| !fields.is_empty())?;
-    let mut schema = json(b"avro.schema")?;
-    let record = ["data_file", "partition"].iter().try_fold(&mut schema, |record, name| {
-        let fields = record["fields"].as_array_mut()?;
-        Some(&mut fields.iter_mut().find(|field| field["name"] == *name)?["type"])
-    })?;
-    let mut is_changed = false;
-    for column in record["fields"].as_array_mut()? {
-        let field = fields.iter_mut().find(|field| field["field-id"] == column["field-id"])?;
-        let name = Value::from(avro_name(field["name"].as_str()?));
-        is_changed |= field["name"] != name || column["name"] != name;
-        field["name"] = name.clone();
-        column["name"] = name;
-    }
-    if !is_changed {
-        return None;
-    }
-    let mut renamed = MAGIC.to_vec();
-    put_long(header.len(), &mut renamed);
-    for (key, value) in &header {
-        let value = match *key {
-            b"partition-spec" => spec.to_string().into_bytes(),
-            b"avro.schema" => schema.to_string().into_bytes(),
-            _ => value.clone(),
-        };
-        for bytes in [*key, &value] {
-            put_long(bytes.len(), &mut renamed);
-            renamed.extend_from_slice(bytes);
+/// An Avro file whose header can be changed.
+struct AvroFile<'a> {
+    header: Vec<(&'a [u8], Vec<u8>)>,
+    blocks: &'a [u8],
+}
+
+impl<'a> AvroFile<'a> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let mut rest = bytes.strip_prefix(MAGIC)?;
+        let mut header = Vec::new();
+        loop {
+            let count = take_long(&mut rest)?;
+            if count == 0 {
+                return Some(Self { header, blocks: rest });
+            }
+            if count < 0 {
+                // Skip the byte length of this block.
+                take_long(&mut rest)?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                header.push((take_bytes(&mut rest)?, take_bytes(&mut rest)?.to_vec()));
+            }
         }
     }
-    put_long(0, &mut renamed);
-    renamed.extend_from_slice(rest);
-    Some(renamed)
+
+    fn value(&mut self, key: &str) -> Option<&mut Vec<u8>> {
+        self.header.iter_mut().find(|(known, _)| *known == key.as_bytes()).map(|(_, value)| value)
+    }
+
+    /// Gives the partition fields the escaped names of the partition spec. `None` if there are none, or the header is invalid.
+    fn escape_partition_names(&mut self) -> Option<()> {
+        let mut spec: Value = serde_json::from_slice(self.value("partition-spec")?).ok()?;
+        let fields = spec.as_array_mut().filter(|fields| !fields.is_empty())?;
+        let mut schema: Value = serde_json::from_slice(self.value("avro.schema")?).ok()?;
+        let record = ["data_file", "partition"].iter().try_fold(&mut schema, |record, name| {
+            let fields = record["fields"].as_array_mut()?;
+            Some(&mut fields.iter_mut().find(|field| field["name"] == *name)?["type"])
+        })?;
+        for column in record["fields"].as_array_mut()? {
+            let field = fields.iter_mut().find(|field| field["field-id"] == column["field-id"])?;
+            let name = Value::from(avro_name(field["name"].as_str()?));
+            field["name"] = name.clone();
+            column["name"] = name;
+        }
+        *self.value("partition-spec")? = spec.to_string().into_bytes();
+        *self.value("avro.schema")? = schema.to_string().into_bytes();
+        Some(())
+    }
+
+    /// Extends the table schema by the fields of the source bounds, and returns the original.
+    fn add_bound_fields(&mut self) -> Option<Schema> {
+        let json = self.value("schema")?;
+        let schema = serde_json::from_slice(json).ok()?;
+        *json = serde_json::to_vec(&source_bounds::with_bound_fields(&schema).ok()?).ok()?;
+        Some(schema)
+    }
+
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut file = MAGIC.to_vec();
+        put_long(self.header.len(), &mut file);
+        for bytes in self.header.iter().flat_map(|(key, value)| [*key, value.as_slice()]) {
+            put_long(bytes.len(), &mut file);
+            file.extend_from_slice(bytes);
+        }
+        put_long(0, &mut file);
+        file.extend_from_slice(self.blocks);
+        file
+    }
 }
 
 /// Reads an Avro long: seven bits per byte, least significant first, with the sign in the lowest bit.

@@ -59,8 +59,16 @@ pub fn is_reserved(field_id: i32) -> bool {
 /// # Errors
 /// Internal, if the fields do not form a valid schema.
 pub fn with_lineage(schema: &Schema) -> Result<Schema> {
+    with_reserved(schema, COLUMNS)
+}
+
+/// Appends optional columns with reserved ids, under names that the schema does not use.
+pub(crate) fn with_reserved(
+    schema: &Schema,
+    columns: impl IntoIterator<Item = (&'static str, i32, PrimitiveType)>,
+) -> Result<Schema> {
     let mut fields: Vec<NestedFieldRef> = schema.as_struct().fields().to_vec();
-    for (name, id, ty) in COLUMNS {
+    for (name, id, ty) in columns {
         let mut name = name.to_owned();
         while fields.iter().any(|field| field.name.eq_ignore_ascii_case(&name)) {
             name.push('_');
@@ -72,7 +80,7 @@ pub fn with_lineage(schema: &Schema) -> Result<Schema> {
         .with_identifier_field_ids(schema.identifier_field_ids())
         .with_fields(fields)
         .build()
-        .map_err(|e| Error::internal(format!("adding the row lineage columns to a table schema: {e}")))
+        .map_err(|e| Error::internal(format!("adding reserved columns to a table schema: {e}")))
 }
 
 /// The name of a data file as a row origin: its path relative to the table's data directory, or else its full location.

@@ -22,6 +22,10 @@ pub const FIELD_ID: &str = "PARQUET:field_id";
 /// The columns that a stream has after those of its table: the action, whether it is half of an update, and the row id.
 pub const CHANGE_COLUMNS: [&str; 3] = ["change$action", "change$is_update", "change$row_id"];
 
+/// The hidden columns of a table, which describe where each row came from.
+pub const SOURCE_COLUMNS: [&str; 6] =
+    ["source$file", "source$row", "source$job", "source$file_index", "source$updated", "source$foreign"];
+
 /// Maximum number of columns in a new table or a query.
 pub const MAX_COLUMNS: usize = 32_768;
 

@@ -9,6 +9,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use stevedore_decode::errors::cut;
+use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};
 
@@ -143,6 +144,10 @@ fn from_object_store(error: &object_store::Error) -> Error {
     }
 }
 
+pub(super) fn ambiguous_column(name: &str) -> Error {
+    Error::invalid(format!("column '{name}' is ambiguous")).about(name).hint("qualify it with its table name")
+}
+
 fn from_schema(error: &SchemaError) -> Error {
     match error {
         SchemaError::FieldNotFound { field, valid_fields } => {
@@ -162,6 +167,10 @@ fn from_schema(error: &SchemaError) -> Error {
             names.dedup();
             let error = Error::new(ErrorKind::NotFound, format!("column '{}' does not exist", field.name))
                 .about(&field.name);
+            if SOURCE_COLUMNS.contains(&field.name.as_str()) {
+                return error
+                    .hint("only tables and streams have it; a view or subquery must select it by name");
+            }
             if names.is_empty() {
                 return error
                     .hint("no columns are available here; the columns of CSV and TSV files are $1, $2, …");
@@ -170,11 +179,7 @@ fn from_schema(error: &SchemaError) -> Error {
             names.truncate(30);
             error.hint(format!("available columns: {}{more}", names.join(", ")))
         }
-        SchemaError::AmbiguousReference { field } => {
-            Error::invalid(format!("column '{}' is ambiguous", field.name))
-                .about(&field.name)
-                .hint("qualify it with its table name")
-        }
+        SchemaError::AmbiguousReference { field } => ambiguous_column(&field.name),
         SchemaError::DuplicateQualifiedField { name, .. }
         | SchemaError::DuplicateUnqualifiedField { name } => {
             Error::invalid(format!("duplicate column '{name}'"))

@@ -24,6 +24,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, LogicalPlan, ScalarUDF, Sort,
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, AnalyzerRule};
 use datafusion::prelude::SessionConfig;
+use datafusion::sql::sqlparser::ast::Statement;
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use object_store::memory::InMemory;
@@ -249,15 +250,25 @@ impl QueryEngine {
     /// # Errors
     /// Fails if the statement is invalid or its inputs cannot be read.
     pub fn plan<'a>(&'a self, spec: &'a QuerySpec) -> BoxFuture<'a, Result<PlannedQuery>> {
-        self.planned(spec).boxed()
+        self.plan_edited(spec, |_| {})
     }
 
-    async fn planned(&self, spec: &QuerySpec) -> Result<PlannedQuery> {
+    /// Like [`QueryEngine::plan`], but changes the statement after it is parsed.
+    pub(crate) fn plan_edited<'a>(
+        &'a self,
+        spec: &'a QuerySpec,
+        edit: fn(&mut Statement),
+    ) -> BoxFuture<'a, Result<PlannedQuery>> {
+        self.planned(spec, edit).boxed()
+    }
+
+    async fn planned(&self, spec: &QuerySpec, edit: fn(&mut Statement)) -> Result<PlannedQuery> {
         let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
         let step = analyze(
             self.session(&spec.settings)?,
             spec.clone(),
+            edit,
             Arc::clone(&self.sources),
             Arc::clone(&origins),
         );

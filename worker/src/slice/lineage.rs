@@ -10,7 +10,7 @@ use arrow::array::{
 };
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
-use stevedore_iceberg::row_lineage;
+use stevedore_iceberg::{row_lineage, row_source};
 use stevedore_types::{Error, Result};
 
 use crate::query::scans::origins::Origins;
@@ -66,8 +66,13 @@ impl Lineage {
         })
     }
 
-    /// Appends the lineage columns to rows of the table.
-    pub(super) fn append_to(self, rows: &RecordBatch, origins: &Origins) -> Result<RecordBatch> {
+    /// Appends the lineage columns to rows of the table, and then the source column if there is one.
+    pub(super) fn append_to(
+        self,
+        rows: &RecordBatch,
+        origins: &Origins,
+        sources: Option<ArrayRef>,
+    ) -> Result<RecordBatch> {
         let mut names = StringBuilder::with_capacity(self.origins.len(), 0);
         // Rows from the same file are usually adjacent.
         let mut last: Option<(i64, Arc<str>)> = None;
@@ -90,17 +95,18 @@ impl Lineage {
             Arc::new(self.added),
             Arc::new(self.updated),
         ];
-        with_columns(rows, columns)
+        with_columns(rows, columns.into_iter().chain(sources).collect())
     }
 }
 
-fn with_columns(rows: &RecordBatch, lineage: [ArrayRef; 4]) -> Result<RecordBatch> {
+fn with_columns(rows: &RecordBatch, extra: Vec<ArrayRef>) -> Result<RecordBatch> {
     let schema = rows.schema();
     let mut fields: Vec<Arc<Field>> = schema.fields().iter().cloned().collect();
-    for ((name, ..), column) in row_lineage::COLUMNS.iter().zip(&lineage) {
-        fields.push(Arc::new(Field::new(*name, column.data_type().clone(), true)));
+    let names = row_lineage::COLUMNS.map(|(name, ..)| name).into_iter().chain([row_source::COLUMN]);
+    for (name, column) in names.zip(&extra) {
+        fields.push(Arc::new(Field::new(name, column.data_type().clone(), true)));
     }
-    let columns = rows.columns().iter().cloned().chain(lineage).collect();
+    let columns = rows.columns().iter().cloned().chain(extra).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)
         .map_err(|e| Error::internal(format!("adding lineage columns to rows: {e}")))

@@ -9,12 +9,14 @@
 //! and less if few rows change. It counts against query memory, and the statement fails if it does not fit.
 //!
 //! Never changes a row twice (the statement fails instead), loses or duplicates a row of an affected file, or loses the lineage
-//! of a row that it copies or changes.
+//! or source of a row that it copies or changes.
+
+mod sources;
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, BooleanArray, Int64Array, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Int64Type, Schema};
@@ -25,6 +27,7 @@ use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
+use self::sources::{SourceTranslator, select_stored_source};
 use super::insert::Insert;
 use super::lineage::Lineage;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
@@ -34,9 +37,9 @@ use crate::query::scans::row_set::RowSet;
 use crate::query::scans::table_scan::DataFileInfo;
 use crate::write::BatchSink;
 
-/// The columns that precede the new row's values: file, row and action, followed by the row's lineage.
+/// The columns that precede the new row's values: file, row and action, followed by the row's source and lineage.
 const LEADING: usize = 3;
-const LINEAGE: usize = 3;
+const SOURCE_AND_LINEAGE: usize = 4;
 
 /// The changes that a statement made to the rows of this slice.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -56,11 +59,13 @@ struct Changes {
     bytes: u64,
     memory: MemoryReservation,
     done: Mutated,
+    /// Set if the new files store the sources of their rows.
+    sources: Option<SourceTranslator>,
 }
 
 impl Changes {
     fn new(files: Vec<DataFileInfo>, memory: MemoryReservation) -> Self {
-        Self { files, marks: BTreeMap::new(), bytes: 0, memory, done: Mutated::default() }
+        Self { files, marks: BTreeMap::new(), bytes: 0, memory, done: Mutated::default(), sources: None }
     }
 
     /// Records the changes in a batch. Returns two masks: rows that carry new values (updates and inserts), and inserts.
@@ -139,6 +144,17 @@ impl Changes {
         BooleanArray::new(BooleanBuffer::collect_bool(files.len(), stays), None)
     }
 
+    /// The source column for the changes that carry new values. An inserted row matches no row of the target, so it gets NULL.
+    async fn sources_of(
+        &mut self,
+        batch: &RecordBatch,
+        brings_new: &BooleanArray,
+    ) -> Result<Option<ArrayRef>> {
+        let Some(sources) = &mut self.sources else { return Ok(None) };
+        sources.read_footers(&Vec::from_iter(self.marks.keys().copied())).await?;
+        sources.translate(batch.column(0), batch.column(LEADING), brings_new).map(Some)
+    }
+
     fn finish(mut self) -> Mutated {
         let location = |place: &u32| self.files.get(*place as usize).map(|facts| facts.location.clone());
         self.done.removed = self.marks.keys().filter_map(location).collect();
@@ -172,19 +188,24 @@ impl SliceRunner {
     ) -> Result<Mutated, SliceFailure> {
         let query = source.changes.as_ref().ok_or_else(|| missing("its query"))?;
         let scan = target_scan(query, &source.target)?;
-        let files = self.engine.table(scan).await?.file_list().await?;
+        let scanned = self.engine.table(scan).await?;
+        let files = scanned.file_list().await?;
+        let sources = sink.sources().map(|registry| {
+            let memory = self.engine.reservation("sources of rewritten rows");
+            SourceTranslator::new(scanned.parquet_files(), files.clone(), Arc::clone(registry), memory)
+        });
         let memory = self.engine.reservation("rows that a statement changes");
-        let mut changes = Changes::new(files, memory);
+        let mut changes = Changes { sources, ..Changes::new(files, memory) };
         if !source.rewritten.is_empty() {
             changes.rewrite(&source.rewritten)?;
             let changes = self.copy_staying(query, source, target, table, sink, counters, changes).await?;
             return Ok(changes.finish());
         }
 
-        let planned = self.engine.plan(query).await?;
+        let planned = self.engine.plan_edited(query, select_stored_source).await?;
         let origins = planned.origins();
         let fields = planned.schema().fields().iter();
-        let new_rows = Schema::new(fields.skip(LEADING + LINEAGE).cloned().collect::<Vec<_>>());
+        let new_rows = Schema::new(fields.skip(LEADING + SOURCE_AND_LINEAGE).cloned().collect::<Vec<_>>());
         let insert = match planned.schema().fields().len() > LEADING {
             false => None,
             true => Some(Arc::new(Insert::compile(
@@ -203,11 +224,15 @@ impl SliceRunner {
             let (brings_new, is_new) = changes.note(&batch, &target.name)?;
             if let Some(insert) = insert.clone() {
                 let (first, origins) = (seen, Arc::clone(&origins));
+                let sources = changes.sources_of(&batch, &brings_new).await?;
                 let apply = move || {
-                    let lineage = Lineage::of(&batch.columns()[LEADING..LEADING + LINEAGE])?;
+                    let lineage = Lineage::of(&batch.columns()[LEADING + 1..LEADING + SOURCE_AND_LINEAGE])?;
                     let lineage = lineage.but_new(&is_new).filter(&brings_new)?;
-                    let new = filter_record_batch(&columns_from(&batch, LEADING + LINEAGE)?, &brings_new)?;
-                    lineage.append_to(&insert.apply(&new, first)?, &origins)
+                    let new = filter_record_batch(
+                        &columns_from(&batch, LEADING + SOURCE_AND_LINEAGE)?,
+                        &brings_new,
+                    )?;
+                    lineage.append_to(&insert.apply(&new, first)?, &origins, sources)
                 };
                 let new = self.resources.cpu.run(apply).await?;
                 seen += new.num_rows() as u64;
@@ -229,13 +254,16 @@ impl SliceRunner {
         table: &TableSchema,
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
-        changes: Changes,
+        mut changes: Changes,
     ) -> Result<Changes, SliceFailure> {
         let files = changes.to_copy();
         if files.is_empty() {
             return Ok(changes);
         }
-        let scan = TableScan { files, ..target_scan(query, &source.target)?.clone() };
+        if let Some(sources) = &mut changes.sources {
+            sources.read_footers(&files).await?;
+        }
+        let scan = TableScan { files, loads: Vec::new(), ..target_scan(query, &source.target)?.clone() };
         let relation = relation::Relation::Table(scan);
         let copy = QuerySpec {
             sql: format!("SELECT * FROM \"{}\"", source.target),
@@ -269,14 +297,19 @@ impl SliceRunner {
             let first = seen;
             let keep = move || {
                 let (columns, numbers) = batch.columns().split_at(width);
-                let [file, row, lineage @ ..] = numbers else {
+                let [file, row, stored, lineage @ ..] = numbers else {
                     return Err(missing("its row numbers"));
                 };
                 let staying = changes.staying(file.as_primitive(), row.as_primitive());
+                let sources = changes
+                    .sources
+                    .as_ref()
+                    .map(|sources| sources.translate(file, stored, &staying))
+                    .transpose()?;
                 let lineage = Lineage::of(lineage)?.filter(&staying)?;
                 let columns: Vec<usize> = (0..columns.len()).collect();
                 let staying = filter_record_batch(&batch.project(&columns)?, &staying)?;
-                lineage.append_to(&all.apply(&staying, first)?, &origins)
+                lineage.append_to(&all.apply(&staying, first)?, &origins, sources)
             };
             let staying = self.resources.cpu.run(keep).await?;
             seen += staying.num_rows() as u64;
@@ -291,7 +324,7 @@ impl SliceRunner {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use arrow::array::ArrayRef;
+
     use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool};
     use stevedore_types::ErrorKind;
 
@@ -303,8 +336,12 @@ mod tests {
     }
 
     fn changes(rows: &[u64]) -> Changes {
-        let facts =
-            |rows: &u64| DataFileInfo { location: format!("f{rows}"), rows: *rows, has_deletes: false };
+        let facts = |rows: &u64| DataFileInfo {
+            location: format!("f{rows}"),
+            rows: *rows,
+            bytes: 0,
+            has_deletes: false,
+        };
         Changes::new(rows.iter().map(facts).collect(), memory(usize::MAX))
     }
 

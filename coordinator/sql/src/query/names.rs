@@ -12,6 +12,7 @@ use sqlparser::ast::{
     TableFactor, TableWithJoins, VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 use sqlparser::tokenizer::Span;
+use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_walk::walk_mut;
 
 /// Returns a double-quoted identifier that prints exactly as built here.
@@ -195,7 +196,9 @@ fn number_repeats_of(select: &mut Select) {
         let Some((name, whole)) = column_of(expr) else { continue };
         let qualifier = whole.strip_suffix(&format!(".{name}")).and_then(|rest| rest.rsplit('.').next());
         let is_in_star = every_column || qualifier.is_some_and(|qualifier| stars.contains(qualifier));
-        if seen.insert(whole) && !is_in_star {
+        // Only the worker knows whether such a name refers to a hidden column, which `*` omits.
+        let may_be_hidden = SOURCE_COLUMNS.contains(&name.as_str());
+        if seen.insert(whole) && (!is_in_star || may_be_hidden) {
             continue;
         }
         let alias = unique(name, &mut taken, &HashSet::new());

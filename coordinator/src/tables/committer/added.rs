@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{
-    DataContentType, DataFile, ManifestContentType, ManifestFile, SchemaRef, StructType, TableMetadata,
+    DataContentType, DataFile, ManifestContentType, ManifestFile, Schema, SchemaRef, StructType,
+    TableMetadata,
 };
-use stevedore_iceberg::data_file_json;
+use stevedore_iceberg::{data_file_json, source_bounds};
 use stevedore_types::{Error, Result};
 
 use super::manifests::{files_per_manifest, spec_of, write_manifest};
@@ -33,13 +34,15 @@ pub(super) struct AddedFiles {
 #[derive(Debug)]
 struct Layout {
     schema: SchemaRef,
+    /// Every field that may have bounds.
+    bounded: Schema,
     spec_id: i32,
     partition_type: StructType,
 }
 
 impl Layout {
     fn parse(&self, json: &str) -> Result<DataFile> {
-        data_file_json::from_json(json, self.spec_id, &self.partition_type, &self.schema)
+        data_file_json::from_json(json, self.spec_id, &self.partition_type, &self.bounded)
             .map_err(|e| e.context("reading a reported data file"))
     }
 }
@@ -55,7 +58,8 @@ impl AddedFiles {
         let partition_type = spec_of(metadata, spec_id)?
             .partition_type(&schema)
             .map_err(|e| failed("binding the partition spec", e))?;
-        let layout = Arc::new(Layout { schema, spec_id, partition_type });
+        let bounded = source_bounds::with_bound_fields(&schema)?;
+        let layout = Arc::new(Layout { schema, bounded, spec_id, partition_type });
         off_the_runtime(move || {
             let (mut seen, mut change) = (HashSet::new(), Change::default());
             for json in &json {

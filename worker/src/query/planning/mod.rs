@@ -3,6 +3,7 @@
 pub(super) mod batch_rows;
 pub(super) mod float_order;
 pub(super) mod group_by_all;
+pub(super) mod hidden_columns;
 pub(super) mod limits;
 pub(crate) mod names;
 pub(crate) mod normalize;
@@ -17,6 +18,7 @@ pub(crate) mod spelling;
 pub(crate) mod text_coercion;
 pub(super) mod variant_coercion;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -51,6 +53,7 @@ use super::planning::spelling::Spelling;
 use super::scans::extremes;
 use super::scans::origins::Origins;
 use super::scans::relations::{Mentions, Sources, read_ipc};
+use super::scans::source_columns::SourceColumn;
 
 pub(super) const CATALOG: &str = "stevedore";
 pub(super) const SCHEMA: &str = "query";
@@ -59,6 +62,7 @@ pub(super) const SCHEMA: &str = "query";
 pub(super) async fn analyze(
     mut state: SessionState,
     spec: QuerySpec,
+    edit: fn(&mut Statement),
     sources: Arc<Sources>,
     origins: Arc<Origins>,
 ) -> Result<(SessionState, LogicalPlan, SchemaRef)> {
@@ -66,9 +70,14 @@ pub(super) async fn analyze(
     state.execution_props_mut().query_execution_start_time = Some(start);
     state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
     let mut statement = parse(&spec.sql)?;
-    let mentions =
-        Arc::new(Mentions { names: names::mentioned(&statement), star: names::has_star(&statement) });
+    edit(&mut statement);
+    let mentions = Arc::new(Mentions {
+        names: names::mentioned(&statement),
+        star: names::has_star(&statement),
+        source_columns: SourceColumn::mentioned_in(&spec.sql),
+    });
     let mut relations = Relations::new();
+    let mut hidden = HashMap::new();
     let mut spelling = Spelling::default();
     let schema = MemorySchemaProvider::new();
     let mut is_small = !spec.relations.is_empty();
@@ -85,14 +94,18 @@ pub(super) async fn analyze(
             .map_err(|e| Error::internal(format!("reading a relation failed: {e}")))??;
         is_small &= provided.is_small;
         spelling.add(&provided.name, provided.spelling);
+        hidden.insert(provided.name.clone(), provided.hidden);
         relations.insert(provided.name.clone(), provided.columns);
         schema.register_table(provided.name, provided.provider).map_err(|e| from_datafusion(&e))?;
     }
     let mut state = with_tables(state, schema)?;
-    names::resolve(&mut statement, &relations)?;
+    names::resolve(&mut statement, &relations);
     spelling.aliases(&statement);
     group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
     recursive_cte::name_columns(&mut statement)?;
+    if !mentions.source_columns.is_empty() {
+        hidden_columns::bind(&mut statement, &relations, &hidden)?;
+    }
     let rows = parameters(&spec.parameters)?;
     let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
     let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;

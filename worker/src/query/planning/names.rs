@@ -2,8 +2,8 @@
 //!
 //! Identifiers are case-insensitive in the dialect, but case-sensitive in DataFusion. So before planning, every identifier that
 //! does not exactly match a column in scope is replaced by the first column that matches it case-insensitively. Relations have
-//! lower-case column names here, and `spelling` describes how result columns are spelled. Two rules for stage relations are
-//! also applied here: `*` excludes `$1` and `metadata$…`, and is rejected for CSV and TSV.
+//! lower-case column names here, and `spelling` describes how result columns are spelled. Hidden columns, such as `$1`
+//! and `metadata$…`, are also excluded from `*` here.
 //!
 //! Takes the parsed statement and the columns of each relation, and rewrites the statement. A name that matches nothing is left
 //! for the planner to report.
@@ -16,7 +16,6 @@ use datafusion::sql::sqlparser::ast::{
     ObjectNamePart, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     Statement, TableFactor, Values, VisitMut, Visitor, VisitorMut, WildcardAdditionalOptions,
 };
-use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
 #[derive(Debug, Clone, Default)]
@@ -25,8 +24,6 @@ pub(crate) struct RelationColumns {
     pub columns: Vec<String>,
     /// The columns that `*` excludes.
     pub hidden: BTreeSet<String>,
-    /// The reason why `*` is rejected, if it is.
-    pub star_refused: Option<&'static str>,
 }
 
 /// If one row of VALUES calls PARSE_JSON in a column, that column is a VARIANT in every row. The planner requires one type for
@@ -118,14 +115,11 @@ fn for_each_select(body: &SetExpr, f: &mut impl FnMut(&Select)) {
 }
 
 /// Replaces the names in a statement with the names of the columns that they refer to.
-///
-/// # Errors
-/// Returns an invalid-input error for a `*` that is not allowed.
-pub(crate) fn resolve(statement: &mut Statement, relations: &Relations) -> Result<()> {
+pub(crate) fn resolve(statement: &mut Statement, relations: &Relations) {
     let mut aliases = Aliases::default();
     let _ = walk(statement, &mut aliases);
     let mut resolver = Resolver { relations, aliases, scopes: Vec::new() };
-    resolver.statement(statement)
+    resolver.statement(statement);
 }
 
 /// The aliases that the query defines.
@@ -180,22 +174,21 @@ struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
-    fn statement(&mut self, statement: &mut Statement) -> Result<()> {
+    fn statement(&mut self, statement: &mut Statement) {
         match statement {
             Statement::Query(query) => self.query(query),
             Statement::Explain { statement, .. } => self.statement(statement),
-            _ => Ok(()),
+            _ => {}
         }
     }
 
-    fn query(&mut self, query: &mut Query) -> Result<()> {
+    fn query(&mut self, query: &mut Query) {
         for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
-            self.query(&mut cte.query)?;
+            self.query(&mut cte.query);
         }
         let mut tables = Vec::new();
-        self.body(&mut query.body, &mut tables)?;
+        self.body(&mut query.body, &mut tables);
         self.scopes.push(tables);
-        let mut result = Ok(());
         if let Some(order_by) = &mut query.order_by
             && let OrderByKind::Expressions(exprs) = &mut order_by.kind
         {
@@ -206,30 +199,29 @@ impl Resolver<'_> {
                 {
                     continue;
                 }
-                result = result.and(self.expressions(expr));
+                self.expressions(expr);
             }
         }
         self.scopes.pop();
-        result
     }
 
-    fn body(&mut self, body: &mut SetExpr, tables: &mut Vec<ScopeTable>) -> Result<()> {
+    fn body(&mut self, body: &mut SetExpr, tables: &mut Vec<ScopeTable>) {
         match body {
             SetExpr::Select(select) => self.select(select, tables),
             SetExpr::Query(query) => self.query(query),
             SetExpr::SetOperation { left, right, .. } => {
-                self.body(left, tables)?;
-                self.body(right, tables)
+                self.body(left, tables);
+                self.body(right, tables);
             }
             SetExpr::Values(values) => {
                 align_variants(values);
-                self.expressions(values)
+                self.expressions(values);
             }
-            _ => Ok(()),
+            _ => {}
         }
     }
 
-    fn select(&mut self, select: &mut Select, tables: &mut Vec<ScopeTable>) -> Result<()> {
+    fn select(&mut self, select: &mut Select, tables: &mut Vec<ScopeTable>) {
         let mut own = Vec::new();
         for table in &select.from {
             scope_table(&table.relation, self.relations, &mut own);
@@ -237,15 +229,14 @@ impl Resolver<'_> {
                 scope_table(&join.relation, self.relations, &mut own);
             }
         }
-        self.stars(select, &own)?;
+        self.stars(select, &own);
         tables.extend(own.iter().cloned());
         self.scopes.push(own);
-        let result = self.expressions(select);
+        self.expressions(select);
         self.scopes.pop();
-        result
     }
 
-    fn stars(&self, select: &mut Select, tables: &[ScopeTable]) -> Result<()> {
+    fn stars(&self, select: &mut Select, tables: &[ScopeTable]) {
         for item in &mut select.projection {
             let (options, qualifier): (&mut WildcardAdditionalOptions, Option<String>) = match item {
                 SelectItem::Wildcard(options) => (options, None),
@@ -267,10 +258,6 @@ impl Resolver<'_> {
                 let Some(columns) = table.relation.as_ref().and_then(|name| self.relations.get(name)) else {
                     continue;
                 };
-                if let Some(reason) = columns.star_refused {
-                    return Err(Error::invalid(format!("SELECT * is not possible here: {reason}"))
-                        .hint("list the columns: SELECT $1, $2, …"));
-                }
                 hidden.extend(columns.hidden.iter().cloned());
             }
             match &mut options.opt_exclude {
@@ -288,16 +275,12 @@ impl Resolver<'_> {
                 ));
             }
         }
-        Ok(())
     }
 
     /// Resolves the identifiers in a subtree. Nested queries get their own scopes.
-    fn expressions<T: VisitMut>(&mut self, part: &mut T) -> Result<()> {
+    fn expressions<T: VisitMut>(&mut self, part: &mut T) {
         let mut visitor = Identifiers { resolver: self, depth: 0 };
-        match walk_mut(part, &mut visitor) {
-            ControlFlow::Break(error) => Err(error),
-            ControlFlow::Continue(()) => Ok(()),
-        }
+        let _ = walk_mut(part, &mut visitor);
     }
 
     fn column(&self, ident: &mut Ident) {
@@ -367,24 +350,22 @@ struct Identifiers<'r, 'a> {
 }
 
 impl VisitorMut for Identifiers<'_, '_> {
-    type Break = Error;
+    type Break = ();
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         self.depth += 1;
-        if self.depth == 1
-            && let Err(error) = self.resolver.query(query)
-        {
-            return ControlFlow::Break(error);
+        if self.depth == 1 {
+            self.resolver.query(query);
         }
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Error> {
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.depth -= 1;
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         if self.depth == 0 {
             match expr {
                 Expr::Identifier(ident) => self.resolver.column(ident),
@@ -417,7 +398,7 @@ fn scope_table(factor: &TableFactor, relations: &Relations, scope: &mut Vec<Scop
     }
 }
 
-fn last_part(name: &ObjectName) -> Option<String> {
+pub(super) fn last_part(name: &ObjectName) -> Option<String> {
     match name.0.last()? {
         ObjectNamePart::Identifier(ident) => Some(ident.value.clone()),
         ObjectNamePart::Function(_) => None,
@@ -474,7 +455,7 @@ mod tests {
             })
             .collect();
         let mut statement = Parser::parse_sql(&GenericDialect {}, sql).unwrap().remove(0);
-        resolve(&mut statement, &relations).unwrap();
+        resolve(&mut statement, &relations);
         statement.to_string()
     }
 

@@ -1,4 +1,4 @@
-//! Scans a table with row identifiers, for DELETE, UPDATE, MERGE INTO and streams.
+//! Scans a table with row identifiers, for DELETE, UPDATE, MERGE INTO, streams and the `source$…` columns.
 //!
 //! Takes files of a table: a snapshot, a share of one, or the changed files. Returns a relation with extra columns. Two give
 //! the index of each row's file and the row's position in that file. The others identify the row across rewrites
@@ -6,15 +6,19 @@
 //! itself.
 //!
 //! The same scan of the same files always produces the same numbers, whichever files the filters prune. Each file is read from
-//! start to end by one stream, and no filter is pushed into it.
+//! start to end by one stream, and no filter is pushed into it unless only sources are requested.
 
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder};
-use arrow::compute::filter_record_batch;
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder,
+};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::kernels::cmp::neq;
 use arrow::compute::kernels::zip::zip;
+use arrow::compute::{and, filter_record_batch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Statistics;
@@ -34,8 +38,13 @@ use stevedore_iceberg::row_lineage;
 use super::deletes;
 use super::origins::{Origins, unique_part};
 use super::scan::{Scan, ScanResult, scan_of};
-use super::table_scan::{FileScan, FileTotals, IcebergTable};
+use super::source_columns::{CONCURRENT_FOOTERS, FileSources, SourceColumn, read_segments};
+use super::source_filter::SourceFilter;
+use super::table_files::ParquetFiles;
+use super::table_scan::{FileScan, FileTotals, IcebergTable, Selection};
 use crate::query::error::to_datafusion;
+use crate::query::planning::optimizer::has_full_scans;
+use crate::write::is_written_by_worker;
 
 /// An extra column that follows the table's columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +53,8 @@ pub(crate) enum Number {
     File,
     /// The row's position in that file.
     Row,
+    /// The value of that file's source column.
+    StoredSource,
     /// The file that the row was first written to, as its number in [`Origins`].
     Origin,
     /// The row's position in its origin file.
@@ -54,12 +65,20 @@ pub(crate) enum Number {
     Updated,
     /// The origin and position as a string.
     RowId,
+    Source(SourceColumn),
 }
 
 impl Number {
     /// The columns that every numbered table has, in order.
-    pub(crate) const ALL: [Self; 6] =
-        [Self::File, Self::Row, Self::Origin, Self::OriginRow, Self::Added, Self::Updated];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::File,
+        Self::Row,
+        Self::StoredSource,
+        Self::Origin,
+        Self::OriginRow,
+        Self::Added,
+        Self::Updated,
+    ];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -70,16 +89,35 @@ impl Number {
             Self::Added => "__target_added",
             Self::Updated => "__target_updated",
             Self::RowId => "__target_row_id",
+            Self::StoredSource => "__target_source",
+            Self::Source(column) => column.name(),
         }
     }
 
+    /// The source columns whose names a table does not use.
+    pub(super) fn hidden(table: &IcebergTable, columns: &[SourceColumn]) -> Vec<Self> {
+        let is_free = |column: &SourceColumn| table.schema().column_with_name(column.name()).is_none();
+        columns.iter().copied().filter(is_free).map(Self::Source).collect()
+    }
+
     fn field(self) -> Field {
-        let data_type = if self == Self::RowId { DataType::Utf8 } else { DataType::Int64 };
-        Field::new(self.name(), data_type, false)
+        match self {
+            Self::Source(column) => column.field(),
+            Self::RowId => Field::new(self.name(), DataType::Utf8, false),
+            _ => Field::new(self.name(), DataType::Int64, self == Self::StoredSource),
+        }
     }
 
     fn needs_lineage(self) -> bool {
-        !matches!(self, Self::File | Self::Row)
+        match self {
+            Self::File | Self::Row | Self::StoredSource => false,
+            Self::Source(column) => column.is_from_lineage(),
+            _ => true,
+        }
+    }
+
+    fn needs_footer(self) -> bool {
+        matches!(self, Self::Source(column) if !column.is_from_lineage())
     }
 }
 
@@ -91,30 +129,32 @@ pub(crate) struct NumberedTable {
     schema: SchemaRef,
     /// The indexes of the files to read. Empty means all.
     only: Vec<u32>,
+    sources: SourceFilter,
     origins: Arc<Origins>,
 }
 
 impl NumberedTable {
-    /// Numbers the rows of a table, or of some of its files.
-    pub(crate) fn new(table: IcebergTable, only: Vec<u32>, origins: Arc<Origins>) -> Self {
-        Self::with_numbers(table, Number::ALL.to_vec(), only, origins)
-    }
-
-    /// Also adds [`Number::RowId`].
-    pub(crate) fn with_row_ids(table: IcebergTable, origins: Arc<Origins>) -> Self {
-        let numbers = Number::ALL.into_iter().chain([Number::RowId]).collect();
-        Self::with_numbers(table, numbers, Vec::new(), origins)
-    }
-
-    fn with_numbers(
-        table: IcebergTable,
-        numbers: Vec<Number>,
-        only: Vec<u32>,
-        origins: Arc<Origins>,
-    ) -> Self {
+    /// Appends columns to a table.
+    pub(crate) fn new(table: IcebergTable, numbers: Vec<Number>, origins: Arc<Origins>) -> Self {
         let mut fields: Vec<Arc<Field>> = table.schema().fields().iter().cloned().collect();
         fields.extend(numbers.iter().map(|number| Arc::new(number.field())));
-        Self { schema: Arc::new(Schema::new(fields)), table, numbers, only, origins }
+        let schema = Arc::new(Schema::new(fields));
+        Self { schema, table, numbers, only: Vec::new(), sources: SourceFilter::default(), origins }
+    }
+
+    /// Returns only the rows that are in some data files and came from some sources.
+    pub(super) fn restricted(self, only: Vec<u32>, sources: SourceFilter) -> Self {
+        Self { only, sources, ..self }
+    }
+
+    fn source_filter(&self, filters: &[Expr]) -> SourceFilter {
+        let mut sources = self.sources.clone();
+        for number in &self.numbers {
+            if let Number::Source(column) = number {
+                sources.restrict(*column, filters);
+            }
+        }
+        sources
     }
 
     /// Returns the filters that reference only table columns, which are the ones that manifests have statistics for.
@@ -137,8 +177,8 @@ impl Scan for NumberedTable {
         let width = self.schema.fields().len() - self.numbers.len();
         let wanted: Vec<usize> =
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-        let filters = self.of_table(filters);
-        if self.only.is_empty() && wanted.iter().all(|index| *index < width) {
+        let (sources, filters) = (self.source_filter(filters), self.of_table(filters));
+        if self.only.is_empty() && !sources.selects_segments() && wanted.iter().all(|index| *index < width) {
             // The query uses no row identifiers.
             return self.table.scan(state, Some(&wanted), &filters, limit).await;
         }
@@ -152,16 +192,37 @@ impl Scan for NumberedTable {
                 None => Output::Read(place.next().unwrap_or(0)),
             })
             .collect();
-        let lineage =
-            output.iter().any(|output| matches!(output, Output::Number(number) if number.needs_lineage()));
+        let any = |test: fn(Number) -> bool| {
+            output.iter().any(|output| matches!(output, Output::Number(number) if test(*number)))
+        };
+        let lineage = any(Number::needs_lineage);
         if lineage {
             read.extend(self.table.lineage_columns());
         }
-        let scanned = self.table.scan_each(state, &read, &filters, &self.only).await;
-        let (files, passed) = scanned.map_err(to_datafusion)?;
+        let (reads_footers, stored_source) =
+            (sources.selects_segments() || any(Number::needs_footer), read.len());
+        if reads_footers || any(|number| number == Number::StoredSource) {
+            read.push(self.table.source_column());
+        }
+        let only_sources = !any(|number| !matches!(number, Number::Source(_)));
+        let selection = Selection {
+            filters: &filters,
+            only: &self.only,
+            sources: (!has_full_scans(state)).then_some(&sources),
+            skips_rows: only_sources,
+        };
+        let (mut files, passed) =
+            self.table.scan_each(state, &read, selection).await.map_err(to_datafusion)?;
+        if only_sources {
+            // Like a scan without these columns, return the rows of a small table in commit order.
+            files.sort_by_key(|file| file.sequence);
+        }
         let numbering = Numbering {
             output,
             lineage: lineage.then_some(of_table),
+            stored_source,
+            footers: reads_footers.then(|| self.table.parquet_files()),
+            sources,
             schema: Arc::new(self.schema.project(&wanted)?),
             origins: Arc::clone(&self.origins),
         };
@@ -210,6 +271,11 @@ struct Numbering {
     output: Vec<Output>,
     /// The index of the first lineage column in the input, if those columns were read.
     lineage: Option<usize>,
+    /// The index of the source column in the input, if it is needed.
+    stored_source: usize,
+    /// Set if the segments in the files' footers are needed.
+    footers: Option<ParquetFiles>,
+    sources: SourceFilter,
     schema: SchemaRef,
     origins: Arc<Origins>,
 }
@@ -297,11 +363,13 @@ impl ExecutionPlan for NumberedScanExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let files = self.partitions.get(partition).cloned().unwrap_or_default();
         let numbering = Arc::clone(&self.numbering);
-        let streams = futures::stream::iter(files).map(move |file| {
-            let numbering = Arc::clone(&numbering);
-            let rows = file.plan.execute(0, Arc::clone(&context))?;
-            let mut positions = Positions { gone: Arc::clone(&file.gone), passed: 0, next: 0 };
-            Ok::<_, DataFusionError>(rows.map(move |batch| numbering.number(&batch?, &file, &mut positions)))
+        let files = futures::stream::iter(files).map(move |file| Arc::clone(&numbering).open(file));
+        let files = files.buffered(CONCURRENT_FOOTERS).try_filter_map(futures::future::ok);
+        let numbering = Arc::clone(&self.numbering);
+        let streams = files.map(move |file| {
+            let (mut file, numbering) = (file?, Arc::clone(&numbering));
+            let rows = file.scan.plan.execute(0, Arc::clone(&context))?;
+            Ok::<_, DataFusionError>(rows.map(move |batch| numbering.number(&batch?, &mut file)))
         });
         let schema = Arc::clone(&self.numbering.schema);
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, streams.try_flatten())))
@@ -338,26 +406,50 @@ struct Lineage {
     updated: Int64Array,
 }
 
+/// A file that is being read.
+struct OpenFile {
+    scan: FileScan,
+    positions: Positions,
+    sources: Option<FileSources>,
+}
+
 impl Numbering {
-    fn number(
-        &self,
-        batch: &RecordBatch,
-        file: &FileScan,
-        positions: &mut Positions,
-    ) -> DfResult<RecordBatch> {
+    /// Returns `None` if the file's footer shows that it has no wanted rows.
+    async fn open(self: Arc<Self>, scan: FileScan) -> DfResult<Option<OpenFile>> {
+        let mut sources = None;
+        if let Some(files) = self.footers.clone() {
+            let segments =
+                read_segments(files, scan.location.clone(), scan.bytes).await.map_err(to_datafusion)?;
+            let sources = sources.insert(FileSources::new(segments, |segment| self.sources.matches(segment)));
+            if self.sources.selects_segments() && !sources.has_wanted_rows() {
+                return Ok(None);
+            }
+        }
+        let positions = Positions { gone: Arc::clone(&scan.gone), passed: 0, next: 0 };
+        Ok(Some(OpenFile { scan, positions, sources }))
+    }
+
+    fn number(&self, batch: &RecordBatch, file: &mut OpenFile) -> DfResult<RecordBatch> {
+        let OpenFile { scan: file, positions, sources } = file;
+        let sources =
+            sources.as_ref().map(|sources| sources.of_rows(batch.column(self.stored_source).as_primitive()));
+        let sources = sources
+            .transpose()
+            .map_err(|e| to_datafusion(e.context(format!("reading '{}'", file.location))))?;
         let rows = batch.num_rows();
         let positions = positions.take(rows);
         let lineage = match self.lineage {
             Some(first) => Some(self.lineage(batch, first, file, &positions)?),
             None => None,
         };
-        let missing = || DataFusionError::Internal("the row lineage columns were not read".into());
+        let missing = || DataFusionError::Internal("the lineage or sources of rows were not read".into());
         let column = |output: &Output| -> DfResult<ArrayRef> {
             let number = match output {
                 Output::Read(index) => return Ok(Arc::clone(batch.column(*index))),
                 Output::Number(number) => number,
             };
             let lineage = || lineage.as_ref().ok_or_else(missing);
+            let sources = || sources.as_ref().ok_or_else(missing);
             Ok(match number {
                 Number::File => Arc::new(Int64Array::from_value(i64::from(file.place), rows)),
                 Number::Row => Arc::new(positions.clone()),
@@ -366,16 +458,45 @@ impl Numbering {
                 Number::Added => Arc::new(lineage()?.added.clone()),
                 Number::Updated => Arc::new(lineage()?.updated.clone()),
                 Number::RowId => self.row_ids(lineage()?),
+                Number::StoredSource => Arc::clone(batch.column(self.stored_source)),
+                Number::Source(SourceColumn::File) => sources()?.names()?,
+                Number::Source(SourceColumn::Row) => sources()?.records(),
+                Number::Source(SourceColumn::Job) => sources()?.jobs()?,
+                Number::Source(SourceColumn::FileIndex) => sources()?.file_indexes()?,
+                Number::Source(SourceColumn::Updated) => {
+                    Arc::new(neq(&lineage()?.added, &lineage()?.updated)?)
+                }
+                Number::Source(SourceColumn::Foreign) => Arc::new(self.are_foreign(lineage()?)),
             })
         };
         let columns = self.output.iter().map(column).collect::<DfResult<Vec<_>>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let numbered = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?;
-        if file.keys.is_empty() {
-            return Ok(numbered);
-        }
-        let keep = deletes::remaining(batch, &file.keys).map_err(to_datafusion)?;
+        let wanted = sources
+            .filter(|_| self.sources.selects_segments())
+            .map(|sources| sources.wanted())
+            .transpose()?;
+        let live = || deletes::remaining(batch, &file.keys).map_err(to_datafusion);
+        let keep = match (wanted, file.keys.is_empty()) {
+            (None, true) => return Ok(numbered),
+            (None, false) => live()?,
+            (Some(wanted), true) => wanted.as_boolean().clone(),
+            (Some(wanted), false) => and(wanted.as_boolean(), &live()?)?,
+        };
         Ok(filter_record_batch(&numbered, &keep)?)
+    }
+
+    /// Whether another engine first wrote each row.
+    fn are_foreign(&self, lineage: &Lineage) -> BooleanArray {
+        let (mut last, mut is_foreign) = (None, false);
+        let of_row = |row| {
+            let origin = lineage.origins.value(row);
+            if last.replace(origin) != Some(origin) {
+                is_foreign = self.origins.name(origin).is_some_and(|name| !is_written_by_worker(&name));
+            }
+            is_foreign
+        };
+        BooleanBuffer::collect_bool(lineage.origins.len(), of_row).into()
     }
 
     fn lineage(

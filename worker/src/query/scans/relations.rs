@@ -20,12 +20,15 @@ use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::manifests::MetadataReader;
-use super::numbered_scan::NumberedTable;
+use super::numbered_scan::{Number, NumberedTable};
 use super::origins::Origins;
+use super::source_columns::SourceColumn;
+use super::source_filter::SourceFilter;
 use super::stage_scan::{StageReader, StageTable};
 use super::table_scan::IcebergTable;
 use super::{schema_scan, stream_scan};
 use crate::query::error::from_datafusion;
+use crate::query::planning::hidden_columns::Names;
 use crate::query::planning::names::RelationColumns;
 use crate::query::planning::spelling::planned_names;
 use crate::storage_access::storage_spec;
@@ -47,6 +50,7 @@ pub(crate) struct Mentions {
     pub(crate) names: BTreeSet<String>,
     /// Whether there is a `*` in a select list.
     pub(crate) star: bool,
+    pub(crate) source_columns: Vec<SourceColumn>,
 }
 
 /// A relation, ready to be planned.
@@ -54,6 +58,8 @@ pub(crate) struct Provided {
     pub(crate) name: String,
     pub(crate) provider: Arc<dyn TableProvider>,
     pub(crate) columns: RelationColumns,
+    /// The `source$…` columns that were appended to a table or stream.
+    pub(crate) hidden: Names,
     /// Planned names and their spellings.
     pub(crate) spelling: Vec<(String, String)>,
     /// Whether the relation is small enough to be read in order at no extra cost.
@@ -69,16 +75,30 @@ impl Sources {
         settings: &std::collections::HashMap<String, String>,
         origins: &Arc<Origins>,
     ) -> Result<Provided> {
-        let name = relation.name;
+        let (name, mut hidden) = (relation.name, Names::new());
         match relation.relation {
             Some(relation::Relation::Table(scan)) => {
                 let table = self.table(&scan).await?;
                 let (spelling, is_small) = (table.spelling(), table.is_small());
-                let provider: Arc<dyn TableProvider> = match scan.numbered {
-                    true => Arc::new(NumberedTable::new(table, scan.files, Arc::clone(origins))),
-                    false => Arc::new(table),
+                let mut numbers = Number::hidden(&table, &mentions.source_columns);
+                hidden.extend(numbers.iter().map(|number| number.name()));
+                if scan.numbered {
+                    numbers.splice(..0, Number::ALL);
+                }
+                let provider: Arc<dyn TableProvider> = if numbers.is_empty() && scan.loads.is_empty() {
+                    Arc::new(table)
+                } else {
+                    let table = NumberedTable::new(table, numbers, Arc::clone(origins));
+                    Arc::new(table.restricted(scan.files, SourceFilter::of_loads(scan.loads)?))
                 };
-                Ok(Provided { columns: all_columns(&provider.schema()), provider, name, spelling, is_small })
+                Ok(Provided {
+                    columns: all_columns(&provider.schema()),
+                    provider,
+                    name,
+                    hidden,
+                    spelling,
+                    is_small,
+                })
             }
             Some(relation::Relation::Rows(bytes)) => {
                 let (schema, batches) = read_ipc(&bytes).context(|| format!("the rows of {name}"))?;
@@ -103,7 +123,7 @@ impl Sources {
                 let table = MemTable::try_new(schema, vec![batches]).map_err(|e| from_datafusion(&e))?;
                 let provider: Arc<dyn TableProvider> = Arc::new(table);
                 let columns = all_columns(&provider.schema());
-                Ok(Provided { columns, provider, name, spelling, is_small: true })
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: true })
             }
             Some(relation::Relation::Stage(scan)) => {
                 let is_small = scan.files.iter().map(|file| file.size).sum::<u64>() <= SMALL_FILES;
@@ -111,20 +131,29 @@ impl Sources {
                 let (table, columns) =
                     StageTable::open(scan, cast, mentions, Arc::clone(&self.stages), self.io.clone()).await?;
                 let spelling = table.spelling();
-                Ok(Provided { columns, provider: Arc::new(table), name, spelling, is_small })
+                Ok(Provided { columns, provider: Arc::new(table), name, hidden, spelling, is_small })
             }
             Some(relation::Relation::Schema(scan)) => {
                 let provider = schema_scan::provider(scan, Arc::clone(&self.stages), self.io.clone())?;
                 let columns = all_columns(&provider.schema());
                 let spelling = columns.columns.iter().map(|name| (name.clone(), name.clone())).collect();
-                Ok(Provided { columns, provider, name, spelling, is_small: true })
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: true })
             }
             Some(relation::Relation::Stream(scan)) => {
                 let file_io = self.file_io(scan.warehouse.as_ref())?;
-                let (provider, spelling) =
-                    stream_scan::provider(&scan, file_io, &self.cache, &self.io, origins).await?;
+                let (provider, spelling) = stream_scan::provider(
+                    &scan,
+                    file_io,
+                    &self.cache,
+                    &self.io,
+                    origins,
+                    &mentions.source_columns,
+                )
+                .await?;
                 let columns = all_columns(&provider.schema());
-                Ok(Provided { columns, provider, name, spelling, is_small: false })
+                let is_hidden = |name: &&str| spelling.iter().all(|(planned, _)| planned != name);
+                hidden.extend(mentions.source_columns.iter().map(|column| column.name()).filter(is_hidden));
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: false })
             }
             None => Err(Error::internal(format!("relation {name} of the query is of an unknown kind"))),
         }

@@ -35,6 +35,7 @@ use super::compared_scan::{ComparedTable, IS_UPDATED};
 use super::manifests::{ChangedFiles, MetadataReader, SnapshotFiles};
 use super::numbered_scan::{Number, NumberedTable};
 use super::origins::Origins;
+use super::source_columns::SourceColumn;
 use super::table_scan::IcebergTable;
 use crate::query::error::from_datafusion;
 use crate::query::planning::spelling::planned_names;
@@ -43,7 +44,7 @@ use crate::query::planning::spelling::planned_names;
 const NEW: &str = "new";
 const OLD: &str = "old";
 
-/// Returns the relation and the spellings of its columns. Runs on the I/O runtime.
+/// Returns the relation and the spellings of its visible columns. Runs on the I/O runtime.
 ///
 /// # Errors
 /// Fails if a snapshot no longer exists, if one between the two does not record what happened to each row, or on a storage
@@ -54,6 +55,7 @@ pub(crate) async fn provider(
     cache: &Arc<MetadataReader>,
     io: &Handle,
     origins: &Arc<Origins>,
+    source_columns: &[SourceColumn],
 ) -> Result<(Arc<dyn TableProvider>, Vec<(String, String)>)> {
     let location = &scan.metadata_location;
     let metadata = cache.table(&file_io, location, History::Whole).await?;
@@ -76,7 +78,8 @@ pub(crate) async fn provider(
     let spelt: Vec<&str> =
         names.iter().map(String::as_str).chain(stevedore_types::schema::CHANGE_COLUMNS).collect();
     let planned = planned_names(spelt.iter().copied());
-    let changes = Changes { table, names: planned.clone(), origins: Arc::clone(origins) };
+    let hidden = Number::hidden(&table, source_columns);
+    let changes = Changes { table, hidden, names: planned.clone(), origins: Arc::clone(origins) };
     let plan = changes.plan(&metadata, changed, scan.append_only).map_err(|e| from_datafusion(&e))?;
     let spelling = planned.into_iter().zip(spelt.into_iter().map(str::to_owned)).collect();
     Ok((Arc::new(ViewTable::new(plan, None)), spelling))
@@ -85,8 +88,9 @@ pub(crate) async fn provider(
 /// The inputs of the plan.
 struct Changes {
     table: IcebergTable,
-    /// Planned names of the relation's columns.
+    /// Planned names of the relation's visible columns.
     names: Vec<String>,
+    hidden: Vec<Number>,
     origins: Arc<Origins>,
 }
 
@@ -151,7 +155,8 @@ impl Changes {
     }
 
     fn numbered(&self, files: SnapshotFiles) -> NumberedTable {
-        NumberedTable::with_row_ids(self.table.with_files(files), Arc::clone(&self.origins))
+        let numbers = [&Number::ALL[..], &[Number::RowId], &self.hidden].concat();
+        NumberedTable::new(self.table.with_files(files), numbers, Arc::clone(&self.origins))
     }
 
     fn scan(&self, side: &str, files: SnapshotFiles) -> DfResult<LogicalPlanBuilder> {
@@ -169,7 +174,9 @@ impl Changes {
         let schema = self.table.schema();
         let of_table = schema.fields().iter().map(|field| Expr::Column(column(side, field.name())));
         let columns = of_table.chain([lit(action), is_update, number_of(side, Number::RowId)]);
-        rows.project(columns.zip(&self.names).map(|(column, name)| column.alias(name)).collect::<Vec<_>>())
+        let visible = columns.zip(&self.names).map(|(column, name)| column.alias(name));
+        let hidden = self.hidden.iter().map(|number| number_of(side, *number).alias(number.name()));
+        rows.project(visible.chain(hidden).collect::<Vec<_>>())
     }
 }
 

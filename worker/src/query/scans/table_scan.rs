@@ -35,9 +35,9 @@ use iceberg::spec::{
     Transform, Type,
 };
 use stevedore_iceberg::name_mapping::names_by_id;
-use stevedore_iceberg::row_lineage;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_iceberg::table_metadata::History;
+use stevedore_iceberg::{row_lineage, row_source};
 use stevedore_proto::v1::TableScan;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
@@ -47,6 +47,7 @@ use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::manifests::{MetadataReader, SnapshotFiles};
 use super::scan::{Scan, ScanResult, scan_of};
+use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
 use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
 use super::{extremes, literals, pruning};
@@ -71,7 +72,8 @@ pub struct IcebergTable {
     contents: Contents,
     columns: TableSchema,
     schema: SchemaRef,
-    /// The table's columns, then the row lineage columns. No file has exactly this schema, so DataFusion resolves every column.
+    /// The table's columns, then the row lineage columns and the source column. No file has exactly this schema, so DataFusion
+    /// resolves every column.
     stored: SchemaRef,
     /// The table's fields for the columns of `stored`.
     fields: Vec<NestedFieldRef>,
@@ -131,15 +133,18 @@ impl IcebergTable {
             .map(|(column, name)| column.ty.to_field(name, column.nullable))
             .collect();
         let schema = Arc::new(Schema::new(fields));
-        let lineage = row_lineage::COLUMNS.iter().map(|(name, _, ty)| {
-            let data_type = if *ty == PrimitiveType::String { DataType::Utf8 } else { DataType::Int64 };
+        let reserved = row_lineage::COLUMNS.into_iter().chain([(
+            row_source::COLUMN,
+            row_source::FIELD_ID,
+            PrimitiveType::Long,
+        )]);
+        let extra = reserved.clone().map(|(name, _, ty)| {
+            let data_type = if ty == PrimitiveType::String { DataType::Utf8 } else { DataType::Int64 };
             Arc::new(Field::new(hidden(name), data_type, true))
         });
-        let stored = schema.fields().iter().cloned().chain(lineage).collect::<Vec<_>>();
-        let lineage = row_lineage::COLUMNS.iter();
-        let lineage =
-            lineage.map(|(name, id, ty)| NestedField::optional(*id, *name, Type::Primitive(ty.clone())));
-        let fields = table_schema.as_struct().fields().iter().cloned().chain(lineage.map(Arc::new)).collect();
+        let stored = schema.fields().iter().cloned().chain(extra).collect::<Vec<_>>();
+        let extra = reserved.map(|(name, id, ty)| NestedField::optional(id, name, Type::Primitive(ty)));
+        let fields = table_schema.as_struct().fields().iter().cloned().chain(extra.map(Arc::new)).collect();
         let names = match names_by_id(metadata.properties()) {
             Ok(Some(names)) => Names::Mapped(names),
             Ok(None) => Names::Own,
@@ -196,7 +201,16 @@ impl IcebergTable {
 
     /// The indexes of the row lineage columns, for `scan_each`.
     pub(crate) fn lineage_columns(&self) -> std::ops::Range<usize> {
-        self.schema.fields().len()..self.stored.fields().len()
+        self.schema.fields().len()..self.source_column()
+    }
+
+    /// The index of the source column, for `scan_each`.
+    pub(crate) fn source_column(&self) -> usize {
+        self.stored.fields().len() - 1
+    }
+
+    pub(crate) fn parquet_files(&self) -> ParquetFiles {
+        self.files.clone()
     }
 
     /// Restricts the scan to one share of the data files. Every file is in exactly one share, whichever worker reads it.
@@ -278,6 +292,7 @@ impl IcebergTable {
             DataFileInfo {
                 location: data_file.file_path().to_owned(),
                 rows: data_file.record_count(),
+                bytes: data_file.file_size_in_bytes(),
                 has_deletes: applicable != Applicable::default(),
             }
         };
@@ -285,24 +300,24 @@ impl IcebergTable {
     }
 
     /// Returns a single-partition plan for each file of this share that the filters may match. Each plan returns rows in file
-    /// order. `wanted` holds column indexes, which may include row lineage columns. `only` holds ascending file indexes, and
-    /// means all files if it is empty.
+    /// order. `wanted` holds column indexes, which may include row lineage columns.
     pub(crate) async fn scan_each(
         &self,
         state: &dyn Session,
         wanted: &[usize],
-        filters: &[Expr],
-        only: &[u32],
+        Selection { filters, only, sources, skips_rows }: Selection<'_>,
     ) -> Result<(Vec<FileScan>, FileTotals)> {
         let all = self.live_files().await?;
         let files = self.share(all.data);
         let keep = self.may_match(state, filters, &files);
+        let condition = if skips_rows { self.condition(state, filters) } else { None };
+        let pushdown = Pushdown { condition, limit: None };
         let (mut scans, mut passed) = (Vec::new(), FileTotals::default());
         for ((place, file), keep) in (0u32..).zip(files).zip(keep) {
             if !only.is_empty() && only.binary_search(&place).is_err() {
                 continue;
             }
-            if !keep {
+            if !keep || sources.is_some_and(|sources| !sources.may_match(file.entry.data_file())) {
                 let file = file.entry.data_file();
                 passed.count(file.record_count(), file.file_size_in_bytes());
                 continue;
@@ -313,7 +328,7 @@ impl IcebergTable {
                 applicable.equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
             let group = vec![(file.clone(), applicable)];
             let scan =
-                self.scan_group(state, wanted, Pushdown::default(), group, &all.deletes, &equality).await?;
+                self.scan_group(state, wanted, pushdown.clone(), group, &all.deletes, &equality).await?;
             let GroupScan { plan, mut gone, keys } = scan;
             let data_file = file.entry.data_file();
             scans.push(FileScan {
@@ -553,6 +568,7 @@ pub(crate) struct DataFileInfo {
     pub(crate) location: String,
     /// The row count, including rows that delete files have removed.
     pub(crate) rows: u64,
+    pub(crate) bytes: u64,
     /// Whether any rows may have been deleted.
     pub(crate) has_deletes: bool,
 }
@@ -579,6 +595,16 @@ impl std::fmt::Display for FileTotals {
     }
 }
 
+/// What [`IcebergTable::scan_each`] has to read.
+pub(crate) struct Selection<'a> {
+    pub(crate) filters: &'a [Expr],
+    /// Ascending file indexes. Empty means all files.
+    pub(crate) only: &'a [u32],
+    pub(crate) sources: Option<&'a SourceFilter>,
+    /// Whether the filters also prune row groups and pages, so that the positions of rows are unknown.
+    pub(crate) skips_rows: bool,
+}
+
 /// The scan of one data file.
 #[derive(Debug, Clone)]
 pub(crate) struct FileScan {
@@ -600,7 +626,7 @@ pub(crate) struct FileScan {
 }
 
 /// The pushed-down hints that let a scan read less.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 struct Pushdown {
     /// Prunes row groups and pages. Rows that do not match may still be returned.
     condition: Option<Arc<dyn PhysicalExpr>>,

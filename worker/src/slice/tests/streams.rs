@@ -5,6 +5,7 @@ use iceberg::spec::{
     deserialize_data_file_from_json,
 };
 use stevedore_iceberg::row_lineage::{JOB_ID, ROW_LINEAGE};
+use stevedore_iceberg::source_bounds;
 use stevedore_proto::v1::{MutationSource, Relation, StreamScan, TableScan, relation};
 use stevedore_storage::Warehouse;
 
@@ -13,15 +14,16 @@ use crate::query::test_history::History;
 use crate::query::test_support::text_rows;
 
 /// The properties with which our own jobs mark their rewrites.
-const OURS: &[(&str, &str)] = &[(JOB_ID, "j"), (ROW_LINEAGE, "true")];
+pub(super) const OURS: &[(&str, &str)] = &[(JOB_ID, "j"), (ROW_LINEAGE, "true")];
 
-struct Table {
-    fixture: Fixture,
-    history: History,
+pub(super) struct Table {
+    pub(super) fixture: Fixture,
+    pub(super) history: History,
+    pub(super) feature_level: u32,
 }
 
 impl Table {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::partitioned(UnboundPartitionSpec::default())
     }
 
@@ -35,11 +37,12 @@ impl Table {
         let location = format!("file://{}/table", root.display());
         let io = warehouse.unwrap().file_io();
         let history = History::create(io, location, schema, properties.into_iter().collect(), spec);
-        Self { fixture, history }
+        Self { fixture, history, feature_level: 1 }
     }
 
     fn spec(&self, source: Source) -> SliceSpec {
         let mut spec = self.fixture.spec(source, &[]);
+        spec.feature_level = self.feature_level;
         let target = spec.target.as_mut().unwrap();
         let metadata = &self.history.metadata;
         target.iceberg_schema = serde_json::to_string(metadata.current_schema()).unwrap();
@@ -53,23 +56,24 @@ impl Table {
         let spec = metadata.default_partition_spec();
         let file = |json: &String| {
             let (partitions, schema) = (metadata.default_partition_type(), metadata.current_schema());
-            deserialize_data_file_from_json(json, spec.spec_id(), partitions, schema).unwrap()
+            let schema = source_bounds::with_bound_fields(schema).unwrap();
+            deserialize_data_file_from_json(json, spec.spec_id(), partitions, &schema).unwrap()
         };
         (report.data_files.iter().map(file).collect(), report.removed_files.clone())
     }
 
     /// Runs INSERT INTO t SELECT … and returns the snapshot id.
-    async fn insert(&mut self, sql: &str) -> i64 {
+    pub(super) async fn insert(&mut self, sql: &str) -> i64 {
         let (added, _) = self.run(Source::Query(QuerySpec { sql: sql.into(), ..QuerySpec::default() })).await;
         self.history.commit(Operation::Append, added, &[], &[(JOB_ID, "j")]).await
     }
 
-    async fn run(&self, source: Source) -> (Vec<DataFile>, Vec<String>) {
+    pub(super) async fn run(&self, source: Source) -> (Vec<DataFile>, Vec<String>) {
         let report = self.fixture.run(self.spec(source)).await.unwrap();
         self.data_files(&report)
     }
 
-    fn scan(&self, metadata_location: String) -> TableScan {
+    pub(super) fn scan(&self, metadata_location: String) -> TableScan {
         let warehouse = Some(self.fixture.access("table"));
         TableScan { metadata_location, warehouse, ..TableScan::default() }
     }
@@ -92,7 +96,7 @@ impl Table {
         self.history.commit(operation, added, &removed, OURS).await
     }
 
-    async fn update(&mut self, name: &str, filter: &str) -> i64 {
+    pub(super) async fn update(&mut self, name: &str, filter: &str) -> i64 {
         let columns = format!("1, {LINEAGE}, t.id, {name}");
         self.mutate(&columns, &format!("\"__rel_0\" t WHERE {filter}")).await
     }
@@ -101,14 +105,18 @@ impl Table {
         self.mutate("2", &format!("\"__rel_0\" t WHERE {filter}")).await
     }
 
-    async fn query(&mut self, sql: &str, relation: relation::Relation) -> Result<Vec<RecordBatch>> {
+    pub(super) async fn query(
+        &mut self,
+        sql: &str,
+        relation: relation::Relation,
+    ) -> Result<Vec<RecordBatch>> {
         let relations = vec![Relation { name: "s".into(), relation: Some(relation) }];
         let spec = QuerySpec { sql: sql.into(), relations, ..QuerySpec::default() };
         let stream = self.fixture.runner.engine.query(&spec).await?;
         stream.collect::<Vec<_>>().await.into_iter().collect()
     }
 
-    async fn select(&mut self, sql: &str) -> Vec<String> {
+    pub(super) async fn select(&mut self, sql: &str) -> Vec<String> {
         let location = self.history.metadata_location().await;
         let scan = relation::Relation::Table(self.scan(location));
         text_rows(&self.query(sql, scan).await.unwrap())

@@ -1,0 +1,132 @@
+//! Preserves the sources of rows that are copied to new data files (`stevedore_iceberg::row_source`).
+//!
+//! Segment numbers are valid only within a data file, so they are translated: each loaded file becomes one segment of the slice.
+//! Only the footers of rewritten files are read, and their segments count against query memory.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Builder};
+use arrow::datatypes::Int64Type;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr, Statement};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use stevedore_iceberg::row_source::{self, Segment, SegmentIndex, SegmentRegistry};
+use stevedore_types::Result;
+use stevedore_types::error::ResultExt;
+use stevedore_types::ids::JobId;
+
+use super::{LEADING, missing};
+use crate::query::from_datafusion;
+use crate::query::scans::numbered_scan::Number;
+use crate::query::scans::source_columns::{CONCURRENT_FOOTERS, read_segments};
+use crate::query::scans::table_files::ParquetFiles;
+use crate::query::scans::table_scan::DataFileInfo;
+
+/// The memory for a segment in a [`Translation`].
+const SEGMENT_BYTES: usize = 20;
+/// The approximate memory for a loaded file, apart from its name.
+const LOADED_FILE_BYTES: usize = 150;
+
+/// Makes a query of changes that has new rows return the stored source after its leading columns. The coordinator does not select
+/// it, so that its query also runs on workers of earlier versions.
+pub(super) fn select_stored_source(statement: &mut Statement) {
+    let Statement::Query(query) = statement else { return };
+    let SetExpr::Select(select) = query.body.as_mut() else { return };
+    if select.projection.len() > LEADING {
+        let column = Number::StoredSource.name().into();
+        select.projection.insert(LEADING, SelectItem::UnnamedExpr(Expr::Identifier(column)));
+    }
+}
+
+/// The segments of a rewritten file, and their new numbers.
+struct Translation {
+    segments: SegmentIndex,
+    numbers: Vec<u32>,
+}
+
+pub(super) struct SourceTranslator {
+    store: ParquetFiles,
+    files: Vec<DataFileInfo>,
+    /// By file index. Set once the footer has been read.
+    translations: Vec<Option<Translation>>,
+    numbers: HashMap<(JobId, u32), u32>,
+    registry: Arc<SegmentRegistry>,
+    memory: MemoryReservation,
+}
+
+impl SourceTranslator {
+    pub(super) fn new(
+        store: ParquetFiles,
+        files: Vec<DataFileInfo>,
+        registry: Arc<SegmentRegistry>,
+        memory: MemoryReservation,
+    ) -> Self {
+        let translations = files.iter().map(|_| None).collect();
+        Self { store, files, translations, numbers: HashMap::new(), registry, memory }
+    }
+
+    /// Reads the footers of the files with these indexes, unless it already has.
+    pub(super) async fn read_footers(&mut self, indexes: &[u32]) -> Result<()> {
+        let is_unread = |index: &usize| matches!(self.translations.get(*index), Some(None));
+        let read = |index: usize| {
+            let file = &self.files[index];
+            read_segments(self.store.clone(), file.location.clone(), file.bytes)
+                .map_ok(move |segments| (index, segments))
+        };
+        let reads: Vec<_> = indexes.iter().map(|index| *index as usize).filter(is_unread).map(read).collect();
+        let mut footers = stream::iter(reads).buffered(CONCURRENT_FOOTERS);
+        while let Some((index, segments)) = footers.try_next().await? {
+            let new = segments
+                .segments()
+                .filter(|segment| !self.numbers.contains_key(&(segment.job, segment.file)));
+            let bytes = segments.segments().len() * SEGMENT_BYTES
+                + new.map(|segment| LOADED_FILE_BYTES + segment.name.len()).sum::<usize>();
+            self.memory
+                .try_grow(bytes)
+                .map_err(|e| from_datafusion(&e).context("tracking the sources of rows"))?;
+            let numbers = segments.segments().map(|segment| self.number(segment)).collect::<Result<_>>()?;
+            self.translations[index] = Some(Translation { segments: segments.index(), numbers });
+        }
+        Ok(())
+    }
+
+    fn number(&mut self, segment: &Segment) -> Result<u32> {
+        let next = self.numbers.len() as u32;
+        match self.numbers.entry((segment.job, segment.file)) {
+            Entry::Occupied(known) => Ok(*known.get()),
+            Entry::Vacant(new) => {
+                self.registry.insert(next, Segment { records_before: 0, ..segment.clone() })?;
+                Ok(*new.insert(next))
+            }
+        }
+    }
+
+    /// The new source column for the `selected` rows, given the file indexes and stored sources of all rows. The footers of
+    /// their files must have been read.
+    pub(super) fn translate(
+        &self,
+        files: &ArrayRef,
+        stored: &ArrayRef,
+        selected: &BooleanArray,
+    ) -> Result<ArrayRef> {
+        let columns = files.as_primitive_opt::<Int64Type>().zip(stored.as_primitive_opt::<Int64Type>());
+        let (files, stored) = columns.ok_or_else(|| missing("the sources of its rows"))?;
+        let (mut sources, mut segment) = (Int64Builder::with_capacity(selected.true_count()), 0);
+        for row in selected.values().set_indices() {
+            let file = files.value(row) as usize;
+            match self.translations.get(file) {
+                Some(Some(Translation { segments, numbers }))
+                    if stored.is_valid(row) && !segments.is_empty() =>
+                {
+                    let record = segments.locate(stored.value(row), &mut segment);
+                    let record = record.context(|| format!("reading '{}'", self.files[file].location))?;
+                    sources.append_value(row_source::pack(numbers[segment], record));
+                }
+                _ => sources.append_null(),
+            }
+        }
+        Ok(Arc::new(sources.finish()))
+    }
+}
