@@ -25,7 +25,7 @@
 //!
 //! `columns of <statement>` returns the names and Arrow types of a statement's result columns without running it. `notes of
 //! <statement>` returns the notes that the server sends with them. `let x = <query>` stores the query's first value, which
-//! later statements use as `${x}`.
+//! later statements use as `${x}`. `notes after <COPY>` runs the statement and returns the notes of its job.
 //!
 //! Scripts whose stages have `URL = 'fs://${FILES}/…'` can also run on S3 or Azure Blob Storage ([`run_folder_over_s3`],
 //! [`run_folder_over_azure`]). Those stages then point to the same files in that store, and the rest of the script is
@@ -45,6 +45,7 @@ use object_store::path::Path as ObjectPath;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner};
 use stevedore::client::Client;
 use stevedore::transfer;
+use stevedore_proto::v1;
 use stevedore_types::{Error, Result};
 
 use crate::hub::{self, HubServer};
@@ -86,6 +87,20 @@ impl Session {
         if let Some(noted) = sql.strip_prefix("notes of ") {
             let notes = self.client.prepare(noted).await?.notes;
             let rows = notes.into_iter().map(|note| vec![note]).collect();
+            return Ok(DBOutput::Rows { types: vec![DefaultColumnType::Text], rows });
+        }
+        if let Some(copy) = sql.strip_prefix("notes after ") {
+            self.client.query(copy).await?;
+            let jobs = self
+                .client
+                .jobs()
+                .list_jobs(v1::ListJobsRequest::default())
+                .await
+                .expect("the jobs are listed")
+                .into_inner()
+                .jobs;
+            let newest = jobs.into_iter().find(|job| job.kind == "copy").expect("the COPY has a job");
+            let rows = newest.notes.into_iter().map(|note| vec![note]).collect();
             return Ok(DBOutput::Rows { types: vec![DefaultColumnType::Text], rows });
         }
         if let Some(transfer) = transfer::of_statement(sql) {

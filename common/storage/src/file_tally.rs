@@ -10,7 +10,10 @@ pub const SKIPPED_PARTIAL: &str =
     "skipped, although only partially loaded before (copy_history shows the errors)";
 /// The note for skipped files whose content has changed since they were loaded.
 pub const SKIPPED_CHANGED: &str =
-    "skipped, although changed since the last load (COPY with FORCE = TRUE adds all rows again)";
+    "skipped, although changed since the last load (ON_CHANGE = REPLACE replaces the old rows)";
+/// The note for skipped files whose load was reverted.
+pub const SKIPPED_REVERTED: &str =
+    "skipped because this version was reverted (REVERT FILE … FORGET lets it load again)";
 
 /// A file count and the paths of the first few files.
 #[derive(Debug, Default)]

@@ -42,7 +42,7 @@ pub use data_files::DataFiles;
 use egress::EgressPolicy;
 pub use failure::MISSING_BUCKET_HINT;
 use failure::StoreLabel;
-pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use fs::FsBackend;
 pub use fs::protected::protect_local_path;
 use futures::stream::BoxStream;

@@ -67,3 +67,33 @@ pub struct FileEntry {
     /// The version listed.
     pub version: FileVersion,
 }
+
+/// ON_CHANGE: what a COPY does with a file whose content has changed since it was loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnChange {
+    Skip,
+    /// Loads it, and removes the rows of its earlier versions in the same commit.
+    Replace,
+    /// Loads it, and keeps the rows of its earlier versions.
+    Append,
+    Error,
+}
+
+impl OnChange {
+    pub const ALL: [Self; 4] = [Self::Skip, Self::Replace, Self::Append, Self::Error];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Skip => "skip",
+            Self::Replace => "replace",
+            Self::Append => "append",
+            Self::Error => "error",
+        }
+    }
+
+    /// Whether a changed file is loaded.
+    pub fn loads(self) -> bool {
+        matches!(self, Self::Replace | Self::Append)
+    }
+}

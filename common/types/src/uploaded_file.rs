@@ -38,6 +38,14 @@ pub fn upload_path(local_path: &str, sha256: &[u8]) -> String {
     format!("{}{content}.{}", upload_prefix(local_path), &name[cut..])
 }
 
+/// Splits the path of an upload into its [`upload_prefix`] and the local file's name. Returns `None` for any other path.
+pub fn split_upload_path(path: &str) -> Option<(&str, &str)> {
+    let last = path.strip_prefix(UPLOAD_FOLDER)?.rsplit('/').next()?;
+    let (of_path, rest) = last.split_once('.')?;
+    let (of_content, name) = rest.split_once('.')?;
+    (of_path.len() == 16 && of_content.len() == 32).then(|| (&path[..path.len() - rest.len()], name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use crate::ast::{
-    CATALOG, CatalogStatement, FunctionArg, Granted, GrantedOn, GrantsFilter, InsertSource, OWN_CATALOG,
-    ObjectRef, RelationRef, RelationTarget, Statement, StreamStart,
+    CATALOG, CatalogStatement, CopyOptions, FunctionArg, Granted, GrantedOn, GrantsFilter, InsertSource,
+    OWN_CATALOG, ObjectRef, RelationRef, RelationTarget, Statement, StreamStart,
 };
 
 /// No stored name contains it.
@@ -96,6 +96,10 @@ impl Resolver<'_> {
         }
     }
 
+    fn copy_options(&mut self, options: &mut CopyOptions) {
+        options.rejects.iter_mut().for_each(|name| self.object(name));
+    }
+
     fn granted(&mut self, on: &mut GrantedOn) {
         match on {
             GrantedOn::Database(Some(name)) => self.database(name),
@@ -123,6 +127,7 @@ impl Resolver<'_> {
             S::DropTable { table, .. }
             | S::OptimizeTable { table, .. }
             | S::TruncateTable { table }
+            | S::Verify { table, .. }
             | S::DescTable { table }
             | S::ShowColumns { table, .. }
             | S::ShowCreateTable { table }
@@ -152,7 +157,15 @@ impl Resolver<'_> {
                     self.object(other);
                 }
             }
-            S::CopyIntoTable(copy) | S::ExplainCopy { copy, .. } => self.object(&mut copy.table),
+            S::CopyIntoTable(copy) | S::ExplainCopy { copy, .. } => {
+                self.object(&mut copy.table);
+                self.copy_options(&mut copy.options);
+            }
+            S::CreateStage(create) => self.copy_options(&mut create.copy_options),
+            S::AlterStage(alter) => {
+                alter.copy_options.iter_mut().for_each(|options| self.copy_options(options))
+            }
+            S::Revert(revert) => self.object(&mut revert.table),
             S::Unload(unload) => self.relations(&mut unload.query.relations),
             S::Insert(insert) => {
                 self.object(&mut insert.table);
@@ -192,12 +205,10 @@ impl Resolver<'_> {
             | S::DropConnection { .. }
             | S::DescConnection { .. }
             | S::ShowConnections { .. }
-            | S::CreateStage(_)
             | S::DropStage { .. }
             | S::DescStage { .. }
             | S::ShowCreateStage { .. }
             | S::ShowStages { .. }
-            | S::AlterStage(_)
             | S::CreateFileFormat { .. }
             | S::DropFileFormat { .. }
             | S::ShowFileFormats { .. }

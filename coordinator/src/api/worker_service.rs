@@ -13,9 +13,10 @@ use stevedore_proto::v1::worker_service_server::WorkerService;
 use stevedore_proto::v1::{coordinator_message, worker_message};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
+use stevedore_state::ledger::{Checksums, LedgerChange};
 use stevedore_state::worker_groups::worker_group;
 use stevedore_status::{error_info, error_of, status_of};
-use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
@@ -30,6 +31,7 @@ use crate::cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use crate::config::Scheduling;
 use crate::jobs::progress::ProgressBoard;
 use crate::jobs::scheduler::job_driver::Driver;
+use crate::jobs::scheduler::removal::incomplete_replacement;
 use crate::security::flight_tokens::FlightTokens;
 
 /// The maximum number of messages queued for a worker.
@@ -266,6 +268,15 @@ impl WorkerSessions {
             rows_deleted: totals.rows_deleted,
             removed_files: totals.removed_files,
         });
+        let job = attempt.slice.job;
+        let incomplete =
+            chunk.files.iter().filter(|file| file.is_incomplete).map(|file| FileIndex(file.file)).collect();
+        if let Some(error) = incomplete_replacement(&self.replica, job, incomplete).await? {
+            self.replica
+                .propose(Command::FailSlice { attempt, error: error.clone(), permanent: true, file: None })
+                .await?;
+            return Err(Error::conflict(error.message()));
+        }
         let command = Command::StageReport {
             attempt,
             sequence: chunk.sequence,
@@ -275,7 +286,23 @@ impl WorkerSessions {
             last: chunk.last,
             totals,
         };
-        self.replica.propose_for(command).await.map(|ReportStaged| ())
+        // Proposed in this order, so that the job cannot commit first, and together, so that they share a write to the log.
+        let ((), staged) =
+            futures::join!(self.record_checksums(job, &chunk.files), self.replica.propose_for(command));
+        staged.map(|ReportStaged| ())
+    }
+
+    /// Losing checksums only means that a new ETag counts as a change.
+    async fn record_checksums(&self, job: JobId, files: &[v1::FileReport]) {
+        let loaded = files.iter().filter(|file| file.outcome() == v1::FileOutcome::Loaded);
+        let checksums: Checksums = loaded.filter_map(|file| Some((file.file, file.checksum?))).collect();
+        if checksums.is_empty() || !self.replica.level().is_ok_and(|level| level >= 2) {
+            return;
+        }
+        let change = LedgerChange::RecordChecksums(checksums);
+        if let Err(error) = self.replica.propose(Command::ChangeLedger { job, change }).await {
+            tracing::debug!(%job, %error, "checksums were not recorded");
+        }
     }
 
     async fn failed(self, failed: v1::SliceFailed) {

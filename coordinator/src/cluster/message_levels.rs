@@ -114,8 +114,11 @@ fn of_copy(copy: &CopySource) -> u32 {
         lossless,
         // Older workers skip such a file, as they always have.
         takes_all: _,
+        rejects,
+        needs_checksums,
     } = copy;
-    u32::from(*lossless).max(highest(scan.iter().map(of_scan)))
+    let of_options = if rejects.is_some() || *needs_checksums { 2 } else { u32::from(*lossless) };
+    of_options.max(highest(scan.iter().map(of_scan)))
 }
 
 fn of_relation(relation: &Relation) -> u32 {
@@ -132,7 +135,7 @@ fn of_relation(relation: &Relation) -> u32 {
             };
             question.max(highest(scan.iter().map(of_scan)))
         }
-        Some(Target::Table(table)) if !table.metadata_json.is_empty() => 2,
+        Some(Target::Table(table)) if !table.metadata_json.is_empty() || !table.loads.is_empty() => 2,
         Some(Target::Table(table)) => highest(table.warehouse.iter().map(of_warehouse)),
         Some(Target::Stream(stream)) => highest(stream.warehouse.iter().map(of_warehouse)),
         Some(Target::Rows(_)) | None => 0,

@@ -16,6 +16,14 @@ pub(crate) fn propagate_panic<T>(joined: Result<T, JoinError>) -> Option<T> {
     }
 }
 
+/// Runs work that may take milliseconds or more off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> stevedore_types::Result<T> {
+    propagate_panic(tokio::task::spawn_blocking(work).await)
+        .ok_or_else(|| stevedore_types::Error::unavailable("the coordinator is shutting down"))
+}
+
 /// Watches tasks that nothing joins.
 #[derive(Default)]
 pub(crate) struct Supervisor {

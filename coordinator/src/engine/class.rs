@@ -6,10 +6,10 @@ use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, St
 
 use super::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
-    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, ROLES, SETTINGS,
+    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REVERT, ROLES, SETTINGS,
     SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS,
-    STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VIEWS, WAREHOUSES, grant_columns, mutation_columns,
-    unload_columns,
+    STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VIEWS, WAREHOUSES, grant_columns,
+    mutation_columns, unload_columns,
 };
 use crate::engine::results::Columns;
 
@@ -107,6 +107,9 @@ impl<'a> Class<'a> {
             }
             Statement::CopyIntoTable(_) => job(ResultKind::RowsAndChanges(COPY_INTO), Joins::WithTables),
             Statement::ExplainCopy { .. } => listing(EXPLAIN_COPY),
+            Statement::Verify { .. } => listing(VERIFY),
+            Statement::Revert(revert) if revert.dry_run => listing(REVERT),
+            Statement::Revert(_) => job(ResultKind::RowsAndChanges(REVERT), Joins::Never),
             Statement::Insert(_) => job(ResultKind::Counts(INSERT), Joins::WithTables),
             Statement::Mutation(mutation) => {
                 job(ResultKind::Counts(mutation_columns(mutation)), Joins::WithTables)

@@ -28,6 +28,8 @@ impl Engine {
             Statement::Unload(unload) => self.copy_into_location(handle, &unload).await,
             Statement::Insert(insert) => self.insert(handle, &insert).await,
             Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
+            Statement::Revert(revert) => self.revert(handle, &revert).await,
+            Statement::Verify { table, files } => self.verify(handle, &table, &files).await,
             Statement::Transaction(control) => self.control_transaction(handle, control).await,
 
             // Running work.

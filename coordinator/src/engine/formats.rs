@@ -58,10 +58,14 @@ impl Engine {
     /// Rejects options that some coordinator does not support yet, because it would ignore them.
     pub(super) fn require_known_options(&self, options: &CopyOptions) -> Result<()> {
         let new = [
-            ("LOSSLESS", options.lossless()),
-            ("HIVE_PARTITIONING", options.hive_partitioning == Some(true)),
+            ("LOSSLESS", 1, options.lossless()),
+            ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
+            ("ON_CHANGE", 2, options.on_change.is_some()),
+            ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
         ];
-        new.iter().filter(|(_, is_set)| *is_set).try_for_each(|(name, _)| self.replica.require_level(1, name))
+        new.iter()
+            .filter(|(.., is_set)| *is_set)
+            .try_for_each(|(name, level, _)| self.replica.require_level(*level, name))
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::was_sent;
-use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, LoadOptions};
 use stevedore_state::result::CommandResult;
 use stevedore_types::ids::{JobId, derived_id};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -67,8 +67,21 @@ pub(super) fn job_of_run(handle: Uuid, run: u32) -> JobId {
 
 impl Engine {
     pub(super) async fn create_job(&self, job: JobId, spec: JobSpec) -> Result<SubmittedJob> {
-        let command = match spec.kind {
-            JobKind::Insert | JobKind::CreateTableAs => Command::CreateQueryJob { job, spec },
+        self.create_job_with(job, spec, None).await
+    }
+
+    /// `options` are those of a COPY.
+    pub(super) async fn create_job_with(
+        &self,
+        job: JobId,
+        spec: JobSpec,
+        options: Option<LoadOptions>,
+    ) -> Result<SubmittedJob> {
+        let command = match (spec.kind, options) {
+            (_, Some(options)) if self.replica.level()? >= 2 => {
+                Command::CreateLoadJob { job, spec, options: Box::new(options) }
+            }
+            (JobKind::Insert | JobKind::CreateTableAs, _) => Command::CreateQueryJob { job, spec },
             _ => Command::CreateJob { job, spec },
         };
         let JobCreated { job, existing } = self.replica.propose_for(command).await?;

@@ -1,9 +1,11 @@
 //! Collects rows into batches up to a limit, so that no result can exhaust a coordinator's memory.
 
 use arrow::array::RecordBatch;
+use futures::StreamExt;
 use stevedore_types::Result;
 
-use crate::engine::results::{Columns, Value, batch_of};
+use super::core::Execution;
+use crate::engine::results::{Columns, Value, batch_of, schema_of};
 
 /// Limits on the rows that one statement may read and on their text in bytes. The result is sent in one message.
 pub(super) const MAX_ROWS: usize = 100_000;
@@ -46,5 +48,16 @@ impl RowBuffer {
             self.batches.push(batch_of(self.columns, &self.rows)?);
         }
         Ok(self.batches)
+    }
+}
+
+impl Execution {
+    /// A result that is too large for one message. Batches are built as the client reads them.
+    pub(super) fn streamed(
+        columns: Columns,
+        rows: impl Iterator<Item = Vec<Value>> + Send + 'static,
+    ) -> Self {
+        let batches = futures::stream::iter(rows).chunks(PAGE).map(move |rows| batch_of(columns, &rows));
+        Self { schema: schema_of(columns), batches: batches.boxed(), affected: None, session_change: None }
     }
 }

@@ -88,8 +88,14 @@ impl Engine {
             return Ok(SubmittedJob { job: JobId(handle.id), existing: true });
         }
         let (statement, handle) = &self.parsed(handle, entry).await?;
+        let mut load_options = None;
         let mut spec = match statement {
-            Statement::CopyIntoTable(copy) => self.bind_copy(handle, copy).await?,
+            Statement::CopyIntoTable(copy) => {
+                let (spec, options) = self.bind_copy(handle, copy).await?;
+                load_options = Some(options);
+                spec
+            }
+            Statement::Revert(revert) => self.bind_revert(handle, revert).await?,
             Statement::Insert(insert) => self.bind_insert(handle, insert).await?,
             Statement::Mutation(mutation) => self.bind_mutation(handle, JobId(handle.id), mutation).await?,
             Statement::Unload(unload) => self.bind_unload(handle, unload).await?,
@@ -100,7 +106,7 @@ impl Engine {
                 return Err(other.unsupported().unwrap_or_else(|| {
                     Error::invalid(format!("{} does not run as a job", other.name()))
                         .hint(
-                            "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO and CREATE TABLE AS; run others \
+                            "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO, REVERT and CREATE TABLE AS; run others \
                              through Flight SQL",
                         )
                 }));
@@ -108,7 +114,7 @@ impl Engine {
         };
         spec.idempotency_key = key;
         spec.request = request;
-        self.create_job(JobId(handle.id), spec).await
+        self.create_job_with(JobId(handle.id), spec, load_options).await
     }
 }
 

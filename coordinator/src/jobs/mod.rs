@@ -1,6 +1,7 @@
 //! Planning and scheduling of jobs, and scheduled tasks.
 
 pub mod cron;
+pub(crate) mod loads;
 pub mod planner;
 pub mod progress;
 pub mod schedule;

@@ -18,6 +18,8 @@ use crate::context::Context;
 /// How long a holder may keep others waiting, unless its job is changing rows.
 pub(crate) const HOLD_TIME: Duration = Duration::from_secs(5);
 const MAX_HOLD_TIME: Duration = Duration::from_secs(60);
+/// How often a statement that waits for a table checks what it is waiting for.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Held until it is dropped.
 #[must_use]
@@ -40,6 +42,16 @@ pub(crate) async fn for_leader(context: &Context, table: TableId) -> TableLock {
 /// Acquires the lock for reading rows and replacing their files. Loads can still commit in the meantime.
 pub(crate) async fn to_change_rows(context: &Context, table: TableId) -> TableLock {
     take(context, table, TurnPurpose::ChangeRows, HOLD_TIME).await
+}
+
+/// Like [`to_change_rows`], and also waits for jobs that change rows without the lock: submitted ones, those that remove loads,
+/// and those whose coordinator or leader is gone.
+pub(crate) async fn after_row_changes(context: &Context, table: TableId) -> Result<TableLock> {
+    let lock = to_change_rows(context, table).await;
+    while let Some(job) = row_change(context, table).await? {
+        let _ = tokio::time::timeout(POLL_INTERVAL, context.replica.wait_for_job(job)).await;
+    }
+    Ok(lock)
 }
 
 async fn take(context: &Context, table: TableId, purpose: TurnPurpose, hold: Duration) -> TableLock {
@@ -81,8 +93,12 @@ pub(crate) async fn row_change(context: &Context, table: TableId) -> Result<Opti
     let view = context.replica.read().await?;
     let mut changes = Vec::new();
     for id in jobs::live_jobs_of_table(&*view, table)? {
-        let job = jobs::job(&*view, id)?;
-        changes.extend(job.filter(|job| job.kind.changes_rows() && job.transaction.is_none()));
+        if let Some(job) = jobs::job(&*view, id)?
+            && job.transaction.is_none()
+            && jobs::is_changing_rows(&*view, &job)?
+        {
+            changes.push(job);
+        }
     }
     drop(view);
     if changes.is_empty() {

@@ -15,6 +15,7 @@ use stevedore_sql::ast::{ConnectionRef, LocationRef};
 use stevedore_sql::connection::{ConnectionOptions, StorageType};
 use stevedore_state::accounts;
 use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
+use stevedore_state::ledger::FileNaming;
 use stevedore_state::level::feature_level;
 use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
@@ -189,6 +190,11 @@ impl ResolvedSource {
     /// The name that users see for a path of the store.
     pub fn name_of<'a>(&self, path: &'a str) -> &'a str {
         self.base.relative_name(path)
+    }
+
+    /// The rule of [`Self::name_of`], for the ledger.
+    pub(crate) fn naming(&self) -> FileNaming {
+        FileNaming { folder: self.base.folder_path().to_owned(), is_url: self.base.storage_type().is_http() }
     }
 
     /// Lists all files, in the store's order.

@@ -126,6 +126,10 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::SweepLedger { table, limit } => ledger::finalize::sweep(writes, *table, *limit),
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
+        Command::CreateLoadJob { job, spec, options } => {
+            jobs::load_options::create_load(writes, *job, spec, options)
+        }
+        Command::RemoveLoads { job, round, step } => jobs::removal::run(writes, *job, *round, step),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),
         Command::Catalog(command) => external_catalogs::run(writes, command),

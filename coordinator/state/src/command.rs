@@ -46,7 +46,7 @@ pub use crate::changes::{
     TableChangeKind, TableCommit, TableContents, WantedColumn,
 };
 use crate::external_catalogs::CatalogCommand;
-use crate::jobs::{FileReport, JobSpec, PurgeOutcome, SkippedFiles, SliceTotals};
+use crate::jobs::{FileReport, JobSpec, LoadOptions, PurgeOutcome, RemovalStep, SkippedFiles, SliceTotals};
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::sealing::SealingCommand;
@@ -377,6 +377,18 @@ pub enum Command {
         job: JobId,
         change: LedgerChange,
     },
+    /// [`Command::CreateJob`] for a COPY, from feature level 2 on.
+    CreateLoadJob {
+        job: JobId,
+        spec: JobSpec,
+        options: Box<LoadOptions>,
+    },
+    /// A step of a round in which a job removes earlier loads.
+    RemoveLoads {
+        job: JobId,
+        round: u32,
+        step: RemovalStep,
+    },
     View(ViewCommand),
     /// Changes by other engines, through the Iceberg REST catalog.
     External(ExternalCommand),
@@ -458,6 +470,8 @@ impl Command {
             Self::SweepLedger { .. } => "sweep_ledger",
             Self::TrimJobs { .. } => "trim_jobs",
             Self::ChangeLedger { .. } => "change_ledger",
+            Self::CreateLoadJob { .. } => "create_job",
+            Self::RemoveLoads { .. } => "remove_loads",
             Self::View(command) => command.change.name(),
             Self::External(command) => command.name(),
             Self::Catalog(command) => command.name(),

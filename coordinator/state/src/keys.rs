@@ -326,6 +326,23 @@ pub(crate) fn skipped_chunk(job: JobId, chunk: u32) -> Key {
 pub(crate) fn job_columns(job: JobId) -> Key {
     job_details(job).u8(b'c')
 }
+pub(crate) fn load_options(job: JobId) -> Key {
+    job_details(job).u8(b'O')
+}
+
+pub(crate) fn drops_sources(job: JobId) -> Key {
+    job_details(job).u8(b'U')
+}
+
+pub(crate) fn job_removal(job: JobId) -> Key {
+    job_details(job).u8(b'R')
+}
+
+/// The loads that one round of a job removes.
+pub(crate) fn removed_loads(job: JobId, round: u32) -> Key {
+    job_details(job).u8(b'L').u32(round)
+}
+
 pub(crate) fn slices(job: JobId) -> Key {
     job_details(job).u8(b's')
 }
@@ -394,6 +411,35 @@ pub(crate) fn rejections(table: TableId, generation: u64) -> Key {
 pub(crate) fn rejection(table: TableId, generation: u64, store: u32, path: &str) -> Key {
     rejections(table, generation).u32(store).text(path)
 }
+/// Superseded loads and failed attempts, by store, path and job.
+pub(crate) fn past_loads(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'h')
+}
+
+/// What became of loads, by job and file index.
+pub(crate) fn load_marks(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'm')
+}
+
+/// The round in which a job has committed its removal of loads.
+pub(crate) fn committed_removal(table: TableId, generation: u64, job: JobId) -> Key {
+    ledger_annex(table, generation).u8(b'x').job(job)
+}
+
+/// The commit number of the last job that may have dropped the sources of rows.
+pub(crate) fn sources_dropped(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'u')
+}
+
+pub(crate) fn load_details(table: TableId, generation: u64, job: JobId) -> Key {
+    ledger_annex(table, generation).u8(b'j').job(job)
+}
+
+/// The checksums of a job's files, in pages.
+pub(crate) fn checksums(table: TableId, generation: u64, job: JobId) -> Key {
+    ledger_annex(table, generation).u8(b'c').job(job)
+}
+
 /// Tables that have ledger entries of obsolete generations.
 pub(crate) fn sweepable_ledgers() -> Key {
     Key::new(b"Lw")

@@ -16,7 +16,9 @@ use crate::catalog::{self, Table, objects, tables, views};
 use crate::changes::{NewTable, TableContents};
 use crate::external_catalogs::{self, Link};
 use crate::jobs::{self, trim};
-use crate::ledger::{LedgerEntry, LoadedBy};
+use crate::ledger::{
+    Checksums, LoadDetails, LoadId, LoadOutcome, LoadedBy, PastLoad, Rejection, Removal, TableLedger,
+};
 use crate::streams::{self, Stream, StreamMove};
 use crate::tasks::command::RunEnd;
 use crate::tasks::{self};
@@ -294,7 +296,7 @@ pub fn forget_loads(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> 
     })
 }
 
-/// Records files as loaded. A later load of the same path replaces an earlier one.
+/// Records files as loaded. A later load of the same path supersedes an earlier one.
 ///
 /// # Errors
 /// Not found; storage.
@@ -315,15 +317,75 @@ pub(crate) fn put_loads(
     let table = require(writes.view(), load.table)?;
     let store = jobs::create::intern_store(writes, load.store)?;
     let commit_number = writes.count(|counters| next(&mut counters.commits))?;
-    for RestoredFile { path, file, version, rows, errors, purged } in files {
-        let loaded_on_ms = load.on_ms;
-        let loaded_by =
-            LoadedBy { job: load.job, file, version, rows, errors, loaded_on_ms, commit_number, purged };
-        // Any claims belong to jobs that have ended.
-        let entry = LedgerEntry { loaded_by: Some(loaded_by), claims: Vec::new() };
-        writes.put(keys::ledger_entry(table.id, table.ledger_generation, store, &path), &entry)?;
+    for file in files {
+        TableLedger::of(&table).add_load(writes, (store, &file.path), load.of_file(&file, commit_number))?;
     }
     Ok(())
+}
+
+impl RestoredLoad<'_> {
+    fn of_file(self, file: &RestoredFile, commit_number: u64) -> LoadedBy {
+        let RestoredFile { path: _, file, ref version, rows, errors, purged } = *file;
+        LoadedBy {
+            job: self.job,
+            file,
+            version: version.clone(),
+            rows,
+            errors,
+            loaded_on_ms: self.on_ms,
+            commit_number,
+            purged,
+        }
+    }
+}
+
+/// What a job's commit adds to the ledger besides its loaded files. Feature level 2.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LedgerUpdate {
+    Details(LoadDetails),
+    Checksums(Checksums),
+    /// A file of which no row was loaded, and why later loads may skip it.
+    Failed(RestoredFile, Option<Rejection>),
+    SourcesDropped,
+    Removed(Removal, Vec<LoadId>),
+}
+
+/// Replays an update by a job, whose files are in `store` if it has any.
+///
+/// # Errors
+/// Not found; storage.
+pub fn update_ledger(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    (job, store): (JobId, Option<&StoreIdentity>),
+    update: &LedgerUpdate,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        let ledger = TableLedger::of(&require(writes.view(), table)?);
+        match update {
+            LedgerUpdate::Details(details) => ledger.put_details(writes, job, details)?,
+            LedgerUpdate::Checksums(checksums) => ledger.put_checksums(writes, job, checksums)?,
+            LedgerUpdate::SourcesDropped => ledger.drop_sources(writes)?,
+            LedgerUpdate::Failed(file, rejection) => {
+                let store = store
+                    .ok_or_else(|| Error::bad_data(format!("the load record of job {job} names no store")))?;
+                let by = RestoredLoad { table, job, store, on_ms: now_ms }.of_file(file, 0);
+                let store = jobs::create::intern_store(writes, store)?;
+                if let Some(rejection) = rejection {
+                    writes.put(keys::rejection(table, ledger.generation, store, &file.path), rejection)?;
+                }
+                ledger.keep(writes, (store, &file.path), &PastLoad { by, outcome: LoadOutcome::Failed })?;
+            }
+            LedgerUpdate::Removed(removal, loads) => {
+                for load in loads {
+                    ledger.mark(writes, *load, |marks| marks.removal = Some(*removal))?;
+                }
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Replays a consumption, if the stream is still at the offset where it started.

@@ -145,6 +145,8 @@ pub enum ClaimOutcome {
     Empty,
     /// MAX_FILES files are already claimed.
     OverMaxFiles,
+    /// This version was loaded and reverted. Feature level 2.
+    Reverted,
 }
 
 /// The outcome of a CommitTable that was not refused.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use stevedore_types::file_identity::OnChange;
 
 use super::{AnalyzedTransform, FileFormatRef, LocationRef, ObjectRef};
 
@@ -36,6 +37,8 @@ pub enum ValidationMode {
     ReturnAllErrors,
     /// RETURN_n_ROWS: the first rows as they would be loaded, or the first error; RETURN_ROWS: all rows.
     ReturnRows(Option<u64>),
+    /// RETURN_REJECTS: like RETURN_ERRORS, with the columns of a rejects table except `job` and `time`.
+    ReturnRejects,
 }
 
 impl CopyInto {
@@ -82,6 +85,13 @@ pub struct CopyOptions {
     pub schema_evolution: Option<SchemaSample>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hive_partitioning: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_change: Option<OnChange>,
+    /// The table that receives rejected rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejects: Option<ObjectRef>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejects_limit: Option<u64>,
 }
 
 impl CopyOptions {
@@ -99,6 +109,9 @@ impl CopyOptions {
             lossless,
             schema_evolution,
             hive_partitioning,
+            on_change,
+            rejects,
+            rejects_limit,
         } = self;
         Self {
             on_error: on_error.or(fallback.on_error),
@@ -111,6 +124,9 @@ impl CopyOptions {
             lossless: lossless.or(fallback.lossless),
             schema_evolution: schema_evolution.or(fallback.schema_evolution),
             hive_partitioning: hive_partitioning.or(fallback.hive_partitioning),
+            on_change: on_change.or(fallback.on_change),
+            rejects: rejects.as_ref().or(fallback.rejects.as_ref()).cloned(),
+            rejects_limit: rejects_limit.or(fallback.rejects_limit),
         }
     }
 
@@ -159,6 +175,11 @@ impl CopyOptions {
         self.hive_partitioning.unwrap_or(true)
     }
 
+    /// The number of rejected rows to keep for each file. Defaults to 100,000.
+    pub fn rejects_limit(&self) -> u64 {
+        self.rejects_limit.unwrap_or(100_000)
+    }
+
     /// The options that are set, as `NAME = value` in a fixed order, for `DESC STAGE`.
     pub fn to_pairs(&self) -> Vec<(&'static str, String)> {
         let mut pairs = Vec::new();
@@ -173,6 +194,9 @@ impl CopyOptions {
         push("LOSSLESS", self.lossless.map(|v| v.to_string()));
         push("SCHEMA_EVOLUTION", self.schema_evolution.map(|v| v.to_string()));
         push("HIVE_PARTITIONING", self.hive_partitioning.map(|v| v.to_string()));
+        push("ON_CHANGE", self.on_change.map(|v| v.as_str().to_owned()));
+        push("REJECTS", self.rejects.as_ref().map(crate::catalog_names::quoted));
+        push("REJECTS_LIMIT", self.rejects_limit.map(|v| v.to_string()));
         pairs
     }
 }

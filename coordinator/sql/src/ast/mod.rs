@@ -10,6 +10,7 @@ mod copy;
 mod location;
 mod mutation;
 mod query;
+mod revert;
 mod stage;
 mod stream;
 mod table;
@@ -30,6 +31,7 @@ pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
+pub use revert::{OnUpdated, Revert, RevertOptions, RevertTarget};
 use serde::{Deserialize, Serialize};
 pub use stage::{AlterConnection, AlterStage, CreateStage, GetFiles, ListFiles, PresignFile, PutFiles};
 use stevedore_types::file_format::FileFormat;
@@ -284,6 +286,12 @@ pub enum Statement {
     Insert(Box<Insert>),
     /// DELETE, UPDATE, MERGE INTO.
     Mutation(Box<Mutation>),
+    Revert(Box<Revert>),
+    /// Compares the files at a location with the ledger and the rows of a table.
+    Verify {
+        table: ObjectRef,
+        files: ListFiles,
+    },
     Query(Box<AnalyzedQuery>),
     Explain {
         query: Box<AnalyzedQuery>,
@@ -488,6 +496,8 @@ impl Statement {
             Self::CreateTable(_) => "CREATE TABLE",
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } => "OPTIMIZE TABLE",
+            Self::Revert(_) => "REVERT",
+            Self::Verify { .. } => "VERIFY",
             Self::TruncateTable { .. } => "TRUNCATE TABLE",
             Self::DescTable { .. } => "DESC TABLE",
             Self::ShowTables { .. } => "SHOW TABLES",

@@ -141,7 +141,7 @@ pub struct AnalyzedTransform {
     pub relation: String,
     /// The location that the relation reads.
     pub location: LocationRef,
-    /// The expressions; `None` means `*`.
+    /// The expressions, of which one may be `*`; `None` means `*` alone.
     pub items: Option<Vec<TransformItem>>,
     /// The condition, rendered, if there is one.
     pub filter: Option<String>,
@@ -154,9 +154,18 @@ pub struct AnalyzedTransform {
 }
 
 impl AnalyzedTransform {
-    /// The number of expressions; `None` means `*`.
+    /// The number of expressions; `None` if one of them is `*`.
     pub fn expression_count(&self) -> Option<usize> {
-        self.items.as_ref().map(Vec::len)
+        self.items.as_ref().filter(|items| !items.iter().any(TransformItem::is_star)).map(Vec::len)
+    }
+
+    /// The item that supplies the target column at the 0-based `position`, if the target has `columns` columns.
+    pub fn item_for(&self, position: usize, columns: usize) -> Option<&TransformItem> {
+        let items = self.items.as_ref()?;
+        items.get(match items.iter().position(TransformItem::is_star) {
+            Some(star) if position > star => (items.len() + position).saturating_sub(columns).max(star),
+            _ => position,
+        })
     }
 }
 
@@ -171,6 +180,13 @@ pub struct TransformItem {
     pub sql: String,
     /// The alias as written, if any.
     pub alias: Option<String>,
+}
+
+impl TransformItem {
+    /// Whether this is `*` or `alias.*`.
+    pub fn is_star(&self) -> bool {
+        self.sql.ends_with('*')
+    }
 }
 
 /// A column of a stage relation.

@@ -169,7 +169,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `RETURN_ERRORS`, `RETURN_ALL_ERRORS`, `RETURN_ROWS` or `RETURN_n_ROWS`.
+    /// `RETURN_ERRORS`, `RETURN_ALL_ERRORS`, `RETURN_REJECTS`, `RETURN_ROWS` or `RETURN_n_ROWS`.
     fn validation_mode(&mut self) -> Result<ValidationMode> {
         let token = self.peek();
         let (value, _) = self.option_value()?;
@@ -182,6 +182,7 @@ impl<'a> Parser<'a> {
         let mode = match upper.as_str() {
             "RETURN_ERRORS" => Some(ValidationMode::ReturnErrors),
             "RETURN_ALL_ERRORS" => Some(ValidationMode::ReturnAllErrors),
+            "RETURN_REJECTS" => Some(ValidationMode::ReturnRejects),
             "RETURN_ROWS" => Some(ValidationMode::ReturnRows(None)),
             other => other
                 .strip_prefix("RETURN_")
@@ -192,7 +193,7 @@ impl<'a> Parser<'a> {
         mode.ok_or_else(|| {
             let error = Error::invalid(format!(
                 "option VALIDATION_MODE is '{text}'; allowed: RETURN_ERRORS, RETURN_ALL_ERRORS, RETURN_ROWS, \
-                 RETURN_n_ROWS with n at least 1"
+                 RETURN_n_ROWS with n at least 1, RETURN_REJECTS"
             ));
             self.at_token(error, token)
         })

@@ -10,6 +10,7 @@ mod copy;
 mod insert;
 mod kill;
 mod mutation;
+mod revert;
 mod session;
 mod show;
 mod stage;
@@ -107,6 +108,8 @@ impl Parser<'_> {
             "UPDATE" => self.update(),
             "MERGE" => self.merge(),
             "COPY" => self.copy(),
+            "REVERT" => self.revert(),
+            "VERIFY" => self.verify(),
             "LIST" | "LS" => {
                 self.pos += 1;
                 Ok(Statement::List(self.list_files("LIST")?))

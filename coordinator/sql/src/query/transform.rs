@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     CastKind, DataType, Distinct, Expr, Function, GroupByExpr, Ident, ObjectNamePart, Query, Select,
-    SelectItem, SetExpr, SetOperator, TableFactor, Visitor,
+    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, TableFactor, Visitor,
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -258,6 +258,36 @@ fn check_select(select: &Select) -> Result<()> {
     refusals.found.map_or(Ok(()), Err)
 }
 
+/// Returns whether the select list has a `*`. `alias` is the location's, in lower case.
+fn check_star(select: &Select, alias: Option<&str>) -> Result<bool> {
+    let mut stars = select.projection.iter().filter_map(|item| match item {
+        SelectItem::Wildcard(options) => Some((None, options)),
+        SelectItem::QualifiedWildcard(qualifier, options) => Some((Some(qualifier), options)),
+        _ => None,
+    });
+    let Some((qualifier, options)) = stars.next() else { return Ok(false) };
+    if stars.next().is_some() {
+        return Err(transform_error("more than one '*'"));
+    }
+    if options.opt_exclude.is_some()
+        || options.opt_except.is_some()
+        || options.opt_replace.is_some()
+        || options.opt_rename.is_some()
+        || options.opt_ilike.is_some()
+    {
+        return Err(transform_error("'*' with EXCLUDE, REPLACE or RENAME"));
+    }
+    let is_alias = |name: &[ObjectNamePart]| match name {
+        [ObjectNamePart::Identifier(name)] => alias == Some(&name.value.to_lowercase()),
+        _ => false,
+    };
+    match qualifier {
+        None => Ok(true),
+        Some(SelectItemQualifiedWildcardKind::ObjectName(name)) if is_alias(&name.0) => Ok(true),
+        Some(star) => Err(Error::invalid(format!("'{star}' does not name the alias of the location"))),
+    }
+}
+
 /// Analyses the query inside the parentheses of COPY INTO. Also returns the options given with its location.
 pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(AnalyzedTransform, StageSource)> {
     if !tokens
@@ -276,36 +306,21 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
         Some(TableFactor::Table { alias, .. }) => alias.as_ref().map(|alias| alias.name.value.to_lowercase()),
         _ => None,
     };
-    let wildcards = select
-        .projection
-        .iter()
-        .filter(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)))
-        .count();
-    if wildcards > 0 && select.projection.len() > 1 {
-        return Err(at_start(transform_error("'*' combined with other expressions"), tokens));
-    }
+    let has_star = check_star(select, alias.as_deref()).map_err(|e| at_start(e, tokens))?;
     let mut pieces: Vec<(Option<ColumnRef>, Option<SqlType>, Option<String>)> = Vec::new();
-    if wildcards == 0 {
-        for (i, item) in select.projection.iter_mut().enumerate() {
-            let (expr, written) = match item {
-                SelectItem::UnnamedExpr(expr) => (expr.clone(), None),
-                SelectItem::ExprWithAlias { expr, alias } => (expr.clone(), Some(alias.value.clone())),
-                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => continue,
-            };
-            let (source, cast) = simple_piece(&expr, alias.as_deref(), &prepared.types);
-            pieces.push((source, cast, written));
-            // Name the outputs by position, because two expressions may be identical.
-            *item = SelectItem::ExprWithAlias { expr, alias: quoted(&format!("__col_{i}")) };
-        }
-    } else if let Some(SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options)) =
-        select.projection.first()
-        && (options.opt_exclude.is_some()
-            || options.opt_except.is_some()
-            || options.opt_replace.is_some()
-            || options.opt_rename.is_some()
-            || options.opt_ilike.is_some())
-    {
-        return Err(at_start(transform_error("'*' with EXCLUDE, REPLACE or RENAME"), tokens));
+    for (i, item) in select.projection.iter_mut().enumerate() {
+        let (expr, written) = match item {
+            SelectItem::UnnamedExpr(expr) => (expr.clone(), None),
+            SelectItem::ExprWithAlias { expr, alias } => (expr.clone(), Some(alias.value.clone())),
+            SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {
+                pieces.push((None, None, None));
+                continue;
+            }
+        };
+        let (source, cast) = simple_piece(&expr, alias.as_deref(), &prepared.types);
+        pieces.push((source, cast, written));
+        // Name the outputs by position, because two expressions may be identical.
+        *item = SelectItem::ExprWithAlias { expr, alias: quoted(&format!("__col_{i}")) };
     }
     let parameters = prepared.parameters;
     let (query, mut rewriter) = rewrite(query, prepared)?;
@@ -319,7 +334,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
     let SetExpr::Select(select) = query.body.as_ref() else {
         return Err(Error::internal("a transform is not a SELECT"));
     };
-    let items = (wildcards == 0).then(|| {
+    let items = (!has_star || pieces.len() > 1).then(|| {
         pieces
             .into_iter()
             .zip(&select.projection)

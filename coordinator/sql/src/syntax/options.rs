@@ -2,6 +2,7 @@
 //! options.
 
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
@@ -22,7 +23,8 @@ const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 
 /// The names of the options of COPY INTO a table.
 const COPY_OPTIONS: &str = "ON_ERROR, FORCE, PURGE, MAX_FILES, RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, \
-                            DISABLE_VARIANT_CHECK, LOSSLESS, SCHEMA_EVOLUTION, HIVE_PARTITIONING";
+                            DISABLE_VARIANT_CHECK, LOSSLESS, SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, \
+                            REJECTS, REJECTS_LIMIT";
 
 /// One `NAME = value`.
 #[derive(Debug)]
@@ -392,12 +394,18 @@ impl<'a> Parser<'a> {
                 return self.once(&mut options.schema_evolution, sample, name, token);
             }
             "ON_CHANGE" => {
-                return unsupported(Error::not_supported_yet(format!("the option {name} of COPY INTO")));
+                let mode = self.choice(name, &OnChange::ALL.map(|mode| (mode.as_str(), mode)))?;
+                return self.once(&mut options.on_change, mode, name, token);
+            }
+            "REJECTS" => {
+                let table = self.object_ref("the name of a table")?;
+                return self.once(&mut options.rejects, table, name, token);
             }
             "ON_ERROR"
             | "FORCE"
             | "PURGE"
             | "MAX_FILES"
+            | "REJECTS_LIMIT"
             | "RETURN_FAILED_ONLY"
             | "COLUMN_MATCH_MODE"
             | "DISABLE_VARIANT_CHECK"
@@ -434,6 +442,10 @@ impl<'a> Parser<'a> {
                 self.once(&mut options.hive_partitioning, value.as_bool(name).map_err(wrong)?, name, token)
             }
             "LOSSLESS" => self.once(&mut options.lossless, value.as_bool(name).map_err(wrong)?, name, token),
+            "REJECTS_LIMIT" => match value.as_u64(name).map_err(wrong)? {
+                0 => Err(wrong(Error::invalid("option REJECTS_LIMIT must be at least 1"))),
+                limit => self.once(&mut options.rejects_limit, limit, name, token),
+            },
             "MAX_FILES" => {
                 let n = value.as_u64(name).map_err(wrong)?;
                 if n == 0 || n > MAX_MAX_FILES {
@@ -513,6 +525,18 @@ impl<'a> Parser<'a> {
         }
         self.expect_sym(")")?;
         Ok(options)
+    }
+
+    /// Parses the value of an option that is one of several words.
+    pub(crate) fn choice<T: Copy>(&mut self, option: &str, choices: &[(&str, T)]) -> Result<T> {
+        let token = self.peek();
+        let (value, _) = self.option_value()?;
+        let text = value.as_text(option).map_err(|error| self.at_token(error, token))?;
+        let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
+        chosen.map(|(_, value)| *value).ok_or_else(|| {
+            let allowed = choices.iter().map(|(word, _)| word.to_uppercase()).collect::<Vec<_>>().join(", ");
+            self.at_token(Error::invalid(format!("option {option} is '{text}'; allowed: {allowed}")), token)
+        })
     }
 }
 

@@ -299,6 +299,9 @@ fn a_transform_gives_its_pieces() {
     assert_eq!(items[2].sql, "upper(\"name\")");
     assert_eq!(items[3].source, Some(ColumnRef::Name("ts".into())));
     assert_eq!((&items[5].source, &items[5].cast), (&None, &None));
+    let mixed = transform("COPY INTO t FROM (SELECT 1, *, 2 FROM @s)");
+    assert_eq!(mixed.expression_count(), None);
+    assert_eq!([0, 1, 2, 3].map(|column| &mixed.item_for(column, 4).unwrap().sql), ["1", "*", "*", "2"]);
     let all = transform("COPY INTO t FROM (SELECT * FROM @s)");
     assert_eq!((all.sql.as_str(), all.items), (r#"SELECT * FROM "__rel_0""#, None));
 }
@@ -331,7 +334,7 @@ fn a_transform_refuses_by_name() {
         ("WITH x AS (SELECT 1) SELECT a FROM @s", "WITH"),
         ("SELECT a FROM t", "'t' is the name of a table"),
         ("SELECT 1", "reads no location"),
-        ("SELECT *, a FROM @s", "'*' combined with other expressions"),
+        ("SELECT *, a, * FROM @s", "more than one '*'"),
         ("SELECT a FROM range(1, 2)", "the table function range"),
         ("VALUES (1)", "VALUES"),
     ] {

@@ -151,6 +151,17 @@ pub(super) fn replay(
                     record(&job, &mut files)?;
                     job = Some((id, store, on_ms));
                 }
+                Line::Ledger(update) => {
+                    if let Some((id, store, _)) = &job {
+                        seed.write(&restore::update_ledger(
+                            &seed.view(),
+                            now_ms,
+                            table,
+                            (*id, store.as_ref()),
+                            &update,
+                        )?)?;
+                    }
+                }
                 Line::Stream(moved) => moves.push(moved),
                 Line::File(file) => {
                     let is_new = job.as_ref().is_some_and(|(_, _, on_ms)| *on_ms >= backup_ms);

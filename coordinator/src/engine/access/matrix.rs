@@ -73,6 +73,9 @@ const EXAMPLES: &[&str] = &[
     "ALTER TABLE t MODIFY COLUMN a BIGINT",
     "ALTER TABLE t SET OPTIONS (AUTO_OPTIMIZE = FALSE)",
     "OPTIMIZE TABLE t COMPACT",
+    "REVERT FILE 'a.csv' IN t",
+    "VERIFY t FROM @s",
+    "COPY INTO t FROM @s ON_CHANGE = REPLACE",
     "DESC TABLE t",
     "SHOW COLUMNS FROM t",
     "SHOW CREATE TABLE t",
@@ -269,6 +272,8 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterConnection(_) => 93,
         Statement::RegisterTable { .. } => 94,
         Statement::Catalog(_) => 95,
+        Statement::Revert(_) => 96,
+        Statement::Verify { .. } => 97,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -527,7 +532,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 96, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 98, "a statement with a new number has no example");
 }
 
 #[test]

@@ -62,7 +62,11 @@ fn runs_on_workers(statement: &Statement) -> bool {
         || asks
         || matches!(
             statement,
-            Statement::SetVariables { .. } | Statement::ExplainCopy { .. } | Statement::CreateView(_)
+            Statement::SetVariables { .. }
+                | Statement::ExplainCopy { .. }
+                | Statement::Revert(_)
+                | Statement::Verify { .. }
+                | Statement::CreateView(_)
         )
 }
 
@@ -381,7 +385,7 @@ impl Engine {
                 Statement::CreateView(_) => "view",
                 _ => "table",
             };
-            touched::touch_named(entry, &statement);
+            touched::touch_named(entry, handle, &statement);
             touched::touch(entry, (&*Seen::by(&rights), handle), &needs, made);
         }
         external::check_supported(&*Seen::by(&rights), handle, &statement, &needs)?;

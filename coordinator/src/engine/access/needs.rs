@@ -8,6 +8,7 @@ use stevedore_sql::ast::{
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::Grantee;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::privilege::Privilege;
 
 use crate::engine::names::{grantee_of, location_of};
@@ -80,6 +81,11 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.mutation(mutation);
         }
         Statement::CopyIntoTable(copy) | Statement::ExplainCopy { copy, problems: _ } => needs.copy(copy),
+        Statement::Revert(revert) => needs.relation(P::Delete, &revert.table),
+        Statement::Verify { table, files } => {
+            needs.relation(P::Select, table);
+            needs.files(&files.location, P::Read);
+        }
         Statement::Unload(unload) => {
             needs.files(&unload.location, P::Write);
             needs.query(&unload.query);
@@ -471,6 +477,9 @@ impl Needs {
     fn copy(&mut self, copy: &CopyInto) {
         self.relation(Privilege::Insert, &copy.table);
         self.files(copy.location(), Privilege::Read);
+        if copy.options.on_change == Some(OnChange::Replace) {
+            self.relation(Privilege::Delete, &copy.table);
+        }
         if copy.options.purge() {
             self.files(copy.location(), Privilege::Write);
         }

@@ -95,7 +95,13 @@ fn object<'a>(
 }
 
 /// Records the objects that are not in a statement's requirements.
-pub(super) fn touch_named(entry: &mut Entry, statement: &Statement) {
+pub(super) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement: &Statement) {
+    if let Statement::CopyIntoTable(copy) = statement
+        && let Some(rejects) = &copy.options.rejects
+    {
+        let (database, name) = qualified(handle, rejects);
+        entry.touch("table", &format!("{database}.{name}"));
+    }
     let (kind, name) = match statement {
         Statement::CreateDatabase { name, .. } => ("database", name),
         Statement::CreateConnection { name, .. } => ("connection", name),

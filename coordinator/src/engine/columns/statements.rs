@@ -229,6 +229,22 @@ pub(crate) const COPY_INTO: Columns = &[
     ("First_error_line", Int),
 ];
 
+pub(crate) const REVERT: Columns = &[
+    ("file", Text),
+    ("rows_deleted", BigInt),
+    ("rows_updated", BigInt),
+    ("rows_unknown", BigInt),
+    ("rejects_deleted", BigInt),
+];
+
+pub(crate) const VERIFY: Columns = &[
+    ("file", Text),
+    ("status", Text),
+    ("rows_loaded", BigInt),
+    ("rows_rejected", BigInt),
+    ("rows_in_table", BigInt),
+];
+
 /// The columns of EXPLAIN COPY INTO.
 pub(crate) const EXPLAIN_COPY: Columns =
     &[("section", Text), ("name", Text), ("status", Text), ("number", BigInt), ("detail", Text)];

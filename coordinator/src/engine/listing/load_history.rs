@@ -60,6 +60,7 @@ fn file_details(file: HistoryFile) -> FileDetails {
                 (SkipReason::Changed, _) => {
                     "not loaded: it was loaded before, and has changed since".to_owned()
                 }
+                (SkipReason::Reverted, _) => "not loaded: this version was reverted".to_owned(),
                 (SkipReason::Empty, _) => "not loaded: it is empty".to_owned(),
                 (SkipReason::OverMaxFiles, _) => "not loaded: MAX_FILES was reached".to_owned(),
                 (SkipReason::Rejected, _) => "not loaded: an earlier COPY rejected every row".to_owned(),

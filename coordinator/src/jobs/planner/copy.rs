@@ -16,14 +16,15 @@ use futures::{FutureExt, StreamExt};
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
-use stevedore_state::ledger::{LedgerChange, LoadedBy, StoreLedger};
+use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadedBy, StoreLedger};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
-use super::screening::{Screened, Screening};
+use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
 use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
@@ -106,30 +107,36 @@ impl Unsent {
     }
 }
 
-/// Earlier loads under other names, to be recorded in the ledger under the listed paths so that each is looked up only once.
+/// What the screening has found out, to be recorded in the ledger so that each file is examined only once.
 #[derive(Default)]
-struct Adopted {
-    files: Vec<(String, LoadedBy)>,
+struct Findings {
+    /// Earlier loads under other names, by listed path.
+    loads: Vec<(String, LoadedBy)>,
+    comparisons: Vec<(LoadId, Comparison)>,
     bytes: usize,
 }
 
-impl Adopted {
-    fn add(&mut self, path: &str, loaded: LoadedBy) {
-        self.bytes += path.len() + 400;
-        self.files.push((path.to_owned(), loaded));
+impl Findings {
+    fn add(&mut self, path: &str, earlier_load: Option<LoadedBy>, comparisons: Vec<(LoadId, Comparison)>) {
+        self.bytes += earlier_load.as_ref().map_or(0, |_| path.len() + 400) + comparisons.len() * 400;
+        self.loads.extend(earlier_load.map(|loaded| (path.to_owned(), loaded)));
+        self.comparisons.extend(comparisons);
     }
 
     async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
-        let Self { files, .. } = std::mem::take(self);
-        if files.is_empty() {
-            return Ok(());
+        let Self { loads, comparisons, .. } = std::mem::take(self);
+        if !loads.is_empty() {
+            change_ledger(replica, job, LedgerChange::AdoptLoads(loads)).await?;
         }
-        change_ledger(replica, job, LedgerChange::AdoptLoads(files)).await
+        if !comparisons.is_empty() {
+            change_ledger(replica, job, LedgerChange::RecordComparisons(comparisons)).await?;
+        }
+        Ok(())
     }
 }
 
 /// Below feature level 2 the ledger stays as it is, and only the screening keeps files from being loaded again.
-async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
+pub(crate) async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
     if replica.level()? >= 2 {
         replica.propose(Command::ChangeLedger { job, change }).await?;
     }
@@ -167,14 +174,15 @@ async fn claim(
             table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
-    let mut screening = Screening::open(replica, &table, source, rule, fingerprint).await?;
+    let options = jobs::load_options(&*replica.local(), job)?;
+    let mut screening = Screening::open(replica, &table, source, rule, &options, fingerprint).await?;
     let linked = StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
     for alias in screening.aliases() {
         if !linked.covers(&*replica.local(), alias)? {
             change_ledger(replica, job, LedgerChange::LinkStores(vec![alias.clone()])).await?;
         }
     }
-    let (mut unsent, mut adopted) = (Unsent::default(), Adopted::default());
+    let (mut unsent, mut findings) = (Unsent::default(), Findings::default());
     let mut listing = source.data_files()?;
     let counted = metrics::counter!("stevedore_listed_files_total");
     let mut proposed = FuturesOrdered::new();
@@ -197,19 +205,24 @@ async fn claim(
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
-            let Screened { skip, earlier_load, .. } = screening.screen(&file, taken).await?;
-            if let Some(loaded) = earlier_load {
-                adopted.add(&file.path, loaded);
-                if adopted.bytes >= CHUNK_BYTES {
-                    adopted.propose(replica, job).await?;
-                }
+            let Screened { skip, earlier_load, comparisons, .. } = screening.screen(&file, taken).await?;
+            findings.add(&file.path, earlier_load, comparisons);
+            if findings.bytes >= CHUNK_BYTES {
+                findings.propose(replica, job).await?;
             }
             match skip {
+                Some(SkipReason::Changed) if options.on_change == Some(OnChange::Error) => {
+                    findings.propose(replica, job).await?;
+                    return Err(changed_error(name));
+                }
                 // With FORCE, this job may already hold the file.
                 Some(SkipReason::OverMaxFiles) if rule.force => {}
-                // A loaded file stays loaded for as long as this load is live, because TRUNCATE also ends the load.
+                // TRUNCATE would end this load. After a concurrent REVERT … FORGET, the next COPY loads the file.
                 Some(
-                    reason @ (SkipReason::AlreadyLoaded | SkipReason::OverMaxFiles | SkipReason::Rejected),
+                    reason @ (SkipReason::AlreadyLoaded
+                    | SkipReason::OverMaxFiles
+                    | SkipReason::Rejected
+                    | SkipReason::Reverted),
                 ) => {
                     unsent.add(reason, name);
                     continue;
@@ -224,7 +237,7 @@ async fn claim(
         if !last && bytes < CHUNK_BYTES - 4096 {
             continue;
         }
-        adopted.propose(replica, job).await?;
+        findings.propose(replica, job).await?;
         if !new_paths.is_empty() {
             record_links(replica, job, &linked, std::mem::take(&mut new_paths)).await?;
         }

@@ -57,6 +57,8 @@ pub(super) fn copy_files(
         lossless: plan.lossless,
         evolves: plan.evolution.is_some(),
         takes_all: false,
+        rejects: None,
+        needs_checksums: false,
     })
 }
 

@@ -21,6 +21,8 @@ pub enum CopyQuestion {
     Rows(Option<u64>),
     /// Where its columns come from.
     Columns,
+    /// The rows that it would reject, as a rejects table would receive them.
+    Rejects,
 }
 
 /// Builds a read-only worker request about the files of a COPY. `columns` are the new columns that the COPY would add.
@@ -39,12 +41,13 @@ pub fn copy_check(
     let field_ids = if plan.evolution.is_some() { &Vec::new() } else { &plan.field_ids };
     let schema = metadata.current_schema();
     let (kind, rows) = match question {
-        CopyQuestion::Errors => (v1::CopyCheckKind::CheckErrors, 0),
+        CopyQuestion::Errors | CopyQuestion::Rejects => (v1::CopyCheckKind::CheckErrors, 0),
         CopyQuestion::Rows(most) => (v1::CopyCheckKind::CheckRows, most.unwrap_or(0)),
         CopyQuestion::Columns => (v1::CopyCheckKind::CheckColumns, 0),
     };
+    let rejects = (question == CopyQuestion::Rejects).then(v1::Rejects::default);
     let check = v1::CopyCheck {
-        copy: Some(copy_files(source, plan, tasks_of(source, files))?),
+        copy: Some(v1::CopySource { rejects, ..copy_files(source, plan, tasks_of(source, files))? }),
         target: Some(table_target(metadata, schema, columns, table_name, field_ids)?),
         kind: kind.into(),
         rows,

@@ -1,16 +1,18 @@
 //! When the server reads local files in place, finds those that the table has already loaded as uploads.
 
-use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
 use stevedore_state::catalog::Table;
-use stevedore_state::ledger::{LoadedBy, StoreLedger};
+use stevedore_state::ledger::{LoadedBy, StoreLedger, latest_live};
 use stevedore_state::view::ReadView;
-use stevedore_storage::{ReadAhead, Store};
+use stevedore_storage::Store;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::uploaded_file::{upload_path, upload_prefix};
 use stevedore_types::{Error, Result};
 
+use super::content::hash;
 use crate::cluster::replica::Replica;
+use crate::cluster::supervisor::blocking;
+use crate::jobs::loads::versions::resolved_folder;
 
 /// The uploads of one table.
 pub(super) struct EarlierUploads {
@@ -26,20 +28,28 @@ impl EarlierUploads {
         Ok((!ledger.is_empty(view)?).then_some(Self { ledger, folder: None }))
     }
 
-    /// Finds the load of an upload from the file's path. If the content is the same, the result has the file's own version.
+    /// Finds the load of an upload from the file's path, after the load that the path itself has. If the content is the same, the
+    /// result has the file's own version.
     pub(super) async fn load_of(
         &mut self,
         replica: &Replica,
         store: &Store,
         file: &FileEntry,
+        known: Option<&LoadedBy>,
     ) -> Result<Option<LoadedBy>> {
-        let local_path = self.local_path(&file.path).await;
-        let Some(any) = self.ledger.first_under(&*replica.local(), &upload_prefix(&local_path))? else {
+        let local_path = self.local_path(&file.path).await?;
+        let prefix = upload_prefix(&local_path);
+        let mut loads = self.ledger.loads_under(&*replica.local(), &prefix)?;
+        loads.retain(|load| known.is_none_or(|known| known.commit_number < load.by.commit_number));
+        if loads.is_empty()
+            && (known.is_some() || self.ledger.first_under(&*replica.local(), &prefix)?.is_none())
+        {
             return Ok(None);
-        };
-        let path = upload_path(&local_path, &sha256(store, file).await?);
-        let same = self.ledger.entry(&*replica.local(), &path)?;
-        match (same.loaded_by, same.claims.first()) {
+        }
+        let sha256 = hash(store, file, Sha256::new(), |hash, bytes| hash.update(bytes)).await?.finalize();
+        let same = self.ledger.entry(&*replica.local(), &upload_path(&local_path, &sha256))?;
+        let loaded = same.loaded_by.filter(|loaded| loads.iter().any(|load| load.by.id() == loaded.id()));
+        match (loaded, same.claims.first()) {
             (Some(loaded), _) => {
                 Ok(Some(LoadedBy { version: file.version.clone(), purged: false, ..loaded }))
             }
@@ -48,33 +58,20 @@ impl EarlierUploads {
                     .hint("run the statement again when that job has ended")
                     .retryable(true))
             }
-            (None, None) => Ok(any.loaded_by),
+            (None, None) => Ok(latest_live(&loads).map(|load| load.by.clone())),
         }
     }
 
     /// The path by which `stevedore load` identifies an upload.
-    async fn local_path(&mut self, path: &str) -> String {
+    async fn local_path(&mut self, path: &str) -> Result<String> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         let (_, resolved) = match self.folder.take().filter(|(listed, _)| listed == folder) {
             Some(known) => self.folder.insert(known),
             None => {
-                let listed = format!("/{folder}");
-                let resolved = tokio::fs::canonicalize(&listed).await;
-                let resolved = resolved.map_or(listed, |path| path.to_string_lossy().into_owned());
-                self.folder.insert((folder.to_owned(), resolved))
+                let listed = folder.to_owned();
+                self.folder.insert((listed.clone(), blocking(move || resolved_folder(&listed)).await?))
             }
         };
-        format!("{}/{name}", resolved.trim_end_matches('/'))
+        Ok(format!("{resolved}/{name}"))
     }
-}
-
-async fn sha256(store: &Store, file: &FileEntry) -> Result<Vec<u8>> {
-    let mut chunks =
-        store.open(&file.path, &file.version).await?.chunks(0..file.version.size, ReadAhead::default());
-    let mut hash = Sha256::new();
-    while let Some(chunk) = chunks.try_next().await? {
-        let updated = tokio::task::spawn_blocking(move || hash.chain_update(chunk)).await;
-        hash = updated.map_err(|e| Error::internal(format!("hashing '/{}': {e}", file.path)))?;
-    }
-    Ok(hash.finalize().to_vec())
 }

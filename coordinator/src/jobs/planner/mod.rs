@@ -3,6 +3,7 @@
 //! Takes bound statements. Produces plans for job records, claims and slices for the state, and specs for workers. The
 //! planner lists files and reads table metadata, but never decodes rows.
 
+mod content;
 pub mod copy;
 mod copy_files;
 pub mod copy_questions;
@@ -12,6 +13,7 @@ pub mod level;
 pub mod plan;
 pub mod planning;
 pub mod relations;
+pub(crate) mod removal_slices;
 pub(crate) mod screening;
 pub mod slice_commands;
 pub mod slices;

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stevedore_sql::ast::RevertOptions;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::OnError;
 use stevedore_storage::Store;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -289,6 +291,29 @@ impl MutationPlan {
     }
 }
 
+/// The plan of a REVERT. Its loads are looked up once no other job is changing the table's rows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevertPlan {
+    pub loads: LoadsToRevert,
+    pub options: RevertOptions,
+    /// The session's settings.
+    pub settings: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LoadsToRevert {
+    Files(Vec<FileToRevert>),
+    Job(JobId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileToRevert {
+    pub name: String,
+    /// Its store and path, if the statement gives a location.
+    pub location: Option<(StoreIdentity, String)>,
+}
+
 /// The plan of a bulk ingestion: a client's rows into a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IngestPlan {
@@ -317,6 +342,8 @@ pub enum JobPlan {
     Mutation(Box<MutationPlan>),
     /// Bulk ingestion.
     Ingest(Box<IngestPlan>),
+    /// Feature level 2.
+    Revert(Box<RevertPlan>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -337,7 +364,7 @@ impl JobPlan {
             Self::Query(plan) => plan,
             Self::Unload(plan) => &plan.query,
             Self::Mutation(plan) => &plan.query,
-            Self::Copy(_) | Self::Ingest(_) => return Vec::new(),
+            Self::Copy(_) | Self::Ingest(_) | Self::Revert(_) => return Vec::new(),
         };
         let of_relation = |relation: &RelationPlan| match &relation.target {
             RelationTarget::ExternalTable { name, uuid, .. } => Some((name.clone(), *uuid)),
@@ -392,7 +419,7 @@ impl JobPlan {
             Self::Query(plan) => plan.sources().collect(),
             Self::Unload(plan) => plan.query.sources().chain([&plan.target]).collect(),
             Self::Mutation(plan) => plan.query.sources().collect(),
-            Self::Ingest(_) => Vec::new(),
+            Self::Ingest(_) | Self::Revert(_) => Vec::new(),
         }
     }
 
@@ -404,6 +431,7 @@ impl JobPlan {
             Self::Unload(plan) => &plan.query.settings,
             Self::Mutation(plan) => &plan.query.settings,
             Self::Ingest(plan) => &plan.settings,
+            Self::Revert(plan) => &plan.settings,
         }
     }
 
@@ -412,7 +440,7 @@ impl JobPlan {
         match self {
             Self::Query(plan) => plan.new_table.as_ref(),
             Self::Ingest(plan) => plan.new_table.as_ref(),
-            Self::Copy(_) | Self::Unload(_) | Self::Mutation(_) => None,
+            Self::Copy(_) | Self::Unload(_) | Self::Mutation(_) | Self::Revert(_) => None,
         }
     }
 }

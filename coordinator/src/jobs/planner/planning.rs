@@ -119,6 +119,7 @@ impl ClaimedFiles {
     fn each(&self, mut take: impl FnMut(&dyn ReadView, PackFile) -> Result<()>) -> Result<u32> {
         let rule =
             SplitRule { format: &self.format, skips_files: self.skips_files, transform: &self.transform };
+        let may_span_slices = jobs::load_options(&*self.replica.local(), self.job)?.lets_files_span_slices();
         let (mut files, mut after) = (0, None);
         loop {
             let view = self.replica.local();
@@ -128,7 +129,7 @@ impl ClaimedFiles {
             files += page.len() as u32;
             for (file, JobFile { path, version, .. }) in page {
                 let entry = FileEntry { path, version };
-                let splittable = can_split_under(rule, &entry);
+                let splittable = may_span_slices && can_split_under(rule, &entry);
                 take(&*view, PackFile { file, size: entry.version.size, splittable })?;
             }
         }

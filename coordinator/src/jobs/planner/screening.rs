@@ -5,11 +5,14 @@
 
 use sha2::{Digest, Sha256};
 use stevedore_state::catalog::Table;
-use stevedore_state::jobs::{ClaimRule, SkipReason};
-use stevedore_state::ledger::{LedgerEntry, LoadedBy, StoreLedger, known_stores};
+use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
+use stevedore_state::ledger::{
+    Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, StoreLedger, TableLedger,
+    VersionStatus, known_stores, latest_live,
+};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
-use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
 use stevedore_types::location::aliases::{is_same_store, kinds_like};
 use stevedore_types::location::signatures;
@@ -18,6 +21,7 @@ use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{Error, Result};
 
+use super::content;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
 use crate::cluster::replica::Replica;
@@ -50,6 +54,17 @@ pub(crate) fn fingerprint(plan: &CopyPlan, schema: &TableSchema) -> Result<Strin
     Ok(hex::encode(&Sha256::digest(json)[..16]))
 }
 
+/// A load that keeps its rejected rows also skips files that others read again, so it has its own fingerprint.
+pub(crate) fn with_rejects(fingerprint: String, options: &LoadOptions) -> String {
+    if options.rejects.is_some() { format!("{fingerprint}+rejects") } else { fingerprint }
+}
+
+/// The error of ON_CHANGE = ERROR.
+pub(crate) fn changed_error(name: &str) -> Error {
+    Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR"))
+.hint("nothing was loaded; ON_CHANGE = REPLACE replaces its rows, APPEND adds them, and SKIP ignores the file")
+}
+
 /// The verdict on a listed file.
 #[derive(Debug)]
 pub(crate) struct Screened {
@@ -59,6 +74,9 @@ pub(crate) struct Screened {
     pub(crate) skip: Option<SkipReason>,
     /// Its load under another name, if the ledger does not record that under its path yet.
     pub(crate) earlier_load: Option<LoadedBy>,
+    pub(crate) status: VersionStatus,
+    /// Comparisons that the ledger does not record yet.
+    pub(crate) comparisons: Vec<(LoadId, Comparison)>,
 }
 
 /// Screens the files of one listing.
@@ -66,6 +84,9 @@ pub(crate) struct Screening<'a> {
     replica: &'a Replica,
     source: &'a ResolvedSource,
     rule: ClaimRule,
+    options: &'a LoadOptions,
+    table: TableLedger,
+    has_marks: bool,
     /// Other names of the store, known or declared.
     aliases: Vec<StoreIdentity>,
     /// `None` if nothing is recorded, so a first load reads no entries.
@@ -78,6 +99,7 @@ pub(crate) struct Screening<'a> {
     partial: FileTally,
     changed: FileTally,
     rejected: FileTally,
+    reverted: FileTally,
     /// New URLs whose file was loaded with a different query string.
     signed_again: FileTally,
 }
@@ -97,6 +119,7 @@ impl<'a> Screening<'a> {
         table: &Table,
         source: &'a ResolvedSource,
         rule: ClaimRule,
+        options: &'a LoadOptions,
         fingerprint: impl Future<Output = Result<Option<String>>>,
     ) -> Result<Self> {
         let state = replica.local();
@@ -106,7 +129,7 @@ impl<'a> Screening<'a> {
         let ledger = StoreLedger::open(view, table, &aliases)?;
         aliases.pop();
         let (mut namesakes, mut uploads) = (Vec::new(), None);
-        if !rule.force {
+        if rule.needs_status(options.on_change) {
             for store in others {
                 let theirs = StoreLedger::open(view, table, std::slice::from_ref(&store))?;
                 let mut is_covered = ledger.covers(view, &store)?;
@@ -126,13 +149,17 @@ impl<'a> Screening<'a> {
             }
         }
         let (is_empty, has_rejections) = (ledger.is_empty(view)?, ledger.has_rejections(view)?);
+        let has_marks = ledger.table().has_marks(view)?;
         drop(state);
         let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
-        let rejections = fingerprint.map(|fingerprint| (fingerprint, ledger.clone()));
+        let rejections = fingerprint.map(|fingerprint| (with_rejects(fingerprint, options), ledger.clone()));
         Ok(Self {
             replica,
             source,
             rule,
+            options,
+            table: ledger.table(),
+            has_marks,
             aliases,
             ledger: (!is_empty).then_some(ledger),
             rejections,
@@ -141,6 +168,7 @@ impl<'a> Screening<'a> {
             partial: FileTally::default(),
             changed: FileTally::default(),
             rejected: FileTally::default(),
+            reverted: FileTally::default(),
             signed_again: FileTally::default(),
         })
     }
@@ -159,20 +187,31 @@ impl<'a> Screening<'a> {
             Some(ledger) => ledger.entry(&*self.replica.local(), &file.path)?,
             None => LedgerEntry::default(),
         };
-        let mut earlier_load = None;
-        if entry.is_empty() && file.version.size > 0 {
-            earlier_load = match &mut self.uploads {
-                Some(uploads) => uploads.load_of(self.replica, &self.source.store, file).await?,
-                None => self.load_of_signed_url(file)?,
-            };
+        let mut comparisons = Vec::new();
+        let mut status = self.status(file, entry.loaded_by.as_ref(), &mut comparisons).await?;
+        let is_unknown = matches!(status, VersionStatus::New | VersionStatus::Changed);
+        let earlier_load = match &mut self.uploads {
+            _ if !is_unknown || !entry.claims.is_empty() || file.version.size == 0 => None,
+            Some(uploads) => {
+                uploads.load_of(self.replica, &self.source.store, file, entry.loaded_by.as_ref()).await?
+            }
+            None if entry.is_empty() => self.load_of_signed_url(file)?,
+            None => None,
+        };
+        if earlier_load.is_some() {
             entry.loaded_by.clone_from(&earlier_load);
+            status = self.status(file, earlier_load.as_ref(), &mut comparisons).await?;
         }
-        let outcome = self.rule.outcome(&entry, &file.version, taken);
+        let outcome = self.rule.decide(self.options.on_change, status, &entry.claims, &file.version, taken);
         let skip = match outcome {
             ClaimOutcome::Claimed(_) => self.screen_new(file)?,
             ClaimOutcome::AlreadyLoaded => Some(SkipReason::AlreadyLoaded),
             ClaimOutcome::Changed => Some(SkipReason::Changed),
             ClaimOutcome::ClaimedBy(_) => Some(SkipReason::Claimed),
+            ClaimOutcome::Reverted => {
+                self.reverted.add(&file.path);
+                Some(SkipReason::Reverted)
+            }
             ClaimOutcome::Empty => Some(SkipReason::Empty),
             ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
         };
@@ -184,7 +223,62 @@ impl<'a> Screening<'a> {
         if outcome == ClaimOutcome::Changed && !file.path.starts_with(UPLOAD_FOLDER) {
             self.changed.add(&file.path);
         }
-        Ok(Screened { outcome, skip, earlier_load })
+        Ok(Screened { outcome, skip, earlier_load, status, comparisons })
+    }
+
+    /// Reads a file's other loads only if its latest one does not decide. Reads the file itself only to recognize a reverted
+    /// version, or if the statement has ON_CHANGE.
+    async fn status(
+        &self,
+        file: &FileEntry,
+        latest: Option<&LoadedBy>,
+        comparisons: &mut Vec<(LoadId, Comparison)>,
+    ) -> Result<VersionStatus> {
+        let (status, on_change) = (VersionStatus::after(latest, &file.version), self.options.on_change);
+        let may_differ = self.has_marks || (status == VersionStatus::Changed && on_change.is_some());
+        let Some(latest) = latest.filter(|_| may_differ && self.rule.needs_status(on_change)) else {
+            return Ok(status);
+        };
+        let mut loads = Vec::from_iter(self.table.file_load(
+            &*self.replica.local(),
+            latest.clone(),
+            LoadOutcome::Loaded,
+        )?);
+        if VersionStatus::of(&loads, &file.version) == VersionStatus::Loaded {
+            return Ok(VersionStatus::Loaded);
+        }
+        if let Some(ledger) = &self.ledger {
+            loads.extend(
+                ledger
+                    .loads(&*self.replica.local(), &file.path)?
+                    .into_iter()
+                    .filter(|load| load.by.id() != latest.id()),
+            );
+        }
+        let current = latest_live(&loads)
+            .filter(|load| on_change.is_some() && !load.by.purged && !self.rule.force)
+            .map(|load| load.by.id());
+        let compared =
+            loads.iter_mut().filter(|load| load.is_excluded() || Some(load.by.id()) == current).collect();
+        comparisons
+            .extend(content::compare(self.replica, self.table, (&self.source.store, file), compared).await?);
+        Ok(VersionStatus::of(&loads, &file.version))
+    }
+
+    /// Whether the rejects table, if there is one, has received the rows of this version of a file that failed.
+    fn has_its_rejects(&self, ledger: &StoreLedger, file: &FileEntry) -> Result<bool> {
+        let Some(rejects) = &self.options.rejects else { return Ok(true) };
+        let view = &*self.replica.local();
+        let is_attempt = |load: &FileLoad| {
+            load.outcome == LoadOutcome::Failed && load.by.version.same_content(&file.version)
+        };
+        for attempt in ledger.loads(view, &file.path)?.into_iter().filter(is_attempt) {
+            if self.table.details(view, attempt.by.job)?.is_some_and(|job| job.rejects == Some(rejects.uuid))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Below feature level 2, the ledger recorded a file's URL including its signature.
@@ -207,6 +301,7 @@ impl<'a> Screening<'a> {
     fn screen_new(&mut self, file: &FileEntry) -> Result<Option<SkipReason>> {
         if let Some((fingerprint, ledger)) = &self.rejections
             && ledger.was_rejected(&*self.replica.local(), &file.path, &file.version, fingerprint)?
+            && self.has_its_rejects(ledger, file)?
         {
             self.rejected.add(&file.path);
             return Ok(Some(SkipReason::Rejected));
@@ -252,6 +347,7 @@ impl<'a> Screening<'a> {
             (&self.partial, SKIPPED_PARTIAL),
             (&self.changed, SKIPPED_CHANGED),
             (&self.rejected, rejected),
+            (&self.reverted, SKIPPED_REVERTED),
         ];
         let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
         self.namesakes.iter().filter_map(of_namesake).chain(others).collect()

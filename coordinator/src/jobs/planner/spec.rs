@@ -6,17 +6,20 @@ use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_proto::v1;
-use stevedore_state::jobs::{self, JobSpec};
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::jobs::{self, JobSpec, RejectsTable};
 use stevedore_state::level::feature_level;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
-use stevedore_types::ids::{AttemptKey, JobId};
+use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
+use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
 use super::plan::{JobPlan, UnloadPlan};
 use super::relations::query_source;
+use super::removal_slices;
 use crate::config::Scheduling;
 use crate::tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
 use crate::tables::committer::{Committer, Evolution, with_columns};
@@ -47,11 +50,28 @@ pub async fn slice(
     if let JobPlan::Unload(unload) = plan {
         return unload_slice(view, context, attempt, unload).await;
     }
-    let (target, options) = target(view, context, attempt.slice.job, job, plan).await?;
+    let id = attempt.slice.job;
+    if let Some(removal) = jobs::job_removal(view, id)?
+        && let Some((_, rewritten, part)) = removal.slices().find(|(index, ..)| *index == attempt.slice.slice)
+    {
+        let table = written_table(view, rewritten.table)?;
+        let destination = Destination::own(context, &rewritten.metadata_location, table.options).await?;
+        let layout =
+            (destination.metadata.current_schema_id(), destination.metadata.default_partition_spec_id());
+        let target = destination.target(&table.name, layout, &[], &[])?;
+        let source = removal_slices::source(view, context.stores, id, rewritten, part)?;
+        return table_slice(view, context, attempt, plan, target, v1::slice_spec::Source::Mutation(source));
+    }
+    let target = target(view, context, id, job, plan).await?;
     let (source, traceparent) = match plan {
         JobPlan::Copy(plan) => {
             let mut copy = copy_source(view, context.stores, attempt.slice, plan)?;
             copy.takes_all = job.max_files.is_some();
+            let options = jobs::load_options(view, id)?;
+            copy.needs_checksums = options.on_change.is_some();
+            if let Some(table) = &options.rejects {
+                copy.rejects = Some(rejects(view, context, id, table).await?);
+            }
             (v1::slice_spec::Source::Copy(copy), &plan.traceparent)
         }
         JobPlan::Query(plan) => {
@@ -76,14 +96,28 @@ pub async fn slice(
             (v1::slice_spec::Source::Mutation(mutation), &plan.query.traceparent)
         }
         JobPlan::Ingest(plan) => (v1::slice_spec::Source::Ingest(v1::IngestSource {}), &plan.traceparent),
-        JobPlan::Unload(_) => return Err(Error::internal("an unload has no target table")),
+        JobPlan::Unload(_) | JobPlan::Revert(_) => {
+            return Err(Error::internal("the job adds no rows to a table"));
+        }
     };
+    let spec = table_slice(view, context, attempt, plan, target, source)?;
+    Ok(v1::SliceSpec { traceparent: traceparent.clone().unwrap_or_default(), ..spec })
+}
+
+fn table_slice(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    attempt: AttemptKey,
+    plan: &JobPlan,
+    (target, options): (v1::TableTarget, BTreeMap<String, String>),
+    source: v1::slice_spec::Source,
+) -> Result<v1::SliceSpec> {
     Ok(v1::SliceSpec {
         slice: Some(slice_ref(attempt)),
         target: Some(target),
         source: Some(source),
         settings: plan.settings().clone().into_iter().collect(),
-        traceparent: traceparent.clone().unwrap_or_default(),
+        traceparent: String::new(),
         lease_ms: context.scheduling.lease_ms.max(0) as u64,
         target_file_bytes: target_file_bytes(&options, context.scheduling),
         compatible_encodings: options.get(SERIALIZATION_POLICY).is_some_and(|policy| policy == COMPATIBLE),
@@ -176,7 +210,9 @@ async fn target(
         JobPlan::Query(plan) => &plan.field_ids,
         JobPlan::Ingest(plan) => &plan.field_ids,
         JobPlan::Mutation(plan) => &plan.query.field_ids,
-        JobPlan::Unload(_) => return Err(Error::internal("an unload has no target table")),
+        JobPlan::Unload(_) | JobPlan::Revert(_) => {
+            return Err(Error::internal("the job adds no rows to a table"));
+        }
     };
     // Use the schema that the plan is based on, even if columns were added since. All slices then write the same schema, and
     // the commit compares it with the current one.
@@ -186,22 +222,45 @@ async fn target(
         Some(brought) => (brought.reserved(), &Vec::new()),
         None => (Vec::new(), field_ids),
     };
-    let Destination { metadata, options, data_location, access } =
-        destination(view, context, id, job, plan, schema_id).await?;
-    let schema = metadata.schema_by_id(schema_id).ok_or_else(|| {
-        Error::conflict(format!(
-            "the columns of table '{}' changed while the statement was running",
-            job.table_name
-        ))
+    let destination = destination(view, context, id, job, plan, schema_id).await?;
+    destination.target(&job.table_name, (schema_id, job.spec_id), &columns, field_ids)
+}
+
+async fn rejects(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    job: JobId,
+    rejects: &RejectsTable,
+) -> Result<v1::Rejects> {
+    let table = written_table(view, rejects.table)?;
+    let destination = Destination::own(context, &table.metadata_location, table.options).await?;
+    let (target, _) =
+        destination.target(&table.name, (rejects.schema_id, rejects.spec_id), &[], &rejects.field_ids)?;
+    Ok(v1::Rejects {
+        target: Some(target),
+        limit: rejects.limit,
+        started_on_ms: record_of(view, job)?.created_on_ms,
+    })
+}
+
+/// The current record of a table that a job writes to.
+pub(crate) fn written_table(view: &dyn ReadView, id: TableId) -> Result<Table> {
+    let name = match catalog::table_by_id(view, id)? {
+        Some(table) if table.dropped_on_ms.is_none() => return Ok(table),
+        table => table.map_or_else(|| id.to_string(), |table| table.name),
+    };
+    Err(Error::not_found(format!("table '{name}' was dropped while the statement was running"))
+        .hint("nothing was changed; run the statement again"))
+}
+
+pub(crate) fn columns_changed(table: &str) -> Error {
+    Error::conflict(format!("the columns of table '{table}' changed while the statement was running"))
         .hint("run the statement again")
-    })?;
-    let mut target = table_target(&metadata, schema, &columns, &job.table_name, field_ids)?;
-    // The commit also uses the partition spec of the plan, even if another engine has changed the default since.
-    if let Some(spec) = metadata.partition_spec_by_id(job.spec_id) {
-        target.partition_spec = serde_json::to_string(spec.as_ref()).map_err(json)?;
-    }
-    (target.data_location, target.warehouse) = (data_location, Some(access));
-    Ok((target, options))
+}
+
+/// The directory of the data files of one of the cluster's own tables.
+pub(crate) fn data_location(metadata: &TableMetadata) -> String {
+    format!("{}/data", metadata.location().trim_end_matches('/'))
 }
 
 /// Where a job writes its data files.
@@ -210,6 +269,40 @@ struct Destination {
     options: BTreeMap<String, String>,
     data_location: String,
     access: v1::StorageAccess,
+}
+
+impl Destination {
+    async fn own(
+        context: SpecContext<'_>,
+        metadata_location: &str,
+        options: BTreeMap<String, String>,
+    ) -> Result<Self> {
+        let metadata = context.committer.load(metadata_location).await?;
+        Ok(Self {
+            data_location: data_location(&metadata),
+            metadata,
+            options,
+            access: access_of(context.stores.warehouse().spec()),
+        })
+    }
+
+    /// The table with this schema and partition spec plus new `columns`, and its options.
+    fn target(
+        self,
+        name: &str,
+        (schema_id, spec_id): (i32, i32),
+        columns: &[Column],
+        field_ids: &[i32],
+    ) -> Result<(v1::TableTarget, BTreeMap<String, String>)> {
+        let schema = self.metadata.schema_by_id(schema_id).ok_or_else(|| columns_changed(name))?;
+        let mut target = table_target(&self.metadata, schema, columns, name, field_ids)?;
+        // The commit also uses the partition spec of the plan, even if another engine has changed the default since.
+        if let Some(spec) = self.metadata.partition_spec_by_id(spec_id) {
+            target.partition_spec = serde_json::to_string(spec.as_ref()).map_err(json)?;
+        }
+        (target.data_location, target.warehouse) = (self.data_location, Some(self.access));
+        Ok((target, self.options))
+    }
 }
 
 async fn destination(
@@ -245,9 +338,7 @@ async fn destination(
         }
         (None, None) => return Err(Error::internal("a job without a table has no target")),
     };
-    let metadata = context.committer.load(&metadata_location).await?;
-    let data_location = format!("{}/data", metadata.location().trim_end_matches('/'));
-    Ok(Destination { metadata, options, data_location, access: access_of(context.stores.warehouse().spec()) })
+    Destination::own(context, &metadata_location, options).await
 }
 
 fn json(error: serde_json::Error) -> Error {

@@ -21,14 +21,10 @@ pub(crate) fn can_split_under(rule: SplitRule<'_>, file: &FileEntry) -> bool {
     may_be_split(rule.format) && rule.obstacle(&file.path, &file.version).is_none()
 }
 
-/// Whether any file of this format can span several slices. Other files are split only within a slice, by its holder, who
-/// checks each part against the one before it.
+/// Whether any file of this format can span several slices, because each part knows the number of its first record. Text is
+/// split only within a slice, by its holder, who checks and numbers each part from the one before it.
 fn may_be_split(format: &FileFormat) -> bool {
-    match format.kind.traits().parts {
-        Parts::Indexed => true,
-        Parts::Lines => format.skip_header == 0 && !format.parse_header,
-        Parts::None => false,
-    }
+    format.kind.traits().parts == Parts::Indexed
 }
 
 #[cfg(test)]
@@ -59,15 +55,9 @@ mod tests {
         for mode in [ErrorMode::SkipFile, ErrorMode::SkipFileN, ErrorMode::SkipFilePercent] {
             assert!(!can_split(&parquet, mode, &pinned));
         }
-        let ndjson = FileFormat::defaults(FormatKind::Ndjson);
-        assert!(can_split(&ndjson, ErrorMode::Continue, &file("a.ndjson", Some("e"))));
-        assert!(!can_split(&ndjson, ErrorMode::Continue, &file("a.ndjson.gz", Some("e"))));
-        // Only the first part has the header.
-        let tsv = FileFormat::defaults(FormatKind::Tsv);
-        assert!(can_split(&tsv, ErrorMode::Continue, &file("a.tsv", Some("e"))));
-        let tsv = FileFormat { parse_header: true, ..tsv };
-        assert!(!can_split(&tsv, ErrorMode::Continue, &file("a.tsv", Some("e"))));
-        let csv = FileFormat::defaults(FormatKind::Csv);
-        assert!(!can_split(&csv, ErrorMode::Continue, &file("a.csv", Some("e"))));
+        // A part of a text file cannot tell how many records precede it.
+        for kind in [FormatKind::Ndjson, FormatKind::Tsv, FormatKind::Csv] {
+            assert!(!can_split(&FileFormat::defaults(kind), ErrorMode::Continue, &file("a", Some("e"))));
+        }
     }
 }

@@ -22,6 +22,7 @@ use stevedore_types::{ErrorKind, Result};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
+use super::job_change::rejects_tables;
 use super::{external_upkeep, transactions, unload};
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::workers::Workers;
@@ -267,15 +268,21 @@ impl JobCleanup {
             Some(table) => (metadata_of(&*view, table)?, false),
             None => (self.planned_table(&*view, &job).await?, !committed),
         };
-        let Some(metadata_location) = metadata_location else { return Ok(()) };
-        let table = self.context.committer.load(&metadata_location).await?.location().to_owned();
-        let folder = warehouse.store().path_of_uri(&table)?;
+        let mut locations = Vec::from_iter(metadata_location);
+        for table in rejects_tables(&*view, &job)? {
+            locations.extend(metadata_of(&*view, table)?);
+        }
         drop(view);
-        let swept = if never_was {
-            sweep::sweep_table(warehouse.store(), &folder).await?
-        } else {
-            sweep::sweep_job(warehouse.store(), &folder, id, &kept).await?
-        };
+        let mut swept = 0;
+        for location in locations {
+            let folder =
+                warehouse.store().path_of_uri(self.context.committer.load(&location).await?.location())?;
+            swept += if never_was {
+                sweep::sweep_table(warehouse.store(), &folder).await?
+            } else {
+                sweep::sweep_job(warehouse.store(), &folder, id, &kept).await?
+            };
+        }
         if swept > 0 {
             tracing::info!(job = %id, files = swept, "deleted a job's leftover files");
             metrics::counter!("stevedore_files_swept_total").increment(swept);
@@ -358,9 +365,9 @@ fn group_upkeep(
     commands
 }
 
-/// Whether a job has committed, and no attempt of it ever failed or was lost.
+/// Whether a job has committed, and no attempt of it ever failed, was lost or was discarded.
 fn committed_all_it_wrote(view: &dyn ReadView, job: JobId) -> Result<bool> {
-    if !jobs::job(view, job)?.is_some_and(|job| job.phase.is_committed()) {
+    if !jobs::job(view, job)?.is_some_and(|job| job.phase.is_committed() && job.cut_slices == 0) {
         return Ok(false);
     }
     let mut after = None;

@@ -4,20 +4,19 @@
 //! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
 //! the table still has that schema.
 
-use std::time::Duration;
-
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::TableMetadataRef;
 use stevedore_state::command::{Command, WantedColumn};
-use stevedore_state::jobs::{self, JobColumns, JobPhase};
+use stevedore_state::jobs::{self, JobColumns};
 use stevedore_state::result::{ColumnsOutcome, CommandResult};
 use stevedore_state::transactions;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::schema::TableSchema;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
+use super::worker_requests;
 use crate::cluster::replica::Replica;
 use crate::context::Context;
 use crate::jobs::planner::evolution::{FileColumns, columns_of_files};
@@ -32,9 +31,6 @@ const PAGE: usize = 1_000;
 const SLICE_BATCH_SIZE: u32 = 200;
 /// A load gives up after running its slices this many times, because the table's columns keep changing.
 const MAX_ROUNDS: u32 = 10;
-/// The number of failed requests to workers after which the step fails.
-const MAX_TRIES: u32 = 5;
-const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
 ///
@@ -47,7 +43,18 @@ pub(super) async fn reserve(
     plan: &CopyPlan,
     evolution: &EvolutionPlan,
 ) -> Result<()> {
-    let Some(found) = find(context, job, source, plan, evolution).await? else { return Ok(()) };
+    let group = context.spec(job)?.group;
+    let find = || {
+        columns_of_files(
+            &context.directory,
+            &group,
+            source,
+            plan,
+            evolution,
+            claimed_files(context.replica.clone(), job),
+        )
+    };
+    let Some(found) = worker_requests::retry(context, job, &group, find).await? else { return Ok(()) };
     if let Some(table) = external_table(context, job).await? {
         let table = add_to_external(table, &found).await?;
         return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
@@ -88,48 +95,6 @@ async fn add_to_external(table: ExternalTable, found: &FileColumns) -> Result<Ex
         table = newer;
     }
     Err(Error::conflict(format!("the columns of table '{}' change too often", table.name)))
-}
-
-/// While there is no worker, the load waits, as its slices would. If a worker disconnects during the request, the request
-/// is retried. Returns `None` if the load has ended in the meantime.
-async fn find(
-    context: &Context,
-    job: JobId,
-    source: &ResolvedSource,
-    plan: &CopyPlan,
-    evolution: &EvolutionPlan,
-) -> Result<Option<FileColumns>> {
-    let Some(group) = jobs::job(&*context.replica.local(), job)?.map(|job| job.group) else {
-        return Ok(None);
-    };
-    let mut tries = 0;
-    loop {
-        let files = claimed_files(context.replica.clone(), job);
-        let error = match columns_of_files(&context.directory, &group, source, plan, evolution, files).await {
-            Ok(found) => return Ok(Some(found)),
-            Err(error) => error,
-        };
-        let nobody_there = context.directory.size(&group).await.is_ok_and(|(workers, _)| workers == 0);
-        tries += u32::from(!nobody_there);
-        if !may_be_asked_again(&error) || tries >= MAX_TRIES {
-            return Err(error);
-        }
-        tracing::warn!(%job, %error, tries, "no worker returned the columns of the files, trying again");
-        let phase = jobs::job(&*context.replica.local(), job)?.map(|job| job.phase);
-        if phase != Some(JobPhase::Claiming) {
-            return Ok(None);
-        }
-        tokio::time::sleep(WORKER_POLL_INTERVAL).await;
-    }
-}
-
-/// Whether the request failed only because its worker or the store was unavailable.
-fn may_be_asked_again(error: &Error) -> bool {
-    let is_lost = matches!(
-        error.kind(),
-        ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Cancelled | ErrorKind::Internal
-    );
-    is_lost || error.is_retryable()
 }
 
 fn claimed_files(replica: Replica, job: JobId) -> BoxStream<'static, Result<FileEntry>> {

@@ -1,25 +1,29 @@
 //! The change that a job makes to its table once its slices are accepted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use iceberg::spec::TableMetadataRef;
 use stevedore_state::command::{Command, JobEnding};
-use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobSpec};
-use stevedore_types::ids::JobId;
+use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobRemoval, JobSpec};
+use stevedore_state::view::ReadView;
+use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
-use super::columns;
+use super::{columns, removal};
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::planner::spec::{columns_changed, data_location, written_table};
 use crate::tables::committer::{
-    Append, Committer, Evolution, INSERTED_ROWS, PendingCommit, RewrittenRows, TRANSACTION_ID,
+    Append, Committer, Evolution, INSERTED_ROWS, Loads, PendingCommit, RewrittenRows, TRANSACTION_ID, sweep,
 };
 use crate::tables::loaded_files::loads_of;
 
 pub(super) struct JobChange {
     pub(super) append: Append,
     pub(super) mode: WriteMode,
+    /// The changes to rejects tables that belong to the same commit.
+    pub(super) rejects: Vec<(TableId, JobChange)>,
 }
 
 pub(super) enum WriteMode {
@@ -50,7 +54,7 @@ impl JobChange {
             loads: loads_of(context, job, spec).await?,
         };
         let mode = match spec.kind {
-            JobKind::Copy | JobKind::CreateTableAs => WriteMode::Append,
+            JobKind::Copy | JobKind::CreateTableAs | JobKind::Revert => WriteMode::Append,
             _ => match context.plan(spec).await? {
                 JobPlan::Query(plan) if plan.overwrite => WriteMode::Overwrite,
                 JobPlan::Mutation(plan) => {
@@ -64,7 +68,71 @@ impl JobChange {
                 _ => WriteMode::Append,
             },
         };
-        Ok(Self { append, mode })
+        let mut change = Self { append, mode, rejects: Vec::new() };
+        let removal = jobs::job_removal(&*context.replica.local(), job.id)?;
+        let rejects_tables = rejects_tables(&*context.replica.local(), job)?;
+        for table in rejects_tables {
+            let mut rejects = change.split_off(context, job, table).await?;
+            if let Some(removal) = &removal {
+                rejects.remove_loads(context, job, removal, table).await?;
+            }
+            if !rejects.append.data_files.is_empty() || matches!(rejects.mode, WriteMode::Rewrite(..)) {
+                change.rejects.push((table, rejects));
+            }
+        }
+        if let Some((removal, table)) = removal.zip(job.table) {
+            change.remove_loads(context, job, &removal, table).await?;
+            change.append.summary.insert(INSERTED_ROWS.to_owned(), job.rows.to_string());
+        }
+        Ok(change)
+    }
+
+    /// Moves the data files that are in a rejects table's directory to a change of that table.
+    async fn split_off(&mut self, context: &Context, job: &Job, table: TableId) -> Result<Self> {
+        let record = written_table(&*context.replica.local(), table)?;
+        let folder =
+            format!("{}/", data_location(&*context.committer.load(&record.metadata_location).await?));
+        let all = std::mem::take(&mut self.append.data_files);
+        let planned = jobs::load_options(&*context.replica.local(), job.id)?
+            .rejects
+            .filter(|rejects| rejects.table == table);
+        let (schema_id, spec_id) = planned
+            .map_or((record.schema_id, record.spec_id), |rejects| (rejects.schema_id, rejects.spec_id));
+        let mut append =
+            Append { schema_id, spec_id, evolution: None, loads: Loads::None, ..self.append.clone() };
+        for file in all {
+            let owner =
+                if sweep::path_of(&file)?.starts_with(&folder) { &mut append } else { &mut self.append };
+            owner.data_files.push(file);
+        }
+        Ok(Self { append, mode: WriteMode::Append, rejects: Vec::new() })
+    }
+
+    /// Makes this change of `table` replace the data files that the removal's slices have rewritten there.
+    async fn remove_loads(
+        &mut self,
+        context: &Context,
+        job: &Job,
+        removal: &JobRemoval,
+        table: TableId,
+    ) -> Result<()> {
+        let Some(rewritten) = removal.tables.iter().find(|rewritten| rewritten.table == table) else {
+            return Ok(());
+        };
+        let base = context.committer.load(&rewritten.metadata_location).await?;
+        let view = &*context.replica.local();
+        let layout = (base.current_schema_id(), base.default_partition_spec_id());
+        // The loaded and the rewritten files of a COPY share their manifests.
+        if job.kind == JobKind::Copy && layout != (self.append.schema_id, self.append.spec_id) {
+            return Err(columns_changed(&written_table(view, table)?.name));
+        }
+        (self.append.schema_id, self.append.spec_id) = layout;
+        let mut removed = Vec::new();
+        for (slice, ..) in removal.slices().filter(|(_, rewritten, _)| rewritten.table == table) {
+            removed.extend(jobs::removed_by_slice(view, job, slice)?);
+        }
+        self.mode = WriteMode::Rewrite(removed, base.current_snapshot_id(), RewrittenRows::Changed);
+        Ok(())
     }
 
     /// # Errors
@@ -86,7 +154,14 @@ impl JobChange {
         job: JobId,
         base: &TableMetadataRef,
     ) -> Result<Option<PendingCommit>> {
-        match self.plan(&context.committer, base).await {
+        let pending = self.plan(&context.committer, base).await;
+        if let Err(error) = &pending
+            && error.kind() == ErrorKind::Conflict
+            && removal::restart(context, job, error).await?
+        {
+            return Ok(None);
+        }
+        match pending {
             // The table's columns differ from those that the slices wrote, so the slices run again.
             Err(error) if self.append.evolution.is_some() && error.kind() == ErrorKind::Conflict => {
                 columns::reserve_again(context, job, error).await?;
@@ -103,6 +178,17 @@ impl JobChange {
             pending => pending.map(Some),
         }
     }
+}
+
+/// The tables other than its own that a job writes data files to.
+pub(super) fn rejects_tables(view: &dyn ReadView, job: &Job) -> Result<BTreeSet<TableId>> {
+    let rewritten = jobs::job_removal(view, job.id)?.into_iter().flat_map(|removal| removal.tables);
+    let receiving = jobs::load_options(view, job.id)?.rejects.map(|rejects| rejects.table);
+    Ok(rewritten
+        .map(|rewritten| rewritten.table)
+        .chain(receiving)
+        .filter(|table| Some(*table) != job.table)
+        .collect())
 }
 
 /// The snapshot summary properties that describe a job, other than its counts.

@@ -19,9 +19,10 @@ use stevedore_proto::v1::{CancelSlice, coordinator_message};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState};
+use stevedore_state::ledger::LedgerChange;
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
-use stevedore_types::ids::{AttemptKey, JobId, SliceKey};
+use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::{Notify, broadcast};
 use tokio::task::JoinSet;
@@ -39,6 +40,7 @@ use crate::cluster::pause_point::pause_point;
 use crate::cluster::supervisor::{Supervisor, propagate_panic};
 use crate::cluster::workers::Workers;
 use crate::context::Context;
+use crate::jobs::planner::copy::change_ledger;
 use crate::jobs::planner::plan::{JobPlan, QueryInput};
 use crate::jobs::planner::spec;
 use crate::tables::maintenance::TableMaintenance;
@@ -369,9 +371,10 @@ impl Driver {
                 if !is_understood {
                     self.levels.lock().insert(slice.job, level);
                 }
+                let is_noted = is_understood && self.note_dropped_sources(&job, worker).await.is_ok();
                 let is_same = self.workers.incarnation(worker, &job.group) == Some(incarnation);
                 if is_same
-                    && is_understood
+                    && is_noted
                     && self.workers.send(worker, coordinator_message::Message::Assign(spec))
                 {
                     return Ok(());
@@ -396,6 +399,20 @@ impl Driver {
             }
         };
         replica.propose(command).await.map(|_| ())
+    }
+
+    /// Records in the ledger if a slice may write loaded rows without their sources, so that REVERT does not take them as deleted.
+    async fn note_dropped_sources(&self, job: &Job, worker: &WorkerId) -> Result<()> {
+        let drops = match self.plans.lock().get(&job.id).map(Arc::as_ref) {
+            Some(JobPlan::Copy(_) | JobPlan::Mutation(_)) => self.workers.level(worker) < 2,
+            Some(JobPlan::Query(plan)) => plan.overwrite,
+            _ => false,
+        };
+        if drops {
+            change_ledger(&self.context.replica, job.id, LedgerChange::DropSources).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Records the failure that a worker reports.

@@ -10,7 +10,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
-use super::{columns, external_commits, rejected_files, table_commits, transaction_commits, unload};
+use super::{columns, external_commits, rejected_files, removal, table_commits, transaction_commits, unload};
 use crate::cluster::workers::WorkerCapacity;
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
@@ -40,10 +40,15 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
             };
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
-        plan @ (JobPlan::Query(_) | JobPlan::Unload(_) | JobPlan::Mutation(_) | JobPlan::Ingest(_)) => {
+        plan @ (JobPlan::Query(_)
+        | JobPlan::Unload(_)
+        | JobPlan::Mutation(_)
+        | JobPlan::Ingest(_)
+        | JobPlan::Revert(_)) => {
             let parts = match &plan {
                 JobPlan::Unload(unload) => unload.parts,
                 JobPlan::Mutation(mutation) => mutation.slices(),
+                JobPlan::Revert(_) => 0,
                 _ => 1,
             };
             let slices = (0..parts).map(|_| NewSlice { files: Vec::new(), bytes: 0 }).collect();
@@ -73,9 +78,13 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     }
     let brought = jobs::job_columns(&*context.replica.local(), id)?;
     let spec = context.spec(id)?;
-    let adds_rows = matches!(job.kind, JobKind::Copy | JobKind::Insert) && spec.transaction.is_none();
-    // Append-only jobs commit directly from Running, in one command.
-    if job.phase == JobPhase::Running && brought.is_none() && !adds_rows {
+    if !removal::prepare(context, job, &spec).await? {
+        return Ok(());
+    }
+    // Jobs that append or remove loads can commit directly from Running, in one command.
+    let is_direct =
+        matches!(job.kind, JobKind::Copy | JobKind::Insert | JobKind::Revert) && spec.transaction.is_none();
+    if job.phase == JobPhase::Running && brought.is_none() && !is_direct {
         table_commits::begin(context, id).await?;
     }
     if job.kind == JobKind::Unload {

@@ -27,8 +27,10 @@ pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) 
 
 /// Records the files of a job whose slices are accepted.
 pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Result<()> {
-    // Under SKIP_FILE every COPY tries a skipped file again, and reports it.
-    if job.errors == 0 || spec.on_error.mode.takes_whole_files() {
+    let options = jobs::load_options(&*context.replica.local(), job.id)?;
+    // Under SKIP_FILE every COPY tries a skipped file again and reports it, unless that would repeat its rejected rows.
+    let keeps_rejects = options.rejects.is_some();
+    if job.errors == 0 || (spec.on_error.mode.takes_whole_files() && !keeps_rejects) {
         return Ok(());
     }
     let JobPlan::Copy(plan) = context.plan(spec).await? else { return Ok(()) };
@@ -37,8 +39,11 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
         return Ok(());
     }
     let Some(fingerprint) = fingerprint(context, job.id, &plan).await? else { return Ok(()) };
+    let fingerprint = screening::with_rejects(fingerprint, &options);
     // An error without a line number affects the whole file, and may not recur in another attempt.
-    let is_rejected = |file: &&FileStatus| file.status == FileStatusKind::Failed && file.first_error_line > 0;
+    let is_rejected = |file: &&FileStatus| {
+        file.status == FileStatusKind::Failed && (file.first_error_line > 0 || keeps_rejects)
+    };
     let mut after = None;
     loop {
         let page = jobs::file_statuses(&*context.replica.local(), job, after, PAGE)?;

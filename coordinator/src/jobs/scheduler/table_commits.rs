@@ -1,7 +1,8 @@
 //! Commits jobs that are not part of a transaction.
 //!
 //! The job that holds the table's lock commits its own rows and those of every waiting job that only appends. So a single
-//! writer never waits, and many writers share one snapshot. Jobs that change rows or add columns commit alone.
+//! writer never waits, and many writers share one snapshot. Jobs that change rows, add columns or keep rejected rows commit
+//! alone.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 use super::job_change::{JobChange, WriteMode};
 use crate::context::Context;
 use crate::jobs::planner::plan::NewTablePlan;
+use crate::jobs::planner::spec::written_table;
 use crate::tables::catalog::{Conflict, Effects, TableChanges, TableVersion};
 use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use crate::tables::committer::Append;
@@ -44,12 +46,15 @@ pub(super) async fn commit(
     change: JobChange,
 ) -> Result<()> {
     let mut runner = CommitRunner::new(context, Locking::Leader(table));
+    let may_run_again =
+        change.append.evolution.is_some() || jobs::job_removal(&*context.replica.local(), job)?.is_some();
     // Feature level 0 has no group commit.
     if context.replica.level()? == 0
         || !matches!(change.mode, WriteMode::Append)
-        || change.append.evolution.is_some()
+        || !change.rejects.is_empty()
+        || may_run_again
     {
-        if change.append.evolution.is_none() {
+        if !may_run_again {
             begin(context, job).await?;
         }
         let finished = runner.run(&mut SingleJob { context, job, spec: &spec, table, change }).await?;
@@ -114,14 +119,20 @@ struct SingleJob<'a> {
 impl Operation for SingleJob<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         let table = current(self.context, attempt, self.table, &self.spec.table_name)?;
-        let base = attempt.catalog.load(&table).await?;
-        let Some(pending) = self.change.plan_or_withdraw(self.context, self.job, &base.metadata).await?
-        else {
-            return Ok(None);
-        };
-        attempt.tables.push(TableChanges::new(base, pending));
+        let mut changes = vec![(Table { epoch: self.spec.epoch, ..table }, &self.change)];
+        for (id, change) in &self.change.rejects {
+            changes.push((written_table(&*self.context.replica.local(), *id)?, change));
+        }
+        for (table, change) in &changes {
+            let base = attempt.catalog.load(table).await?;
+            let Some(pending) = change.plan_or_withdraw(self.context, self.job, &base.metadata).await? else {
+                return Ok(None);
+            };
+            attempt.tables.push(TableChanges::new(base, pending));
+        }
+        let tables = changes.into_iter().map(|(table, _)| table).collect();
         let overwrite = matches!(self.change.mode, WriteMode::Overwrite);
-        Ok(Some(Effects::Job { job: self.job, table: Table { epoch: self.spec.epoch, ..table }, overwrite }))
+        Ok(Some(Effects::Job { job: self.job, tables, overwrite }))
     }
 }
 

@@ -13,11 +13,11 @@ pub(super) const MAX_READ: usize = 2 * MAX_TEXT;
 const MAX_NAME: usize = 256;
 const MAX_OBJECTS: usize = 32;
 /// The keywords that a statement may begin with. The first word of unparsable text is logged only if it is one of these.
-const FIRST_WORDS: [&str; 38] = [
+const FIRST_WORDS: [&str; 40] = [
     "ALTER", "BEGIN", "CALL", "COMMIT", "CONSUME", "COPY", "CREATE", "DELETE", "DESC", "DESCRIBE", "DROP",
     "EXECUTE", "EXPLAIN", "FROM", "GET", "GRANT", "INSERT", "LIST", "MERGE", "OPTIMIZE", "PRESIGN", "PUT",
-    "REMOVE", "RENAME", "REPLACE", "REVOKE", "ROLLBACK", "SELECT", "SET", "SETTINGS", "SHOW", "TRUNCATE",
-    "UNDROP", "UNSET", "UPDATE", "USE", "VALUES", "WITH",
+    "REMOVE", "RENAME", "REPLACE", "REVERT", "REVOKE", "ROLLBACK", "SELECT", "SET", "SETTINGS", "SHOW",
+    "TRUNCATE", "UNDROP", "UNSET", "UPDATE", "USE", "VALUES", "VERIFY", "WITH",
 ];
 
 /// The outcome of a request.

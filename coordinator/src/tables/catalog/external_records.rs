@@ -111,7 +111,7 @@ pub(super) fn recovery_steps(location: String, bytes: Bytes) -> Result<Vec<Commi
                     size += bytes.len();
                 }
             }
-            Line::After(_) | Line::Forgotten | Line::Stream(_) | Line::Link { .. } => {}
+            Line::After(_) | Line::Forgotten | Line::Stream(_) | Line::Ledger(_) | Line::Link { .. } => {}
         }
     }
     Ok(steps)

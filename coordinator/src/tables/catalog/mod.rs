@@ -66,8 +66,8 @@ impl TableChanges {
 /// What happens in the replicated state together with the changes. A job that ends with a commit also records its files in
 /// the ledger, and advances the streams that it read.
 pub(crate) enum Effects {
-    /// Ends a job. It was planned in `table.epoch`.
-    Job { job: JobId, table: Table, overwrite: bool },
+    /// Ends a job. `tables` has its own table, with the epoch in which it was planned, and then any rejects tables.
+    Job { job: JobId, tables: Vec<Table>, overwrite: bool },
     /// Ends several jobs that only append.
     Jobs { jobs: Vec<JobId>, table: Table },
     /// Makes the attempts of the open commit to an external table fail.

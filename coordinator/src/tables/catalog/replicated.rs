@@ -104,9 +104,10 @@ impl ReplicatedCatalog<'_> {
             _ => (Vec::new(), None),
         };
         let mut receipt = Receipt { summaries, ..Receipt::default() };
+        let is_repeated = versions.first().is_some_and(|own| own.prepared.snapshot_id != snapshot_id);
         for NewVersion { changes, prepared } in versions {
             match effects {
-                Effects::Job { .. } | Effects::Prepare { .. } if snapshot_id != prepared.snapshot_id => {
+                Effects::Job { .. } | Effects::Prepare { .. } if is_repeated => {
                     receipt.unused.extend(changes.files());
                 }
                 Effects::Transaction { id, .. } => {
@@ -185,9 +186,16 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
         _ => Err(Error::internal(format!("a single-table commit has changes for {} tables", versions.len()))),
     };
     Ok(match effects {
-        Effects::Job { job, table, overwrite } => {
-            let commit = TableCommit { overwrite: *overwrite, ..version()?.table_commit(table) };
-            Command::CommitJob(JobCommit { job: *job, tables: vec![commit], new_table: None })
+        Effects::Job { job, tables, overwrite } => {
+            let commit = |(version, table): (&NewVersion<'_>, _)| TableCommit {
+                overwrite: *overwrite,
+                ..version.table_commit(table)
+            };
+            Command::CommitJob(JobCommit {
+                job: *job,
+                tables: versions.iter().zip(tables).map(commit).collect(),
+                new_table: None,
+            })
         }
         Effects::Jobs { jobs, table } => {
             Command::CommitJobs(GroupCommit { jobs: jobs.clone(), table: version()?.table_commit(table) })

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
 use stevedore_state::external_catalogs::Link;
-use stevedore_state::restore::RestoredFile;
+use stevedore_state::restore::{LedgerUpdate, RestoredFile};
 use stevedore_state::streams::StreamMove;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
@@ -56,6 +56,8 @@ pub enum Line {
     },
     /// A loaded file.
     File(LoadedFile),
+    /// Another effect of the job on the ledger. Feature level 2.
+    Ledger(LedgerUpdate),
     /// A stream that the job has advanced.
     Stream(StreamMove),
     /// The first line of a record of an external table: the state of its commits after this one.

@@ -5,9 +5,9 @@ use iceberg::spec::TableMetadataRef;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, streams, transactions};
-use stevedore_types::{Error, Result};
+use stevedore_types::Result;
 
-use crate::cluster::supervisor::propagate_panic;
+use crate::cluster::supervisor::blocking;
 use crate::context::Context;
 use crate::tables::catalog::{Effects, TableChanges};
 use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
@@ -60,12 +60,6 @@ pub(super) async fn has_excess(context: &Context, table: &Table, now_ms: i64) ->
     let metadata = context.committer.load(&table.metadata_location).await?;
     let retention = options::retention(&table.options);
     blocking(move || retention.has_excess(&metadata, now_ms)).await
-}
-
-/// For work that reads a table's refs, which takes milliseconds.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    propagate_panic(tokio::task::spawn_blocking(work).await)
-        .ok_or_else(|| Error::unavailable("the coordinator is shutting down"))
 }
 
 /// Removes snapshots from a table's history. Returns the files that only they used, which are now unreferenced.
@@ -153,8 +147,8 @@ pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
     if !transactions::open_transactions(&*view)?.is_empty() {
         return Ok(Vec::new());
     }
-    let live: Vec<String> =
-        jobs::live_jobs_of_table(&*view, table.id)?.iter().map(ToString::to_string).collect();
+    // A job of another table may be writing rejected rows to this one.
+    let live: Vec<String> = jobs::live_jobs(&*view)?.iter().map(ToString::to_string).collect();
     // Read the table after the listing, so that everything it refers to now is kept, whatever it referred to before.
     let Some(current) = catalog::table_by_id(&*view, table.id)? else { return Ok(Vec::new()) };
     drop(view);

@@ -85,3 +85,11 @@ pub fn file_formats(view: &dyn ReadView) -> Result<Vec<NamedFileFormat>> {
 pub fn file_format(view: &dyn ReadView, name: &str) -> Result<Option<NamedFileFormat>> {
     keys::read(view, &keys::file_format(name))
 }
+
+/// Finds a table that is not dropped. Reads all tables.
+pub fn table_by_uuid(view: &dyn ReadView, uuid: uuid::Uuid) -> Result<Option<Table>> {
+    let tables: Vec<Table> = keys::read_all(view, &keys::tables())?;
+    Ok(tables
+        .into_iter()
+        .find(|table| table.uuid == uuid && table.dropped_on_ms.is_none() && !table.is_external()))
+}

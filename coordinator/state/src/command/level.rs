@@ -78,9 +78,13 @@ impl Command {
             Self::CreateQueryJob { job: _, spec } => of_job(spec).max(NEW_IN_1),
             Self::ClaimFiles { job: _, chunk: _, files } => highest(files.iter().map(of_listed_file)),
             Self::SkipFiles { job: _, chunk: _, skipped } => {
-                unless(skipped.iter().all(|group| group.reason != SkipReason::Rejected), NEW_IN_2)
+                let is_new = |reason| matches!(reason, SkipReason::Rejected | SkipReason::Reverted);
+                unless(!skipped.iter().any(|group| is_new(group.reason)), NEW_IN_2)
             }
-            Self::ChangeLedger { job: _, change: _ } => NEW_IN_2,
+            Self::CreateLoadJob { job: _, spec, options: _ } => of_job(spec).max(NEW_IN_2),
+            Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
+                NEW_IN_2
+            }
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
                 highest(columns.iter().map(of_column))
@@ -305,6 +309,7 @@ fn of_job(spec: &JobSpec) -> u32 {
         | JobKind::Update
         | JobKind::Merge => 0,
         JobKind::Compact => NEW_IN_1,
+        JobKind::Revert => NEW_IN_2,
     };
     kind.max(unless(asked_by.is_none(), NEW_IN_1))
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_types::file_identity::{FileEntry, FileVersion, StoreIdentity};
+use stevedore_types::file_identity::{FileEntry, FileVersion, OnChange, StoreIdentity};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 
@@ -13,7 +13,7 @@ use crate::changes::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
-use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, OtherNames, ledger_entry, resolve};
+use crate::ledger::{Claim, KnownJobs, LedgerEntry, OtherNames, StoreLedger, TableLedger, VersionStatus};
 use crate::result::{ClaimOutcome, CommandResult};
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -33,6 +33,9 @@ pub(crate) fn claim(
     forget_skipped(writes, &mut job, chunk)?;
     let spec = require_spec(writes, id)?;
     let mut known = KnownJobs::default();
+    let ledger = TableLedger { table, generation: job.ledger_generation };
+    let (has_marks, on_change) =
+        (ledger.has_marks(writes.view())?, jobs::load_options(writes.view(), id)?.on_change);
     let other_names = OtherNames::of(writes.view(), table, &job, files)?;
     let mut skipped: BTreeMap<(SkipReason, Option<JobId>), SkippedFiles> = BTreeMap::new();
     let mut outcomes = Vec::with_capacity(files.len());
@@ -44,14 +47,19 @@ pub(crate) fn claim(
                 file.path.len()
             )));
         }
-        let key = keys::ledger_entry(table, job.ledger_generation, job.store, &file.path);
+        let key = ledger.entry_key(job.store, &file.path);
         let stored: LedgerEntry = writes.read(&key)?.unwrap_or_default();
-        let entry = resolve(writes.view(), stored, &mut |other| known.job(writes.view(), other))?;
+        let entry = ledger.settle(writes, (job.store, &file.path), stored, &mut known)?;
         let own = entry.claims.iter().find(|claim| claim.job == id).map(|claim| claim.file);
         let rule = ClaimRule { force: spec.force, max_files: spec.max_files };
         let mut under_all_names = other_names.entry(writes.view(), &file.path)?;
         under_all_names.merge(entry.clone());
-        let outcome = match decide(own, rule, job.files, &under_all_names, &file.version) {
+        let status = match has_marks && rule.needs_status(on_change) {
+            true => VersionStatus::of(&other_names.loads(writes.view(), &file.path)?, &file.version),
+            false => VersionStatus::after(under_all_names.loaded_by.as_ref(), &file.version),
+        };
+        let decide = || rule.decide(on_change, status, &under_all_names.claims, &file.version, job.files);
+        let outcome = match own.map_or_else(decide, ClaimOutcome::Claimed) {
             // The job has claimed the same file under another path.
             ClaimOutcome::ClaimedBy(by) if by == id => ClaimOutcome::AlreadyLoaded,
             outcome => outcome,
@@ -76,6 +84,7 @@ pub(crate) fn claim(
             }
             ClaimOutcome::Changed => skip(&mut job, &mut skipped, SkipReason::Changed, None, file),
             ClaimOutcome::ClaimedBy(by) => skip(&mut job, &mut skipped, SkipReason::Claimed, Some(by), file),
+            ClaimOutcome::Reverted => skip(&mut job, &mut skipped, SkipReason::Reverted, None, file),
             ClaimOutcome::Empty => skip(&mut job, &mut skipped, SkipReason::Empty, None, file),
             ClaimOutcome::OverMaxFiles => skip(&mut job, &mut skipped, SkipReason::OverMaxFiles, None, file),
         }
@@ -139,7 +148,7 @@ pub(crate) fn skip_unsent(
 
 /// Whether only a limited number of names is recorded for this skip reason, because it may apply to every file in the bucket.
 fn is_limited(reason: SkipReason) -> bool {
-    reason.is_routine() || reason == SkipReason::Rejected
+    reason.is_routine() || matches!(reason, SkipReason::Rejected | SkipReason::Reverted)
 }
 
 /// The options of a COPY that determine which files it may claim.
@@ -154,7 +163,50 @@ impl ClaimRule {
     /// Returns the outcome of claiming a file with this resolved ledger entry, for a COPY that has already claimed `taken`
     /// files.
     pub fn outcome(self, entry: &LedgerEntry, version: &FileVersion, taken: u32) -> ClaimOutcome {
-        decide(None, self, taken, entry, version)
+        self.decide(
+            None,
+            VersionStatus::after(entry.loaded_by.as_ref(), version),
+            &entry.claims,
+            version,
+            taken,
+        )
+    }
+
+    /// FORCE loads regardless of the ledger, and adds its claim to the existing ones. With ON_CHANGE = REPLACE, it only reloads
+    /// files that are already loaded.
+    pub fn needs_status(self, on_change: Option<OnChange>) -> bool {
+        !self.force || on_change == Some(OnChange::Replace)
+    }
+
+    /// Like [`ClaimRule::outcome`], given the status of the version and the claims of live jobs.
+    pub fn decide(
+        self,
+        on_change: Option<OnChange>,
+        status: VersionStatus,
+        claims: &[Claim],
+        version: &FileVersion,
+        taken: u32,
+    ) -> ClaimOutcome {
+        if version.size == 0 {
+            return ClaimOutcome::Empty;
+        }
+        if self.needs_status(on_change) {
+            match status {
+                VersionStatus::Reverted => return ClaimOutcome::Reverted,
+                VersionStatus::Loaded if !self.force => return ClaimOutcome::AlreadyLoaded,
+                VersionStatus::Changed if !on_change.is_some_and(OnChange::loads) => {
+                    return ClaimOutcome::Changed;
+                }
+                VersionStatus::New | VersionStatus::Loaded | VersionStatus::Changed => {}
+            }
+            if let Some(other) = claims.first() {
+                return ClaimOutcome::ClaimedBy(other.job);
+            }
+        }
+        if self.max_files.is_some_and(|max| taken >= max) {
+            return ClaimOutcome::OverMaxFiles;
+        }
+        ClaimOutcome::Claimed(FileIndex(taken))
     }
 }
 
@@ -167,39 +219,9 @@ pub fn preview_claim(
     rule: ClaimRule,
     taken: u32,
 ) -> Result<ClaimOutcome> {
-    Ok(rule.outcome(&ledger_entry(view, table, store, &file.path)?, &file.version, taken))
-}
-
-/// Decides the outcome for a file, given its resolved ledger entry and the number of files claimed so far. `own` is the file's
-/// index if this job has already claimed it.
-fn decide(
-    own: Option<FileIndex>,
-    rule: ClaimRule,
-    taken: u32,
-    entry: &LedgerEntry,
-    version: &FileVersion,
-) -> ClaimOutcome {
-    if let Some(own) = own {
-        return ClaimOutcome::Claimed(own);
-    }
-    if version.size == 0 {
-        return ClaimOutcome::Empty;
-    }
-    // FORCE loads regardless of the ledger, and adds its claim to the existing ones.
-    if !rule.force {
-        match entry.loaded_by.as_ref().map(|loaded| loaded.verdict(version)) {
-            Some(LoadVerdict::Same) => return ClaimOutcome::AlreadyLoaded,
-            Some(LoadVerdict::Changed) => return ClaimOutcome::Changed,
-            Some(LoadVerdict::New) | None => {}
-        }
-        if let Some(other) = entry.claims.first() {
-            return ClaimOutcome::ClaimedBy(other.job);
-        }
-    }
-    if rule.max_files.is_some_and(|max| taken >= max) {
-        return ClaimOutcome::OverMaxFiles;
-    }
-    ClaimOutcome::Claimed(FileIndex(taken))
+    let ledger = StoreLedger::open(view, table, std::slice::from_ref(store))?;
+    let status = VersionStatus::of(&ledger.loads(view, &file.path)?, &file.version);
+    Ok(rule.decide(None, status, &ledger.entry(view, &file.path)?.claims, &file.version, taken))
 }
 
 /// Updates a file to the version from a newer listing, unless a slice has already been planned for it.

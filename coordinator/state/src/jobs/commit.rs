@@ -14,6 +14,8 @@ use crate::changes::{JobCommit, TableCommit};
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort, leave_loading};
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec};
+use crate::keys;
+use crate::ledger::TableLedger;
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{streams, transactions};
@@ -29,6 +31,9 @@ pub(crate) fn begin(writes: &mut WriteSet<'_>, id: JobId) -> Outcome<CommandResu
     }
     if jobs::job_columns(writes.view(), id)?.is_some() {
         return refuse(Error::conflict(format!("job {id} brings columns: it is running until it commits")));
+    }
+    if jobs::job_removal(writes.view(), id)?.is_some() {
+        return refuse(Error::conflict(format!("job {id} removes loads: it is running until it commits")));
     }
     if !job.all_accepted() {
         return refuse(Error::conflict(format!(
@@ -53,8 +58,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
             return Ok(CommandResult::Commit(CommitOutcome::Aborted(error)));
         }
         (JobPhase::Committing, _) if job.all_accepted() => {}
-        (JobPhase::Running, _)
-            if job.all_accepted() && jobs::job_columns(writes.view(), job.id)?.is_some() => {}
+        (JobPhase::Running, _) if job.all_accepted() && commits_from_running(writes, job.id)? => {}
         _ => return refuse(wrong_phase(&job, "it cannot commit yet")),
     }
     if let Some(transaction) = job.transaction {
@@ -118,6 +122,14 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
     streams::define::advance(writes, streams, &spec.consumes)?;
     let summary = finish(writes, &mut job, &spec, snapshot_id)?;
     Ok(CommandResult::Commit(CommitOutcome::Committed(summary)))
+}
+
+/// Whether a job skips the Committing phase, because slices may have to run again until it commits.
+fn commits_from_running(writes: &WriteSet<'_>, job: JobId) -> Outcome<bool> {
+    Ok(match jobs::job_removal(writes.view(), job)? {
+        Some(removal) => removal.first_slice.is_some(),
+        None => jobs::job_columns(writes.view(), job)?.is_some(),
+    })
 }
 
 /// Returns the conflict if the job is a compaction that must yield to a statement that depends on the files it replaces.
@@ -204,7 +216,7 @@ pub(crate) fn swap_metadata_location(
     tables::put(writes, &table)
 }
 
-/// Marks the job as committed. From now on its claims count as `loaded_by`.
+/// Marks the job as committed. From now on its claims count as `loaded_by`, and the loads that it removes are gone.
 pub(crate) fn finish(
     writes: &mut WriteSet<'_>,
     job: &mut Job,
@@ -215,6 +227,17 @@ pub(crate) fn finish(
         CommitSummary { table: job.table, snapshot_id, rows: job.rows, committed_on_ms: writes.now_ms };
     job.committed = Some(summary.clone());
     job.commit_number = writes.count(|counters| next(&mut counters.commits))?;
+    if let Some(ledger) = TableLedger::of_job(job) {
+        if jobs::drops_sources(writes.view(), job.id)? {
+            ledger.drop_sources(writes)?;
+        }
+        if let Some(details) = jobs::load_details(writes.view(), job)? {
+            ledger.put_details(writes, job.id, &details)?;
+        }
+        if let Some(removal) = jobs::job_removal(writes.view(), job.id)? {
+            writes.put(keys::committed_removal(ledger.table, ledger.generation, job.id), &removal.round)?;
+        }
+    }
     let phase = if spec.purge && job.files > 0 { JobPhase::Purging } else { JobPhase::Committed };
     leave_loading(writes, job, phase)?;
     Ok(summary)

@@ -32,6 +32,11 @@ pub fn data_files(view: &dyn ReadView, job: &Job) -> Result<DataFiles> {
     Ok(files)
 }
 
+/// The data files that one slice replaces, if it is accepted. Not for reports of feature level 0.
+pub fn removed_by_slice(view: &dyn ReadView, job: &Job, slice: SliceIndex) -> Result<Vec<String>> {
+    of_accepted_slices(view, job, &keys::removed_files(job.id).u32(slice.0))
+}
+
 /// Returns the strings of accepted slices under `prefix`. Each key ends with a slice index and a number within the slice.
 fn of_accepted_slices(view: &dyn ReadView, job: &Job, prefix: &Key) -> Result<Vec<String>> {
     let mut texts = Vec::new();

@@ -37,7 +37,8 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome
             continue;
         }
         let spec = require_spec(writes, *id)?;
-        let appends = matches!(job.kind, JobKind::Copy | JobKind::Insert);
+        let appends = matches!(job.kind, JobKind::Copy | JobKind::Insert)
+            && jobs::job_removal(writes.view(), *id)?.is_none();
         if !appends || job.transaction.is_some() || job.table != Some(target.table) {
             return refuse(Error::invalid(format!("job {id} cannot commit together with others")));
         }

@@ -18,10 +18,12 @@ pub(crate) mod group_commit;
 mod history;
 mod history_index;
 pub(crate) mod lease;
+pub(crate) mod load_options;
 mod notes;
 pub(crate) mod plan;
 pub(crate) mod purge;
 mod read;
+pub(crate) mod removal;
 pub(crate) mod report;
 pub(crate) mod trim;
 
@@ -30,8 +32,12 @@ use std::collections::BTreeMap;
 pub use claim::{ClaimRule, preview_claim};
 pub use data_files::*;
 pub use history::*;
+pub use load_options::{LoadOptions, RejectsTable, drops_sources, load_details, load_options};
 pub use notes::{MAX_NOTE_CHARS, MAX_NOTES};
 pub use read::*;
+pub use removal::{
+    JobRemoval, RemovalStep, RemovedLoad, RewrittenTable, is_changing_rows, job_removal, removed_loads,
+};
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
@@ -70,6 +76,8 @@ pub enum JobKind {
     Merge,
     /// Compacts the small files of a table without changing any row.
     Compact,
+    /// Feature level 2.
+    Revert,
 }
 
 impl JobKind {
@@ -89,6 +97,7 @@ impl JobKind {
             Self::Update => "update",
             Self::Merge => "merge",
             Self::Compact => "compact",
+            Self::Revert => "revert",
         }
     }
 }
@@ -265,6 +274,8 @@ pub enum SkipReason {
     OverMaxFiles,
     /// An earlier load rejected all of its rows, and nothing has changed since. Feature level 2.
     Rejected,
+    /// This version was loaded and reverted. Feature level 2.
+    Reverted,
 }
 
 impl SkipReason {
@@ -282,6 +293,7 @@ impl SkipReason {
             Self::Empty => "empty",
             Self::OverMaxFiles => "over_max_files",
             Self::Rejected => "rejected",
+            Self::Reverted => "reverted",
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::end::finish;
 use crate::jobs::{self, FileStatusKind, JobPhase, PurgeOutcome};
 use crate::keys;
-use crate::ledger::{LedgerEntry, resolve};
+use crate::ledger::{KnownJobs, LedgerEntry, TableLedger};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
@@ -22,11 +22,11 @@ pub(crate) fn record(
     if job.phase != JobPhase::Purging {
         return refuse(wrong_phase(&job, "it purges nothing"));
     }
-    let Some(table) = job.table else {
+    let Some(ledger) = TableLedger::of_job(&job) else {
         return refuse(Error::invalid(format!("job {id} has no table")));
     };
     for (index, outcome) in files {
-        let Some(status) = jobs::committed_file_status(writes.view(), &job, *index)? else {
+        let Some(status) = jobs::file_status(writes.view(), &job, *index)? else {
             return refuse(Error::not_found(format!("job {id} has no file {index}")));
         };
         if status.status != FileStatusKind::Loaded {
@@ -40,11 +40,12 @@ pub(crate) fn record(
         }
         writes.put(keys::purged_file(id, *index), outcome)?;
         job.purged += 1;
-        let key = keys::ledger_entry(table, job.ledger_generation, job.store, &status.path);
+        let key = ledger.entry_key(job.store, &status.path);
         if outcome.is_gone()
             && let Some(stored) = writes.read::<LedgerEntry>(&key)?
         {
-            let mut entry = resolve(writes.view(), stored, &mut |job| jobs::job(writes.view(), job))?;
+            let mut entry =
+                ledger.settle(writes, (job.store, &status.path), stored, &mut KnownJobs::default())?;
             // The recorded load may be another one that used FORCE and read the same file.
             if let Some(loaded) = &mut entry.loaded_by {
                 loaded.purged |= loaded.version.same_content(&status.version);

@@ -59,7 +59,9 @@ pub fn live_jobs_of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<Job
 /// Returns a live job that modifies rows of the table, and so depends on its current data files.
 pub fn row_change(view: &dyn ReadView, table: TableId) -> Result<Option<Job>> {
     for id in live_jobs_of_table(view, table)? {
-        if let Some(job) = job(view, id)?.filter(|job| job.kind.changes_rows()) {
+        if let Some(job) = job(view, id)?
+            && super::is_changing_rows(view, &job)?
+        {
             return Ok(Some(job));
         }
     }
@@ -151,12 +153,8 @@ pub fn file_statuses(
         .collect()
 }
 
-/// Returns the outcome of a file of a committed job.
-pub(crate) fn committed_file_status(
-    view: &dyn ReadView,
-    job: &Job,
-    index: FileIndex,
-) -> Result<Option<FileStatus>> {
+/// Returns the outcome of one file of a job.
+pub(crate) fn file_status(view: &dyn ReadView, job: &Job, index: FileIndex) -> Result<Option<FileStatus>> {
     let Some(file) = job_file(view, job.id, index)? else { return Ok(None) };
     SliceLookup { view, job, known: BTreeMap::new(), may_have_purged: true }.status(index, file).map(Some)
 }

@@ -168,6 +168,9 @@ fn accept(
         )));
     }
     slice.staged = *totals;
+    if jobs::removal::is_of_rejects_table(writes.view(), job, attempt.slice.slice)? {
+        slice.staged.rows_deleted = 0;
+    }
     slice.state = SliceState::Accepted;
     job.count_accepted(slice);
     notes::add_all(&mut job.notes, &std::mem::take(&mut slice.notes));

@@ -8,7 +8,7 @@ use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use super::file_links::FileLinks;
-use super::{LedgerEntry, LoadedBy, Rejection, linked_stores};
+use super::{Checksums, Comparison, LoadId, LoadedBy, Rejection, TableLedger, linked_stores};
 use crate::jobs::create::{intern_store, require, wrong_phase};
 use crate::jobs::{self, Job};
 use crate::keys;
@@ -25,7 +25,7 @@ const MAX_LINKED_STORES: usize = 32;
 pub enum LedgerChange {
     /// These stores are aliases of the job's store. A file that is loaded or claimed under one of them counts under all.
     LinkStores(Vec<StoreIdentity>),
-    /// The files at these paths were loaded by another route. A path that already has a load keeps it.
+    /// The files at these paths were loaded by another route. A path that already has a later load keeps it.
     AdoptLoads(Vec<(String, LoadedBy)>),
     /// Pairs of a symbolic link and its target, or `None` if the path is no longer a link. Claims and loads apply to both paths.
     LinkFiles(Vec<(String, Option<String>)>),
@@ -35,6 +35,13 @@ pub enum LedgerChange {
         fingerprint: String,
         files: Vec<FileIndex>,
     },
+    /// The checksums of files that the job has read.
+    RecordChecksums(Checksums),
+    /// Listed versions were compared with the content of these loads.
+    RecordComparisons(Vec<(LoadId, Comparison)>),
+    /// The job may write loaded rows without their sources: it is an INSERT OVERWRITE, or a worker of an older release runs one of
+    /// its slices. Takes effect only if the job commits.
+    DropSources,
 }
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -> Outcome<CommandResult> {
@@ -42,14 +49,19 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
     let Some(table) = job.table.filter(|_| job.phase.is_loading()) else {
         return refuse(wrong_phase(&job, "it no longer changes the ledger"));
     };
+    let ledger = TableLedger { table, generation: job.ledger_generation };
     match change {
+        LedgerChange::DropSources => writes.put(keys::drops_sources(id), &())?,
+        LedgerChange::RecordChecksums(checksums) => ledger.put_checksums(writes, id, checksums)?,
+        LedgerChange::RecordComparisons(loads) => {
+            for (load, compared) in loads {
+                ledger.mark(writes, *load, |marks| marks.compared = Some(compared.clone()))?;
+            }
+        }
         LedgerChange::LinkStores(stores) => link(writes, &job, table, stores)?,
         LedgerChange::AdoptLoads(files) => {
             for (path, loaded) in files {
-                let key = keys::ledger_entry(table, job.ledger_generation, job.store, path);
-                let mut entry: LedgerEntry = writes.read(&key)?.unwrap_or_default();
-                entry.loaded_by.get_or_insert_with(|| loaded.clone());
-                writes.put(key, &entry)?;
+                ledger.add_load(writes, (job.store, path), loaded.clone())?;
             }
         }
         LedgerChange::LinkFiles(files) => {

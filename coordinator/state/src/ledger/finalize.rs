@@ -3,7 +3,7 @@
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use crate::jobs::create::{require, wrong_phase};
-use crate::ledger::{KnownJobs, LedgerEntry, resolve};
+use crate::ledger::{KnownJobs, LedgerEntry, TableLedger};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{catalog, jobs, keys};
@@ -19,14 +19,18 @@ pub(crate) fn finalize_entries(writes: &mut WriteSet<'_>, id: JobId, limit: u32)
         return Ok(CommandResult::Progress { done: true });
     }
     let mut known = KnownJobs::default();
+    let drops_checksums = !job.phase.is_committed() && writes.level()? >= 2;
     let end = job.settled_files.saturating_add(limit.clamp(1, MAX_LIMIT)).min(job.files);
     for index in job.settled_files..end {
         let Some(file) = jobs::job_file(writes.view(), id, FileIndex(index))? else { continue };
-        let Some(table) = job.table else { continue };
-        let key = keys::ledger_entry(table, job.ledger_generation, job.store, &file.path);
+        let Some(ledger) = TableLedger::of_job(&job) else { continue };
+        if drops_checksums {
+            writes.delete(ledger.checksum_page(id, FileIndex(index)));
+        }
+        let key = ledger.entry_key(job.store, &file.path);
         // The entry is missing if its generation has been swept.
         let Some(stored) = writes.read::<LedgerEntry>(&key)? else { continue };
-        let entry = resolve(writes.view(), stored, &mut |other| known.job(writes.view(), other))?;
+        let entry = ledger.settle(writes, (job.store, &file.path), stored, &mut known)?;
         if entry.is_empty() {
             writes.delete(key);
         } else {

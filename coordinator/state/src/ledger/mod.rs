@@ -6,17 +6,23 @@
 //! command that rewrites an entry makes this meaning explicit ([`resolve`]). `SettleLedger` does so for all files of an ended
 //! job, after which the job's record can be deleted.
 //!
-//! Never loses a `loaded_by`, except through TRUNCATE, which starts a new generation.
+//! Never loses a `loaded_by`, except through TRUNCATE, which starts a new generation. REVERT and ON_CHANGE = REPLACE leave entries
+//! as they are, and mark the loads instead ([`TableLedger`]).
 
 pub(crate) mod command;
 mod file_links;
 pub(crate) mod finalize;
+mod loads;
+mod past_loads;
 mod read;
 mod store_ledger;
+mod table_ledger;
 
 use std::collections::BTreeMap;
 
 pub use command::LedgerChange;
+pub use loads::{Comparison, FileLoad, LoadId, LoadOutcome, Removal, VersionStatus, latest_live};
+pub(crate) use past_loads::PastLoad;
 pub use read::*;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
@@ -26,8 +32,9 @@ use stevedore_types::ids::{FileIndex, JobId};
 pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
 pub use store_ledger::{Rejection, StoreLedger, known_stores};
+pub use table_ledger::{Checksums, FileNaming, LoadDetails, TableLedger};
 
-use crate::jobs::{self, FileStatusKind, Job, JobPhase};
+use crate::jobs::{self, FileStatusKind, Job};
 use crate::view::ReadView;
 
 /// A ledger entry as stored.
@@ -131,41 +138,51 @@ pub fn resolve(
     entry: LedgerEntry,
     job: &mut dyn FnMut(JobId) -> Result<Option<Job>>,
 ) -> Result<LedgerEntry> {
-    let LedgerEntry { mut loaded_by, claims } = entry;
-    let mut live = Vec::new();
-    for claim in claims {
-        let Some(job) = job(claim.job)? else { continue };
-        match job.phase {
-            JobPhase::Claiming | JobPhase::Running | JobPhase::Committing => live.push(claim),
-            JobPhase::Aborted | JobPhase::Cancelled => {}
-            JobPhase::Purging | JobPhase::Committed => {
-                let candidate = loaded(view, &job, claim.file)?;
-                if let Some(candidate) = candidate
-                    && loaded_by
-                        .as_ref()
-                        .is_none_or(|current| current.commit_number < candidate.commit_number)
-                {
-                    loaded_by = Some(candidate);
-                }
-            }
-        }
-    }
-    Ok(LedgerEntry { loaded_by, claims: live })
+    Ok(resolve_with_past(view, entry, job)?.0)
 }
 
-fn loaded(view: &dyn ReadView, job: &Job, file: FileIndex) -> Result<Option<LoadedBy>> {
-    let Some(status) = jobs::committed_file_status(view, job, file)? else { return Ok(None) };
-    if !matches!(status.status, FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded) {
-        return Ok(None);
+/// Like [`resolve`], but also returns the loads and attempts that the resolved entry does not show.
+fn resolve_with_past(
+    view: &dyn ReadView,
+    entry: LedgerEntry,
+    job: &mut dyn FnMut(JobId) -> Result<Option<Job>>,
+) -> Result<(LedgerEntry, Vec<PastLoad>)> {
+    let LedgerEntry { mut loaded_by, claims } = entry;
+    let (mut live, mut past) = (Vec::new(), Vec::new());
+    for claim in claims {
+        let Some(job) = job(claim.job)? else { continue };
+        if job.phase.is_loading() {
+            live.push(claim);
+            continue;
+        }
+        let Some(PastLoad { by, outcome }) = result_of(view, &job, claim.file)? else { continue };
+        let is_latest = outcome == LoadOutcome::Loaded
+            && loaded_by.as_ref().is_none_or(|current| current.commit_number < by.commit_number);
+        let superseded = if is_latest { loaded_by.replace(by) } else { Some(by) };
+        past.extend(superseded.map(|by| PastLoad { by, outcome }));
     }
-    Ok(Some(LoadedBy {
+    Ok((LedgerEntry { loaded_by, claims: live }, past))
+}
+
+/// What an ended job did with a file. Of a job that did not commit, only the files that failed are known.
+fn result_of(view: &dyn ReadView, job: &Job, file: FileIndex) -> Result<Option<PastLoad>> {
+    let Some(status) = jobs::file_status(view, job, file)? else { return Ok(None) };
+    let outcome = match status.status {
+        FileStatusKind::Failed => LoadOutcome::Failed,
+        _ if !job.phase.is_committed() => return Ok(None),
+        FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => LoadOutcome::Loaded,
+        FileStatusKind::Empty => LoadOutcome::Empty,
+        FileStatusKind::Pending => return Ok(None),
+    };
+    let by = LoadedBy {
         job: job.id,
         file,
         version: status.version,
-        rows: status.rows,
+        rows: if outcome == LoadOutcome::Loaded { status.rows } else { 0 },
         errors: status.errors,
         loaded_on_ms: job.committed.as_ref().map_or(0, |summary| summary.committed_on_ms),
         commit_number: job.commit_number,
         purged: status.purge.is_some_and(jobs::PurgeOutcome::is_gone),
-    }))
+    };
+    Ok(Some(PastLoad { by, outcome }))
 }

@@ -5,8 +5,9 @@ use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::TableId;
 
 use crate::catalog::Table;
+use crate::jobs::Job;
 use crate::keys;
-use crate::ledger::{LedgerEntry, StoreLedger};
+use crate::ledger::{LedgerEntry, Rejection, StoreLedger};
 use crate::view::ReadView;
 
 /// Returns the resolved ledger entry of a path: `loaded_by`, and the claims of live jobs.
@@ -35,4 +36,10 @@ pub(crate) fn store_number(view: &dyn ReadView, store: &StoreIdentity) -> Result
 /// The key of an interned store identity. Its parts are delimited, so that different identities cannot collide.
 pub(crate) fn store_key(store: &StoreIdentity) -> keys::Key {
     keys::stores().text(&store.kind).end().text(&store.endpoint).end().text(&store.container)
+}
+
+/// The rejection that is recorded for a path in a job's table and store.
+pub fn rejection(view: &dyn ReadView, job: &Job, path: &str) -> Result<Option<Rejection>> {
+    let Some(table) = job.table else { return Ok(None) };
+    keys::read(view, &keys::rejection(table, job.ledger_generation, job.store, path))
 }

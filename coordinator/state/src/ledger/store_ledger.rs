@@ -9,7 +9,7 @@ use stevedore_types::ids::TableId;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 
 use super::file_links::FileLinks;
-use super::{LedgerEntry, resolve, store_number};
+use super::{FileLoad, LedgerEntry, TableLedger, resolve, store_number};
 use crate::catalog::Table;
 use crate::changes::ListedFile;
 use crate::jobs::Job;
@@ -54,16 +54,30 @@ impl StoreLedger {
 
     fn with_uploads(self, view: &dyn ReadView) -> Result<Self> {
         let mut ledger = self;
-        let all = keys::ledger_of_generation(ledger.table, ledger.generation);
-        let mut store = 0;
-        // One read for each store that has entries: no path contains the byte 0xFF.
-        while let Some((key, _)) = view.scan(&all, Some(&ledger.key(store, "").u8(0xFF)), 1)?.pop() {
-            store = keys::last_u32(key.get(..all.len() + 4).unwrap_or_default())?;
-            if !view.scan(&ledger.key(store, UPLOAD_FOLDER), None, 1)?.is_empty() {
+        for store in ledger.table().store_numbers(view)? {
+            if ledger.table().has_paths(view, store, UPLOAD_FOLDER)? {
                 ledger.stores.insert(store);
             }
         }
         Ok(ledger)
+    }
+
+    /// Opens a ledger for each store that the table has read, together with its aliases.
+    pub fn all(view: &dyn ReadView, table: &Table) -> Result<Vec<Self>> {
+        let mut groups = BTreeSet::new();
+        for store in TableLedger::of(table).store_numbers(view)? {
+            let aliases = linked_stores(view, table.id, table.ledger_generation, store)?;
+            groups.insert(aliases.into_iter().chain([store]).collect::<BTreeSet<_>>());
+        }
+        Ok(groups.into_iter().map(|stores| Self { stores, ..Self::empty(table) }).collect())
+    }
+
+    pub fn has_stores(&self) -> bool {
+        !self.stores.is_empty()
+    }
+
+    pub fn table(&self) -> TableLedger {
+        TableLedger { table: self.table, generation: self.generation }
     }
 
     fn empty(table: &Table) -> Self {
@@ -104,6 +118,34 @@ impl StoreLedger {
             }
         }
         Ok(merged)
+    }
+
+    /// All loads of a path and of the paths that are linked with it, in no order. A load may appear more than once.
+    pub fn loads(&self, view: &dyn ReadView, path: &str) -> Result<Vec<FileLoad>> {
+        let mut loads = Vec::new();
+        for links in self.file_links() {
+            for path in links.other_paths(view, path)?.iter().map(String::as_str).chain([path]) {
+                loads.extend(self.table().loads_at(view, links.store, path)?);
+            }
+        }
+        Ok(loads)
+    }
+
+    /// Like [`StoreLedger::loads`], for all paths with a prefix.
+    pub fn loads_under(&self, view: &dyn ReadView, prefix: &str) -> Result<Vec<FileLoad>> {
+        let mut loads = Vec::new();
+        self.visit_paths(view, prefix, &mut |path| self.loads(view, path).map(|more| loads.extend(more)))?;
+        Ok(loads)
+    }
+
+    /// Visits each recorded path with a prefix, at least once.
+    pub fn visit_paths(
+        &self,
+        view: &dyn ReadView,
+        prefix: &str,
+        visit: &mut dyn FnMut(&str) -> Result<()>,
+    ) -> Result<()> {
+        self.stores.iter().try_for_each(|store| self.table().visit_paths(view, *store, prefix, visit))
     }
 
     /// Takes paths with their current link targets, and returns those for which the ledger has a different target.
@@ -183,8 +225,8 @@ impl StoreLedger {
 /// user who uploaded them.
 pub(crate) struct OtherNames {
     stores: StoreLedger,
-    /// The job's own store, if it has links.
-    links: Option<StoreLedger>,
+    own: StoreLedger,
+    has_links: bool,
     uploads: Option<StoreLedger>,
 }
 
@@ -198,7 +240,8 @@ impl OtherNames {
             files.iter().any(|file| file.path.starts_with(UPLOAD_FOLDER)) && feature_level(view)? >= 2;
         Ok(Self {
             stores: ledger(&linked_stores(view, table, generation, store)?),
-            links: has_links.then(|| ledger(&[store])),
+            own: ledger(&[store]),
+            has_links,
             uploads: has_uploads.then(|| ledger(&[]).with_uploads(view)).transpose()?,
         })
     }
@@ -206,13 +249,23 @@ impl OtherNames {
     /// Returns the loads and claims of a file under these names. They may include those under its own name.
     pub(crate) fn entry(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
         let mut merged = self.stores.entry(view, path)?;
-        if let Some(links) = &self.links {
-            merged.merge(links.entry_with_links(view, path)?);
+        if self.has_links {
+            merged.merge(self.own.entry_with_links(view, path)?);
         }
         if let Some(uploads) = self.uploads.as_ref().filter(|_| path.starts_with(UPLOAD_FOLDER)) {
             merged.merge(uploads.entry(view, path)?);
         }
         Ok(merged)
+    }
+
+    /// Returns the loads of a file under these names and its own.
+    pub(crate) fn loads(&self, view: &dyn ReadView, path: &str) -> Result<Vec<FileLoad>> {
+        let uploads = self.uploads.as_ref().filter(|_| path.starts_with(UPLOAD_FOLDER));
+        let mut loads = Vec::new();
+        for ledger in [&self.own, &self.stores].into_iter().chain(uploads) {
+            loads.extend(ledger.loads(view, path)?);
+        }
+        Ok(loads)
     }
 }
 

@@ -37,6 +37,7 @@ mod levels;
 mod maintenance;
 mod members;
 mod properties;
+mod removal;
 mod restore;
 mod sealing;
 mod statements;

@@ -11,6 +11,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
+use super::load_options::effective_options;
 use crate::engine::access::Needs;
 use crate::engine::core::Engine;
 use crate::engine::external::ResolvedTable;
@@ -66,7 +67,8 @@ impl Engine {
         )?;
         let stage_options =
             stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
-        let options: CopyOptions = copy.options.or(&stage_options);
+        let options = effective_options(copy, stage_options);
+        self.check_load_options(handle, copy, &table, &options).await?;
         if options.purge() && !copy.options.purge() {
             let mut needs = Needs::default();
             needs.files(copy.location(), Privilege::Write);

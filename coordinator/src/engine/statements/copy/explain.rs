@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
 use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem};
-use stevedore_state::jobs::{ClaimRule, SkipReason};
+use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
+use stevedore_state::ledger::VersionStatus;
 use stevedore_state::result::ClaimOutcome;
-use stevedore_types::file_identity::FileEntry;
+use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::splitting::work_factor;
@@ -21,6 +22,7 @@ use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
+use super::load_options::effective_options;
 use crate::cluster::workers::WorkerCapacity;
 use crate::engine::columns::statements::EXPLAIN_COPY;
 use crate::engine::core::{Engine, Execution};
@@ -32,7 +34,7 @@ use crate::engine::session::settings::group_of;
 use crate::jobs::planner::copy_questions::CopyQuestion;
 use crate::jobs::planner::plan::{CopyPlan, TransformPlan};
 use crate::jobs::planner::planning::pack_rule;
-use crate::jobs::planner::screening::{Screened, Screening, fingerprint};
+use crate::jobs::planner::screening::{Screened, Screening, changed_error, fingerprint};
 use crate::jobs::planner::slices::{PackFile, pack};
 use crate::jobs::planner::slots;
 use crate::jobs::planner::splitting::{can_split_under, split_rule};
@@ -57,6 +59,7 @@ const STATUSES: &[(&str, &str)] = &[
     ("empty", "empty: skipped"),
     ("over_max_files", "MAX_FILES was reached: left for the next COPY"),
     ("rejected", "an earlier COPY rejected every row, and nothing has changed since: skipped"),
+    ("reverted", "this version was reverted: skipped"),
 ];
 
 /// The rows of the result.
@@ -132,7 +135,8 @@ impl Engine {
         let planned = report.check("location", planned);
         let stage = planned.as_ref().and_then(|(_, stage)| stage.as_ref());
         let stage_options = stage.map(|stage| copy_options_of(&stage.copy_options)).transpose();
-        let options = copy.options.or(&report.check("stage", stage_options).flatten().unwrap_or_default());
+        let options =
+            effective_options(copy, report.check("stage", stage_options).flatten().unwrap_or_default());
         let format = self.resolve_format(&*view, copy.file_format.as_ref(), stage);
         let format = report.check("file format", format);
         let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy));
@@ -148,6 +152,12 @@ impl Engine {
             report.fact("file format", None, Some(format.kind.to_string()));
         }
         report.fact("on_error", None, Some(options.on_error().to_string()));
+        if let Some(on_change) = options.on_change {
+            report.fact("on_change", None, Some(on_change.as_str().to_owned()));
+        }
+        if let Some(rejects) = &options.rejects {
+            report.fact("rejects", None, Some(rejects.to_string()));
+        }
         if options.lossless() {
             report.fact(
                 "lossless",
@@ -172,9 +182,18 @@ impl Engine {
         let source = SourcePlan { folder_columns, ..source };
         let evolution = report.check("options", evolution_plan(&table, copy, &format, &options)).flatten();
         let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        report.check("options", self.check_load_options(handle, copy, &table, &options).await);
+        let load_options =
+            report.check("options", self.previewed_options(handle, &options).await).unwrap_or_default();
         let bound = BoundCopy { table_name: format!("{database}.{}", table.name), table, options, plan };
-        let found = self.listed(&bound, schema).await;
+        let found = self.listed(&bound, &load_options, schema).await;
         let Some(found) = report.check("files", found) else { return report.finish() };
+        if load_options.on_change == Some(OnChange::Error)
+            && let Some((name, ..)) =
+                found.shown.get(SkipReason::Changed.as_str()).and_then(|files| files.first())
+        {
+            report.problem("files", &changed_error(name));
+        }
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.metadata_of(&bound.table).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
@@ -184,11 +203,17 @@ impl Engine {
         report.finish()
     }
 
-    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<ListingSummary> {
+    async fn listed(
+        &self,
+        bound: &BoundCopy,
+        options: &LoadOptions,
+        schema: &TableSchema,
+    ) -> Result<ListingSummary> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
         let fingerprint = async { fingerprint(&bound.plan, schema).map(Some) };
-        let mut screening = Screening::open(&self.replica, &bound.table, &source, rule, fingerprint).await?;
+        let mut screening =
+            Screening::open(&self.replica, &bound.table, &source, rule, options, fingerprint).await?;
         let (mut found, mut taken, mut listed) = (ListingSummary::default(), 0u32, 0usize);
         let looked_into = if bound.plan.evolution.is_some() { MAX_EVOLUTION_FILES } else { SAMPLED_FILES };
         let mut listing = source.data_files()?;
@@ -198,10 +223,17 @@ impl Engine {
                 return Err(Error::exhausted(format!("more than {MAX_LISTED} files match"))
                     .hint("EXPLAIN examines no more than that; narrow the path, or add PATTERN or FILES"));
             }
-            let Screened { outcome, skip, .. } = screening.screen(&file, taken).await?;
+            let Screened { outcome, skip, status: version, .. } = screening.screen(&file, taken).await?;
             let (status, is_new) = (skip.map_or("new", SkipReason::as_str), skip.is_none());
             let detail = match outcome {
                 ClaimOutcome::ClaimedBy(job) => Some(format!("by job {job}")),
+                ClaimOutcome::Claimed(_)
+                    if is_new
+                        && version != VersionStatus::New
+                        && options.on_change == Some(OnChange::Replace) =>
+                {
+                    Some("would replace the rows of its earlier version".to_owned())
+                }
                 _ => None,
             };
             let (count, bytes) = found.counts.entry(status).or_default();
@@ -214,7 +246,7 @@ impl Engine {
                 let rule = split_rule(&bound.plan);
                 let work = file.version.size.saturating_mul(work_factor(rule.format, &file.path));
                 found.spread.add(source.name_of(&file.path), work, rule.obstacle(&file.path, &file.version));
-                let splittable = can_split_under(rule, &file);
+                let splittable = options.lets_files_span_slices() && can_split_under(rule, &file);
                 found.packed.push(PackFile { file: FileIndex(taken), size: file.version.size, splittable });
                 taken += 1;
             }
@@ -294,7 +326,7 @@ impl Engine {
         if let CopySource::Transform(transform) = &copy.source {
             for (place, column) in (1..).zip(&schema.columns) {
                 let item = targets.iter().position(|target| target.id == column.id);
-                let item = item.and_then(|item| transform.items.as_ref().and_then(|items| items.get(item)));
+                let item = item.and_then(|item| transform.item_for(item, targets.len()));
                 let (status, from) = match item {
                     Some(item) => ("transform", expression(item)),
                     None if transform.items.is_none() => ("transform", "*".to_owned()),
@@ -413,6 +445,7 @@ fn expression(item: &TransformItem) -> String {
         (Some(ColumnRef::Name(name)), _) => format!("{name}{cast}"),
         (Some(ColumnRef::Position(place)), _) => format!("${place}{cast}"),
         (None, Some(alias)) => format!("expression {alias}"),
+        (None, None) if item.is_star() => "*".to_owned(),
         (None, None) => "expression".to_owned(),
     }
 }

@@ -3,12 +3,13 @@
 mod bind;
 mod evolution;
 mod explain;
+mod load_options;
 mod local_files;
 mod result;
 mod validate;
 
 use stevedore_sql::ast::CopyInto;
-use stevedore_state::jobs::{JobKind, JobSpec};
+use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -26,8 +27,8 @@ impl Engine {
         copy: &CopyInto,
     ) -> Result<Execution> {
         if !self.job_exists(handle).await? {
-            let spec = self.bind_copy(handle, copy).await?;
-            self.create_job(JobId(handle.id), spec).await?;
+            let (spec, options) = self.bind_copy(handle, copy).await?;
+            self.create_job_with(JobId(handle.id), spec, Some(options)).await?;
         }
         let job = self.job_result(JobId(handle.id)).await?;
         if !copy.is_insert {
@@ -44,7 +45,11 @@ impl Engine {
         Ok(Execution::rows(INSERT, &[vec![job.rows.into()]])?.with_affected(job.rows as i64))
     }
 
-    pub(crate) async fn bind_copy(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<JobSpec> {
+    pub(crate) async fn bind_copy(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+    ) -> Result<(JobSpec, LoadOptions)> {
         if copy.validation.is_some() {
             return Err(Error::invalid(
                 "COPY INTO with VALIDATION_MODE loads nothing, so it does not run as a job",
@@ -56,9 +61,11 @@ impl Engine {
         if !source.declared_aliases().is_empty() {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;
         }
+        let rejects = self.bind_rejects(handle, &options).await?;
+        let load_options = LoadOptions { naming: source.naming(), on_change: options.on_change, rejects };
         let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
-        Ok(JobSpec {
+        let spec = JobSpec {
             kind: JobKind::Copy,
             statement: recorded_text(&handle.sql),
             table: Some(table.id),
@@ -78,6 +85,7 @@ impl Engine {
             transaction: handle.transaction_id(),
             group: handle.group()?,
             asked_by: handle.asked_by.clone(),
-        })
+        };
+        Ok((spec, load_options))
     }
 }

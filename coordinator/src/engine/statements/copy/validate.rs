@@ -6,7 +6,7 @@
 use arrow::datatypes::SchemaRef;
 use stevedore_proto::v1;
 use stevedore_sql::ast::{CopyInto, ValidationMode};
-use stevedore_state::jobs::ClaimRule;
+use stevedore_state::jobs::{ClaimRule, LoadOptions};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::schema::Column;
@@ -22,6 +22,7 @@ use crate::jobs::planner::screening::Screening;
 fn question_of(mode: ValidationMode) -> CopyQuestion {
     match mode {
         ValidationMode::ReturnErrors | ValidationMode::ReturnAllErrors => CopyQuestion::Errors,
+        ValidationMode::ReturnRejects => CopyQuestion::Rejects,
         ValidationMode::ReturnRows(most) => CopyQuestion::Rows(most),
     }
 }
@@ -70,9 +71,11 @@ impl Engine {
     async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<Vec<FileEntry>> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
+        let options =
+            LoadOptions { on_change: bound.options.on_change.filter(|_| !all), ..LoadOptions::default() };
         // Files whose rows were all rejected are read, to show why.
         let mut screening =
-            Screening::open(&self.replica, &bound.table, &source, rule, async { Ok(None) }).await?;
+            Screening::open(&self.replica, &bound.table, &source, rule, &options, async { Ok(None) }).await?;
         let mut listing = source.data_files()?;
         let mut files = Vec::new();
         while let Some(file) = listing.next().await? {

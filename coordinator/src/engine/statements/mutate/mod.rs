@@ -10,7 +10,6 @@
 mod changes_sql;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use arrow::datatypes::DataType;
 use iceberg::spec::TableMetadataRef;
@@ -22,7 +21,6 @@ use stevedore_state::streams;
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
-use tokio::time::timeout;
 
 use self::changes_sql::{SourceRows, changes_sql};
 use crate::engine::columns::statements::{mutation_actions, mutation_columns};
@@ -37,9 +35,6 @@ use crate::jobs::planner::spec::number_target;
 use crate::tables::committer::check_rewritable;
 use crate::tables::locks;
 use crate::tables::locks::TableLock;
-
-/// How often a statement that waits for a table checks what it is waiting for.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 fn kind_of(change: &Change) -> JobKind {
     match change {
@@ -94,13 +89,7 @@ impl Engine {
             return Ok(None);
         }
         let table = self.require_table(&*self.replica.read().await?, handle, table)?.id;
-        let context = self.context();
-        let turn = locks::to_change_rows(&context, table).await;
-        // Wait for jobs that hold no lock: submitted ones, and those whose coordinator or leader is gone.
-        while let Some(job) = locks::row_change(&context, table).await? {
-            let _ = timeout(POLL_INTERVAL, self.replica.wait_for_job(job)).await;
-        }
-        Ok(Some(turn))
+        locks::after_row_changes(&self.context(), table).await.map(Some)
     }
 
     pub(crate) async fn mutate(&self, handle: &StatementHandle, mutation: &Mutation) -> Result<Execution> {

@@ -1,0 +1,159 @@
+//! Runs the rounds in which a REVERT, or a COPY with ON_CHANGE = REPLACE, removes earlier loads.
+//!
+//! A COPY begins only once its own slices are accepted, so a new version that fails removes nothing. A round that a leader did not
+//! finish listing is simply followed by another.
+
+use std::time::Duration;
+
+use stevedore_sql::ast::OnUpdated;
+use stevedore_state::command::{CHUNK_BYTES, Command};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep, RemovedLoad};
+use stevedore_state::ledger::{FileLoad, Removal};
+use stevedore_state::result::CommandResult;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::{FileIndex, JobId, TableId};
+use stevedore_types::{Error, Result};
+
+use super::{columns, worker_requests};
+use crate::cluster::pause_point::pause_point;
+use crate::cluster::replica::Replica;
+use crate::cluster::supervisor::blocking;
+use crate::context::Context;
+use crate::jobs::loads::removal_plan::{RemovalPlan, Targets};
+use crate::jobs::loads::selection::Selection;
+use crate::jobs::planner::plan::{JobPlan, RevertPlan};
+use crate::jobs::planner::spec::{columns_changed, written_table};
+use crate::tables::locks;
+
+/// A conflict at the commit takes two rounds: one that discards the slices, and one that plans them again.
+const MAX_ROUNDS: u32 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The size of a [`RemovedLoad`] in a command, without its name.
+const LOAD_BYTES: usize = 200;
+
+/// For a job whose slices are accepted. Returns whether it can commit now; otherwise it has more slices, or must be called again.
+///
+/// # Errors
+/// The statement cannot remove exactly the rows of its loads; storage; rejected commands.
+pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Result<bool> {
+    let current = jobs::job_removal(&*context.replica.local(), job.id)?;
+    let is_listed = current.as_ref().is_some_and(|removal| removal.first_slice.is_some());
+    let removes = job.kind == JobKind::Revert || replaces(&context.replica, job.id)?;
+    // A COPY in Committing had nothing to replace.
+    let Some(table) = job.table.filter(|_| removes && !is_listed && job.phase == JobPhase::Running) else {
+        return Ok(true);
+    };
+    let revert = match context.plan(spec).await? {
+        JobPlan::Revert(plan) => Some(*plan),
+        _ => None,
+    };
+    let select = || select(context, job, spec, table, revert.clone());
+    let lock = match current {
+        None if revert.is_none() && select().await?.loads.is_empty() => return Ok(true),
+        None => Some(locks::after_row_changes(context, table).await?),
+        Some(_) => None,
+    };
+    let round = current.map_or(0, |removal| removal.round) + 1;
+    let removal = if revert.as_ref().is_some_and(|plan| !plan.options.forget) {
+        Removal::Reverted
+    } else {
+        Removal::Forgotten
+    };
+    let has_begun = propose(context, job.id, round, RemovalStep::Begin(removal)).await?;
+    drop(lock);
+    if !has_begun {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        return Ok(false);
+    }
+    let targets = select().await?;
+    let on_updated = revert.as_ref().map_or(OnUpdated::Delete, |plan| plan.options.on_updated);
+    let plan = || targets.plan(context, &job.group, spec.asked_by.as_ref(), on_updated);
+    let Some(mut plan) = worker_requests::retry(context, job.id, &job.group, plan).await? else {
+        return Ok(false);
+    };
+    match &revert {
+        Some(revert) => plan.check_revert(revert.options)?,
+        None => plan.check_replace()?,
+    }
+    let new_columns = jobs::job_columns(&*context.replica.local(), job.id)?;
+    if new_columns.is_some_and(|columns| columns.schema_id != targets.table.schema_id) {
+        columns::reserve_again(context, job.id, columns_changed(&spec.table_name)).await?;
+    } else {
+        run(context, job.id, round, plan).await?;
+    }
+    Ok(false)
+}
+
+fn replaces(replica: &Replica, job: JobId) -> Result<bool> {
+    Ok(jobs::load_options(&*replica.local(), job)?.on_change == Some(OnChange::Replace))
+}
+
+async fn select(
+    context: &Context,
+    job: &Job,
+    spec: &JobSpec,
+    table: TableId,
+    revert: Option<RevertPlan>,
+) -> Result<Targets> {
+    let (job, store) = (job.clone(), spec.store.clone());
+    Targets::select(context.replica.read().await?, table, move |selection| match (revert, store) {
+        (Some(revert), _) => selection.reverted(&revert.loads),
+        (None, Some(store)) => selection.replaced_by(&job, &store),
+        (None, None) => Err(Error::internal("a COPY has no store")),
+    })
+    .await
+}
+
+async fn run(context: &Context, job: JobId, round: u32, plan: RemovalPlan) -> Result<()> {
+    let RemovalPlan { loads, tables, notes } = plan;
+    let longest = loads.iter().map(|load: &RemovedLoad| load.name.len()).max().unwrap_or_default();
+    for chunk in loads.chunks((CHUNK_BYTES / (LOAD_BYTES + 2 * longest)).max(1)) {
+        propose(context, job, round, RemovalStep::Add(chunk.to_vec())).await?;
+    }
+    pause_point("remove-loads").await;
+    propose(context, job, round, RemovalStep::Run { tables, notes }).await.map(drop)
+}
+
+async fn propose(context: &Context, job: JobId, round: u32, step: RemovalStep) -> Result<bool> {
+    let result = context.replica.propose(Command::RemoveLoads { job, round, step }).await?;
+    Ok(result == CommandResult::Progress { done: true })
+}
+
+/// Discards the current round after a conflict at the commit. Returns `false` if the job removes no loads.
+///
+/// # Errors
+/// `conflict` after too many rounds; rejected commands.
+pub(super) async fn restart(context: &Context, job: JobId, conflict: &Error) -> Result<bool> {
+    let Some(current) = jobs::job_removal(&*context.replica.local(), job)? else { return Ok(false) };
+    if current.round >= MAX_ROUNDS {
+        return Err(conflict.clone());
+    }
+    tracing::info!(%job, %conflict, "the table changed: planning the removal of earlier loads again");
+    propose(context, job, current.round + 1, RemovalStep::Begin(current.removal)).await
+}
+
+/// Returns why a job must fail, if one of these files, which it could not read to the end, would replace an earlier version.
+pub(crate) async fn incomplete_replacement(
+    replica: &Replica,
+    job: JobId,
+    files: Vec<FileIndex>,
+) -> Result<Option<Error>> {
+    if files.is_empty() || !replaces(replica, job)? {
+        return Ok(None);
+    }
+    let view = replica.local();
+    blocking(move || {
+        let view = &*view;
+        let Some(JobSpec { table: Some(table), store: Some(store), .. }) = jobs::job_spec(view, job)? else { return Ok(None) };
+        let table = written_table(view, table)?;
+        let mut selection = Selection::open(view, &table)?;
+        for index in files {
+            if let Some(file) = jobs::job_file(view, job, index)? && selection.at(&store, &file.path)?.iter().any(FileLoad::is_live) {
+                let error = format!("file '{}' cannot be read to the end, so it does not replace its earlier version", file.name);
+                return Ok(Some(Error::bad_data(error).hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")));
+            }
+        }
+        Ok(None)
+    })
+    .await?
+}
