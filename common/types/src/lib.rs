@@ -4,6 +4,7 @@
 //! conversions from and to those libraries; the state machine, the SQL parser and the decoders build without them.
 
 pub mod case_variants;
+pub mod checksum;
 pub mod clock;
 mod compat;
 pub mod connection_options;
@@ -16,6 +17,7 @@ pub mod location;
 pub mod merged_type;
 pub mod printable;
 pub mod privilege;
+pub mod rejects;
 pub mod row_action;
 pub mod scan_optimizations;
 pub mod schema;
