@@ -29,12 +29,12 @@ pub mod in_query {
 }
 
 pub mod in_read {
-    #[deprecated(since = "0.3.0", note = "use `MemoryPermit`")]
-    pub use crate::read::MemoryPermit as Held;
     #[deprecated(since = "0.3.0", note = "use `ReadOptions`")]
     pub use crate::read::ReadOptions as Consumer;
     #[deprecated(since = "0.3.0", note = "use `SkipSignal`")]
     pub use crate::read::SkipSignal as GivenUp;
+    #[deprecated(since = "0.3.0", note = "use `StoredRows`")]
+    pub use crate::read::StoredRows as Held;
 }
 
 pub mod in_session {

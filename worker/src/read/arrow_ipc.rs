@@ -265,7 +265,7 @@ pub(super) async fn read_stream(job: &FileJob) -> Result<FileTotals> {
     let limit = job.resources.memory.bytes();
     let reading = Sequential::new(&job.store, &job.resources);
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
-    let mut chunks = reading.chunks(open(job).await?, 0..size);
+    let (mut chunks, checksum) = job.with_checksum(reading.chunks(open(job).await?, 0..size), 0..size);
     let cpu = job.resources.cpu.clone();
     let (cutter, first) = begin(StreamSplitter::new(size, limit), &mut chunks, &cpu).await?;
     let spec = Arc::clone(&job.spec);
@@ -291,5 +291,6 @@ pub(super) async fn read_stream(job: &FileJob) -> Result<FileTotals> {
             content: Box::pin(std::future::ready(Ok(Content::Batches(Box::new(file.decode(message)))))),
         })
     });
-    run_pieces(job, pieces.boxed()).await
+    let totals = run_pieces(job, pieces.boxed()).await?;
+    Ok(FileTotals { checksum: checksum(), ..totals })
 }

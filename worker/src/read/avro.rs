@@ -71,10 +71,11 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let size = job.task.size;
     let reading = Sequential::new(&job.store, &job.resources);
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
-    let mut chunks = match job.fetched.clone() {
+    let chunks = match job.fetched.clone() {
         Some(whole) => stream::iter([Ok(whole)]).boxed(),
         None => reading.chunks(open(job).await?, 0..size),
     };
+    let (mut chunks, checksum) = job.with_checksum(chunks, 0..size);
     let cpu = job.resources.cpu.clone();
     let (header, first) = header(&mut chunks, size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
@@ -95,7 +96,8 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             content: Box::pin(std::future::ready(Ok(Content::Batches(Box::new(file.decode(group)))))),
         })
     });
-    run_pieces(job, pieces.boxed()).await
+    let totals = run_pieces(job, pieces.boxed()).await?;
+    Ok(FileTotals { checksum: checksum(), ..totals })
 }
 
 /// Decodes an in-memory file. Returns `None` if it cannot be opened or split. CPU-bound.

@@ -213,7 +213,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
                     if let Some(group) =
                         encoded_row_group(&file, &task, bytes.clone(), plan, target, &cpu).await?
                     {
-                        return Ok(Content::Stored(Box::new(group)));
+                        return Ok(group);
                     }
                     row_by_row.fetch_add(1, Ordering::Relaxed);
                 }

@@ -174,7 +174,7 @@ impl Filtering {
         };
         let (file, task) = (Arc::clone(file), Arc::new(task.clone()));
         match encoded_row_group(&file, &task, bytes.clone(), plan, target, cpu).await? {
-            Some(group) => Ok(Content::Stored(Box::new(group))),
+            Some(group) => Ok(group),
             None => {
                 cpu.run(move || Ok(Content::Batches(Box::new(file.decode_group(&task, bytes.of(&task)?)?))))
                     .await

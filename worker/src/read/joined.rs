@@ -1,4 +1,4 @@
-//! Decodes a group of small files as one run of rows, for consumers that do not need each row's source file.
+//! Decodes a group of small files as one run of rows, for consumers that treat the rows of all files alike.
 //!
 //! Takes the jobs of a group, with their bytes already fetched. Returns the rows, if all are valid, and the totals of each
 //! file. Any other case falls back to [`super::small`], which decodes the files one by one.
@@ -47,7 +47,7 @@ impl fmt::Debug for Joining {
 /// Consecutive files that were read completely.
 #[derive(Debug)]
 pub struct JoinedFiles {
-    /// The rows of all the files.
+    /// Every record of every file, in order.
     pub batches: Vec<RecordBatch>,
     /// The totals of each file.
     pub totals: Vec<FileTotals>,
@@ -66,7 +66,7 @@ pub(super) async fn decode(
     let joining =
         first.joining.clone().filter(|joining| joining.failed.load(Ordering::Relaxed) < MAX_FAILED)?;
     let files: Vec<Bytes> = jobs.iter().map(|job| job.fetched.clone()).collect::<Option<_>>()?;
-    let spec = Arc::clone(&first.spec);
+    let (spec, checksums, stored) = (Arc::clone(&first.spec), first.checksums, files.clone());
     let decode: Box<dyn FnOnce() -> Option<Decoded> + Send> = match spec.format.kind {
         FormatKind::Parquet => Box::new(move || decode_parquet(&files, &spec, room)),
         FormatKind::Csv | FormatKind::Tsv | FormatKind::Ndjson => {
@@ -78,7 +78,10 @@ pub(super) async fn decode(
     };
     let consumer = Arc::clone(&joining);
     let join = move || {
-        let (batches, totals) = decode()?;
+        let (batches, mut totals) = decode()?;
+        for (totals, file) in totals.iter_mut().zip(&stored) {
+            totals.checksum = checksums.of(file);
+        }
         Some(JoinedFiles { batches: batches.iter().map(&consumer.as_rows).collect::<Option<_>>()?, totals })
     };
     let joined = first.resources.cpu.run(move || Ok(join())).await.ok().flatten();
@@ -113,6 +116,7 @@ fn decode_text(
         rows,
         bytes: block.input_bytes,
         note: note.clone(),
+        checksum: None,
     };
     Some((batches, blocks.iter().zip(rows).map(totals).collect()))
 }

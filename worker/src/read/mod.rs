@@ -11,6 +11,7 @@
 mod ahead;
 mod arrow_ipc;
 mod avro;
+mod checksum;
 mod columnar;
 mod filtered;
 mod joined;
@@ -35,6 +36,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+pub use checksum::Checksums;
 pub(crate) use columnar::filters_in_memory;
 pub use columnar::{parquet_columns, parquet_footer};
 use futures::stream::{BoxStream, StreamExt};
@@ -99,7 +101,7 @@ pub enum FileEvent {
     /// The file's next rows.
     Batch(DecodedBatch),
     /// The file's next rows, all valid and encoded as their table stores them. Sent only if a target was given.
-    Stored(Box<EncodedRowGroup>, MemoryPermit),
+    Stored(Box<EncodedRowGroup>, StoredRows),
     /// All rows of this file and of some following files, which get no other event. Also ends those files. Sent only on request.
     Joined(JoinedFiles),
     /// The file was read completely.
@@ -108,10 +110,18 @@ pub enum FileEvent {
     Failed(Error),
 }
 
-/// A memory reservation that is released on drop.
+/// Where the rows of an encoded row group are in their file. Also holds the group's memory reservation until it is dropped.
 #[derive(Debug)]
-pub struct MemoryPermit {
+pub struct StoredRows {
+    row_numbers: Vec<Range<u64>>,
     _memory: Arc<Reservation>,
+}
+
+impl StoredRows {
+    /// The 0-based numbers of the rows within the file. There is one range unless the rows were filtered.
+    pub fn row_numbers(&self) -> &[Range<u64>] {
+        &self.row_numbers
+    }
 }
 
 /// The totals of a file or part.
@@ -125,12 +135,14 @@ pub struct FileTotals {
     pub bytes: u64,
     /// A note for the user; usually empty.
     pub note: String,
+    /// The [checksum](stevedore_types::checksum) of those `bytes`, if [`ReadOptions::checksums`] asks for it.
+    pub checksum: Option<u64>,
 }
 
 impl FileTotals {
     /// The totals of a whole file in a binary format.
     fn of_binary(file: &[u8], rows: u64) -> Self {
-        Self { lines: rows, rows, bytes: file.len() as u64, note: String::new() }
+        Self { lines: rows, rows, bytes: file.len() as u64, ..Self::default() }
     }
 }
 
@@ -158,6 +170,7 @@ struct FileJob {
     stored: Option<PassthroughTarget>,
     joining: Option<Arc<Joining>>,
     filter: Option<Arc<dyn RowFilter>>,
+    checksums: Checksums,
     resources: WorkerResources,
     /// The start time, which determines its order among other files.
     begun: Instant,
@@ -171,7 +184,7 @@ struct FileJob {
 #[derive(Debug)]
 enum Item {
     Batch(DecodedBatch, Arc<Reservation>, BatchPermit),
-    Stored(Box<EncodedRowGroup>, Arc<Reservation>),
+    Stored(Box<EncodedRowGroup>, StoredRows),
     Joined(JoinedFiles, Reservation),
     Finished(FileTotals),
     Failed(Error),
@@ -191,7 +204,7 @@ impl FileJob {
         if self.task.size == 0 {
             return Ok(FileTotals::default());
         }
-        match self.spec.format.kind {
+        let totals = match self.spec.format.kind {
             FormatKind::Csv | FormatKind::Tsv | FormatKind::Ndjson | FormatKind::Json => {
                 text::read(self).await
             }
@@ -200,7 +213,8 @@ impl FileJob {
             FormatKind::Avro => avro::read(self).await,
             FormatKind::Arrow => arrow_ipc::read_file(self).await,
             FormatKind::ArrowStream => arrow_ipc::read_stream(self).await,
-        }
+        }?;
+        self.complete_checksum(totals).await
     }
 
     async fn emit(&self, batch: DecodedBatch, held: &Arc<Reservation>) -> Result<()> {
@@ -276,6 +290,7 @@ impl Reader {
                 stored: self.consumer.stored_of(place),
                 joining: self.consumer.joining.clone(),
                 filter: self.consumer.filter.clone(),
+                checksums: self.consumer.checksums,
                 resources: self.resources.clone(),
                 begun: Instant::now(),
                 turn: Arc::clone(&turn),
@@ -332,7 +347,7 @@ impl Reader {
             }
             let event = match front.items.recv().await {
                 Some(Item::Batch(batch, _held, _waiting)) => FileEvent::Batch(batch),
-                Some(Item::Stored(group, held)) => FileEvent::Stored(group, MemoryPermit { _memory: held }),
+                Some(Item::Stored(group, rows)) => FileEvent::Stored(group, rows),
                 Some(Item::Joined(files, _held)) => FileEvent::Joined(files),
                 Some(Item::Finished(totals)) => FileEvent::Finished(totals),
                 Some(Item::Failed(e)) => FileEvent::Failed(e),
@@ -391,6 +406,7 @@ pub struct ReadOptions {
     pub filter: Option<Arc<dyn RowFilter>>,
     /// Signals files that the consumer wants to skip.
     pub given_up: SkipSignal,
+    pub checksums: Checksums,
 }
 
 impl ReadOptions {

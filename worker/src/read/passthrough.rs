@@ -10,6 +10,7 @@ use stevedore_decode::parquet::{
 use stevedore_storage::CachedRange;
 use stevedore_types::Result;
 
+use super::pieces::Content;
 use super::resources::CpuPool;
 
 /// How the CPU pool's threads obtain the columns of a row group.
@@ -39,7 +40,7 @@ pub(super) async fn encoded_row_group(
     plan: StoredPlan,
     target: Arc<PassthroughTarget>,
     cpu: &CpuPool,
-) -> Result<Option<EncodedRowGroup>> {
+) -> Result<Option<Content>> {
     let (plan, next) = (Arc::new(plan), Arc::new(AtomicUsize::new(0)));
     let columns: Arc<Mutex<Vec<(usize, RowGroupColumn)>>> = Arc::default();
     let jobs = (0..cpu.threads().min(plan.len())).map(|_| {
@@ -68,5 +69,6 @@ pub(super) async fn encoded_row_group(
     }
     columns.sort_by_key(|(index, _)| *index);
     let columns = columns.into_iter().map(|(_, column)| column).collect();
-    Ok(Some(EncodedRowGroup { rows: plan.rows(), columns, input_bytes: task.input_bytes() }))
+    let group = EncodedRowGroup { rows: plan.rows(), columns, input_bytes: task.input_bytes() };
+    Ok(Some(Content::Stored(Box::new(group), plan.row_numbers(task.first_row))))
 }

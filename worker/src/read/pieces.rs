@@ -4,6 +4,7 @@
 //! The thread count and the memory budget bound the number of pieces in flight, and memory is reserved in piece order. A
 //! channel per piece bounds the number of waiting batches.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -16,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::open::part_of;
 use super::resources::{BatchBudget, CpuPool, Reservation};
-use super::{FileJob, FileTotals, Item, READY_BYTES};
+use super::{FileJob, FileTotals, Item, READY_BYTES, StoredRows};
 
 /// The number of batches decoded per CPU job. A job stops earlier if its batches reach the memory limit.
 const BATCHES_PER_TASK: usize = 4;
@@ -53,8 +54,8 @@ pub(super) struct Piece {
 pub(super) enum Content {
     /// Rows to decode.
     Batches(Decoder),
-    /// Valid rows, encoded as their table stores them.
-    Stored(Box<EncodedRowGroup>),
+    /// Valid rows, encoded as their table stores them, and their numbers within the file.
+    Stored(Box<EncodedRowGroup>, Vec<Range<u64>>),
 }
 
 /// Estimates the number of batches for `rows` rows.
@@ -131,9 +132,9 @@ async fn run_piece(
 ) -> Result<()> {
     let mut decoder = match content.await? {
         Content::Batches(decoder) => decoder,
-        Content::Stored(group) => {
+        Content::Stored(group, row_numbers) => {
             // Ignore the error if the reader is gone.
-            let _ = out.send(Ok(Item::Stored(group, held))).await;
+            let _ = out.send(Ok(Item::Stored(group, StoredRows { row_numbers, _memory: held }))).await;
             return Ok(());
         }
     };

@@ -124,12 +124,16 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
         Some((front, job.stored.clone(), job.fetched.clone()?))
     };
     let inputs: Vec<_> = jobs.iter().map_while(input).collect();
+    let checksums = first.checksums;
     let decode = move || {
-        let decoded =
-            inputs.into_iter().map_while(|(front, stored, bytes)| match front.zip(text.as_deref()) {
+        let decoded = inputs.into_iter().map_while(|(front, stored, bytes)| {
+            let Decoded { batches, end } = match front.zip(text.as_deref()) {
                 Some((front, decoder)) => decode_text(front, &bytes, decoder, &mut room),
                 None => decode_binary(&spec, stored.as_ref(), &bytes, &mut room),
-            });
+            }?;
+            let end = end.map(|totals| FileTotals { checksum: checksums.of(&bytes), ..totals });
+            Some(Decoded { batches, end })
+        });
         Ok(decoded.collect())
     };
     // A decoder failure is the fault of one file. Reading the files individually shows which.
@@ -192,6 +196,6 @@ fn decode_text(
     };
     let read = front.finish_with(bytes, &mut each);
     let (rows, note) = (numbering.rows(), note.unwrap_or_default());
-    let totals = FileTotals { lines, rows, bytes: bytes.len() as u64, note };
+    let totals = FileTotals { lines, rows, bytes: bytes.len() as u64, note, checksum: None };
     (!is_too_large).then_some(Decoded { batches, end: read.map(|()| totals) })
 }

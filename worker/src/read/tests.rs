@@ -20,6 +20,7 @@ use stevedore_types::sql_type::SqlType;
 use super::*;
 use crate::query::test_support::put;
 
+mod checksums;
 #[cfg(target_os = "linux")]
 mod local_files;
 mod parquet_files;

@@ -13,11 +13,13 @@ use stevedore_decode::header::Header;
 use stevedore_decode::limits::TextLimits;
 use stevedore_decode::spec::DecodedBatch;
 use stevedore_decode::text::{BlockDecoder, RowNumbering, TextInput, text_decoder};
+use stevedore_storage::PinnedFile;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 
 use super::ahead::Sequential;
+use super::checksum::{Checksums, RangeChecksum};
 use super::open::{open, part_of};
 use super::resources::{CpuPool, Reservation, WorkerResources};
 use super::text_part::{PartSplitter, WINDOW_BYTES, on_demand};
@@ -96,18 +98,47 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             _ => return Ok(FileTotals::default()),
         }
     }
+    let checksum = start_checksum(job, &front, &file, range.start).await?;
     // A part's last record may extend any distance past its end.
     let rest = on_demand(file.clone(), range.end);
     let mut totals = match file.cached(range.clone()) {
         Some(cached) => {
             let (step, end) = (settings.chunk_bytes.max(1), range.end);
             let chunks = range.step_by(step as usize).map(move |at| cached.read(at..end.min(at + step)));
-            cut_and_decode(job, front, decoder, chunks.chain(rest)).await?
+            cut_and_decode(job, front, checksum, decoder, chunks.chain(rest)).await?
         }
-        None => fetched_ahead(job, front, decoder, reading.chunks(file, range), rest).await?,
+        None => fetched_ahead(job, front, checksum, decoder, reading.chunks(file, range), rest).await?,
     };
     totals.lines = totals.lines.saturating_sub(task.lines_before);
     Ok(totals)
+}
+
+/// Starts the checksum of a file or part that is read from `offset`, if it is wanted.
+async fn start_checksum(
+    job: &FileJob,
+    front: &TextReader,
+    file: &PinnedFile,
+    offset: u64,
+) -> Result<Option<RangeChecksum>> {
+    if job.checksums == Checksums::Never {
+        return Ok(None);
+    }
+    let end = match front {
+        TextReader::Whole(_) => job.task.size,
+        TextReader::Part(_) => job.task.range_end.min(job.task.size),
+    };
+    let start = job.task.range_start.min(end);
+    let mut checksum = RangeChecksum::new(start..end, start.min(offset));
+    if offset <= start {
+        return Ok(Some(checksum));
+    }
+    // The splitter of a part skips the file's header.
+    let head = file.read_range(start..offset).await?;
+    let push = move || {
+        checksum.push(&head);
+        Ok(Some(checksum))
+    };
+    job.resources.cpu.run_opening(push).await
 }
 
 /// The note for the user about a file with this header.
@@ -133,6 +164,7 @@ enum Feed {
 async fn fetched_ahead(
     job: &FileJob,
     front: TextReader,
+    checksum: Option<RangeChecksum>,
     decoder: Arc<dyn BlockDecoder>,
     mut chunks: BoxStream<'static, Result<Bytes>>,
     rest: impl Iterator<Item = Result<Bytes>> + Send + 'static,
@@ -154,7 +186,8 @@ async fn fetched_ahead(
         let _ = feed.send(Feed::End).await;
         Ok::<(), Error>(())
     };
-    let ((), totals) = tokio::try_join!(feeding, cut_and_decode(job, front, decoder, fed.chain(rest)))?;
+    let ((), totals) =
+        tokio::try_join!(feeding, cut_and_decode(job, front, checksum, decoder, fed.chain(rest)))?;
     Ok(totals)
 }
 
@@ -162,16 +195,26 @@ async fn fetched_ahead(
 async fn cut_and_decode(
     job: &FileJob,
     front: TextReader,
+    mut checksum: Option<RangeChecksum>,
     decoder: Arc<dyn BlockDecoder>,
     chunks: impl Iterator<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<FileTotals> {
     let (cut, blocks) = mpsc::channel::<TextBlock>(1);
-    let cutting = tokio::task::spawn_blocking(move || cut_blocks(front, chunks, &cut));
+    let size = job.task.size;
+    let cutting = tokio::task::spawn_blocking(move || {
+        let chunks = chunks.inspect(|chunk| {
+            if let (Some(checksum), Ok(bytes)) = (&mut checksum, chunk) {
+                checksum.push(bytes);
+            }
+        });
+        let end = cut_blocks(front, chunks, &cut)?.unwrap_or(size);
+        Ok::<_, Error>((end, checksum.and_then(|checksum| checksum.value(end))))
+    });
     let totals = decode_blocks(job, decoder, blocks).await?;
-    let end = cutting
+    let (end, checksum) = cutting
         .await
         .map_err(|e| Error::internal(format!("splitting the file into blocks failed: {e}")))??;
-    Ok(FileTotals { bytes: end.unwrap_or(job.task.size).saturating_sub(job.task.range_start), ..totals })
+    Ok(FileTotals { bytes: end.saturating_sub(job.task.range_start), checksum, ..totals })
 }
 
 fn gone() -> Error {

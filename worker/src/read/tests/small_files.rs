@@ -31,7 +31,7 @@ async fn they_come_in_order_and_a_damaged_one_fails_alone() {
             assert!(file.row_numbers.iter().copied().eq(0..rows), "{kind} {n}");
             assert_eq!(
                 file.totals(),
-                FileTotals { lines: rows, rows, bytes: tasks[n].size, note: String::new() }
+                FileTotals { lines: rows, rows, bytes: tasks[n].size, ..FileTotals::default() }
             );
         }
         assert_eq!((seen.len(), resources.memory.used()), (60, 0));
@@ -103,7 +103,7 @@ async fn parquet_comes_joined_but_for_the_group_of_a_file_that_fills_batches() {
         lines: rows_of(n),
         rows: rows_of(n),
         bytes: task.size,
-        note: String::new(),
+        ..FileTotals::default()
     };
     assert_eq!(ends, (0..).zip(&tasks).map(totals).collect::<Vec<_>>());
 }
@@ -125,7 +125,7 @@ async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
     assert!(alone.iter().copied().eq((0..7).chain(31..63).chain(95..100)), "{alone:?}");
     let totals = |(n, task): (usize, &FileTask)| {
         let rows = 7 + u64::from(n == BAD);
-        FileTotals { lines: rows, rows, bytes: task.size, note: String::new() }
+        FileTotals { lines: rows, rows, bytes: task.size, ..FileTotals::default() }
     };
     assert_eq!(ends, tasks.iter().enumerate().map(totals).collect::<Vec<_>>());
 }

@@ -17,6 +17,7 @@ mod values;
 
 use std::cmp::Reverse;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -204,6 +205,15 @@ impl StoredPlan {
     /// The number of rows written to the table.
     pub fn rows(&self) -> u64 {
         self.rows
+    }
+
+    /// The 0-based numbers within the file of the rows written to the table, if the row group starts at `first_row`.
+    pub fn row_numbers(&self, first_row: u64) -> Vec<Range<u64>> {
+        let in_file = |(start, end): (usize, usize)| first_row + start as u64..first_row + end as u64;
+        match &self.wanted {
+            Some(wanted) => wanted.set_slices().map(in_file).collect(),
+            None => vec![in_file((0, self.rows as usize))],
+        }
     }
 
     /// The number of table columns.
@@ -556,5 +566,24 @@ fn leaves_below(data_type: &DataType) -> usize {
             leaves_below(item.data_type())
         }
         _ => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn row_numbers_skip_the_filtered_rows() {
+        let plan = |wanted| StoredPlan {
+            columns: Vec::new(),
+            order: Vec::new(),
+            encoded_bytes: 0,
+            recompress: false,
+            wanted,
+            rows: 3,
+        };
+        assert!(plan(None).row_numbers(10).into_iter().flatten().eq(10..13));
+        assert_eq!(plan(Some(vec![false, true, true, false, true].into())).row_numbers(10), [11..13, 14..15]);
     }
 }
