@@ -4,6 +4,7 @@
 //! row or an error of exactly one batch, in order. This lets [`crate::text::RowNumbering`] number the rows of a file whose
 //! blocks are decoded in parallel.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{
@@ -11,6 +12,7 @@ use arrow::array::{
 };
 use arrow::compute::FilterBuilder;
 use arrow::datatypes::SchemaRef;
+use bytes::Bytes;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -19,6 +21,7 @@ use crate::charset::encoding_name;
 use crate::columns::{Builder, Capacity, ColumnInfo, Marks, Rejects, TextSize, ValueRules, builder};
 use crate::errors;
 use crate::parse::lossy_head;
+use crate::source_records::attach_text;
 use crate::spec::{DecodeSpec, DecodedBatch, EachBatch, RowError};
 
 /// State shared by all batches of a spec.
@@ -121,7 +124,9 @@ pub(crate) struct BatchAssembler<'a> {
     lines: Vec<u64>,
     /// The number of the block's records that are in finished batches.
     finished_rows: u64,
-    block_bytes: usize,
+    block: &'a Bytes,
+    /// If records are kept, the start and the end of each of the batch's records in the block.
+    bounds: Vec<usize>,
     input_bytes: u64,
     /// The input bytes attributed to finished batches.
     finished_bytes: u64,
@@ -132,7 +137,7 @@ impl<'a> BatchAssembler<'a> {
     ///
     /// # Errors
     /// Same as [`BatchPlan::new`].
-    pub(crate) fn new(plan: &'a BatchPlan, block: &TextBlock, width: usize) -> Result<Self> {
+    pub(crate) fn new(plan: &'a BatchPlan, block: &'a TextBlock, width: usize) -> Result<Self> {
         if block.bytes.len() > i32::MAX as usize {
             return Err(Error::internal("a block of text is larger than 2 GiB"));
         }
@@ -150,10 +155,11 @@ impl<'a> BatchAssembler<'a> {
             plan,
             defaulted: vec![Vec::new(); builders.len()],
             builders,
-            rejects: Rejects::default(),
+            rejects: Rejects::new(&plan.spec),
             lines: Vec::with_capacity(rows),
             finished_rows: 0,
-            block_bytes: block.bytes.len(),
+            block: &block.bytes,
+            bounds: Vec::new(),
             input_bytes: block.input_bytes,
             finished_bytes: 0,
         })
@@ -167,6 +173,13 @@ impl<'a> BatchAssembler<'a> {
     /// Rejects a record of the run that is passed to [`BatchAssembler::append`] next.
     pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
         self.rejects.reject(self.lines.len() + row, message);
+    }
+
+    /// Notes where each record of a run is in the block. `records` is consumed only if the spec keeps records.
+    pub(crate) fn locate(&mut self, records: impl Iterator<Item = Range<usize>>) {
+        if self.plan.spec.keeps_records {
+            self.bounds.extend(records.flat_map(|record| [record.start, record.end]));
+        }
     }
 
     /// Appends a run of records. `column` is called for each column and must append one entry per line.
@@ -245,11 +258,15 @@ impl<'a> BatchAssembler<'a> {
             }
         }
         let options = RecordBatchOptions::new().with_row_count(Some(kept));
-        let batch = RecordBatch::try_new_with_options(self.plan.schema.clone(), arrays, &options)?;
-        let read = if self.block_bytes == 0 {
+        let mut batch = RecordBatch::try_new_with_options(self.plan.schema.clone(), arrays, &options)?;
+        if self.plan.spec.keeps_records {
+            batch = attach_text(&batch, self.block, &self.bounds)?;
+            self.bounds.clear();
+        }
+        let read = if self.block.is_empty() {
             self.input_bytes
         } else {
-            (u128::from(self.input_bytes) * position as u128 / self.block_bytes as u128) as u64
+            (u128::from(self.input_bytes) * position as u128 / self.block.len() as u128) as u64
         };
         let input_bytes = read.saturating_sub(self.finished_bytes);
         self.finished_bytes = read;
@@ -264,7 +281,7 @@ impl<'a> BatchAssembler<'a> {
     pub(crate) fn finish_block(&mut self, each: &mut EachBatch<'_>) -> Result<()> {
         if !self.lines.is_empty() || self.finished_bytes < self.input_bytes {
             // This is the last batch, so it does not matter whether the caller wants more.
-            let _ = each(self.finish(self.block_bytes)?)?;
+            let _ = each(self.finish(self.block.len())?)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Builds the messages of row errors.
+//! Builds the messages of row errors, and recovers their parts and error codes.
 //!
 //! Takes a value, its target column and a reason, and returns one line that names all three. The value is truncated, so that a
 //! huge field cannot flood a report. Never fails.
@@ -6,6 +6,8 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use encoding_rs::Encoding;
+use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
 
 /// The maximum number of characters of a value that a message shows.
@@ -92,6 +94,11 @@ pub fn missing_field(field: &str, number: usize, name: &str, ty: &SqlType) -> St
     format!("missing field '{}' for {}", cut(field), column(number, name, ty))
 }
 
+/// The message for a field that ERROR_ON_UNKNOWN_FIELD rejects.
+pub(crate) fn unknown_field(field: &str) -> String {
+    format!("field '{}' matches no column of the table", cut(field))
+}
+
 /// The parts of a row error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parts<'a> {
@@ -100,6 +107,37 @@ pub struct Parts<'a> {
     /// The name and type of the column, as in `b INT`.
     pub column: Option<&'a str>,
     pub reason: &'a str,
+}
+
+impl<'a> Parts<'a> {
+    /// The column's name without its type.
+    pub fn column_name(&self) -> Option<&'a str> {
+        let column = self.column?;
+        // The last word of a name is never part of a type.
+        let mut splits = column.match_indices(' ').map(|(at, _)| column.split_at(at));
+        Some(splits.find(|(_, ty)| SqlType::parse(ty.trim_start()).is_ok()).map_or(column, |(name, _)| name))
+    }
+}
+
+/// The error code for the message of a decoder or a cast.
+pub fn code_of(message: &str) -> RejectCode {
+    let is_encoding = |name: &str| Encoding::for_label(name.as_bytes()).is_some();
+    if message.starts_with("invalid value '") {
+        match parts(message).reason.strip_prefix("invalid ").is_some_and(is_encoding) {
+            true => RejectCode::InvalidEncoding,
+            false => RejectCode::InvalidValue,
+        }
+    } else if message.starts_with("NULL is not allowed") {
+        RejectCode::NullValue
+    } else if message.starts_with("missing field '") {
+        RejectCode::MissingField
+    } else if message.starts_with("field '") {
+        RejectCode::UnknownField
+    } else if message.starts_with("expected ") && message.contains(", found ") {
+        RejectCode::ColumnCount
+    } else {
+        RejectCode::MalformedRecord
+    }
 }
 
 /// Splits a message built by this module into its parts. Any other message is returned whole as the reason.
@@ -137,7 +175,11 @@ pub fn parts(message: &str) -> Parts<'_> {
     // The value may contain anything, so split at the first separator that is followed by a column or a type.
     for (end, border) in rest.match_indices("' for ") {
         let (value, target) = (rest.get(..end), rest.get(end + border.len()..).unwrap_or_default());
-        let Some((target, reason)) = target.split_once(": ") else { continue };
+        // A column's name may contain a colon.
+        let after_column = target.find("): ").filter(|_| target.starts_with("column ")).map(|at| at + 1);
+        let Some(at) = after_column.or_else(|| target.find(": ")) else { continue };
+        let (target, reason) = target.split_at(at);
+        let reason = reason.strip_prefix(": ").unwrap_or(reason);
         if let Some((from, to)) = column_of(target) {
             return Parts { value, column: target.get(from..to), reason };
         }

@@ -28,6 +28,7 @@ mod padded;
 pub mod parquet;
 pub mod parse;
 pub mod sniff;
+pub mod source_records;
 pub mod spec;
 pub mod text;
 pub mod variant;

@@ -112,6 +112,9 @@ pub struct DecodeSpec {
     /// For text formats, replaces `columns` with one column that lists each record's raw fields (for JSON, the whole record).
     /// Used by schema inference.
     pub raw_records: bool,
+    /// Whether batches also carry their [source records](crate::source_records), and every row error has a full message.
+    /// Binary formats then read all columns of a file.
+    pub keeps_records: bool,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
@@ -156,6 +159,7 @@ impl DecodeSpec {
             record_fields: None,
             table: None,
             raw_records: false,
+            keeps_records: false,
             case_sensitive: false,
             of_table: false,
             evolves: false,

@@ -16,12 +16,11 @@ use futures::stream::{self, BoxStream};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::errors::parts;
 use stevedore_decode::names::are_of_old_hive;
-use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, rejects};
 
 use super::copy::{Input, Prepared, Ready};
 use super::{SliceRunner, missing, parse_target};
@@ -29,7 +28,7 @@ use crate::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
 use crate::query::planning::normalize::{natural_batch, natural_schema};
 use crate::query::scans::hive_partitions::add_inferred;
 use crate::read::{FileEvent, ReadOptions, is_fault_of_file};
-use crate::transform::{target_columns, zero_text};
+use crate::transform::{RejectedRow, target_columns, zero_text};
 
 /// The rows of a check and their schema.
 pub type Checked = (SchemaRef, BoxStream<'static, Result<RecordBatch>>);
@@ -46,6 +45,12 @@ static ERRORS: LazyLock<SchemaRef> = LazyLock::new(|| {
         text("value"),
         text("reason"),
     ]))
+});
+
+/// The columns of a rejects table that do not depend on a job.
+static REJECTS: LazyLock<SchemaRef> = LazyLock::new(|| {
+    let columns = rejects::COLUMNS.into_iter().take_while(|(name, _)| *name != "job");
+    Arc::new(Schema::new(columns.map(|(name, ty)| ty.to_field(name, true)).collect::<Vec<_>>()))
 });
 
 /// The result schema for the column mapping.
@@ -67,14 +72,6 @@ static FILE_COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
     Arc::new(Schema::new(vec![text("name", false), text("type", true)]))
 });
 
-/// An error in one row or in a whole file.
-struct FileError {
-    file: String,
-    line: Option<u64>,
-    row: Option<u64>,
-    message: String,
-}
-
 impl SliceRunner {
     /// Returns the result schema of a check without reading any file.
     ///
@@ -82,6 +79,9 @@ impl SliceRunner {
     /// Internal, for an unknown kind of check.
     pub fn check_schema(check: &CopyCheck) -> Result<SchemaRef> {
         match check.kind() {
+            CopyCheckKind::CheckErrors if check.copy.as_ref().is_some_and(|copy| copy.rejects.is_some()) => {
+                Ok(Arc::clone(&REJECTS))
+            }
             CopyCheckKind::CheckErrors => Ok(Arc::clone(&ERRORS)),
             CopyCheckKind::CheckColumns => Ok(Arc::clone(&COLUMNS)),
             CopyCheckKind::CheckFileColumns => Ok(Arc::clone(&FILE_COLUMNS)),
@@ -117,13 +117,12 @@ impl SliceRunner {
         let stream = match check.kind() {
             CopyCheckKind::CheckErrors => {
                 match self.prepared(source, target, &table, settings, None).await? {
-                    Prepared::Input(input) => errors_of(*input),
+                    Prepared::Input(input) => errors_of(*input, source.rejects.is_some()),
                     Prepared::Unreadable(errors) => {
-                        let found: Vec<FileError> = errors
-                            .into_iter()
-                            .map(|(file, error)| unreadable(name(source, file), &error))
-                            .collect();
-                        stream::iter([errors_batch(&found)]).boxed()
+                        let found = errors
+                            .iter()
+                            .map(|(file, error)| (name(source, *file), RejectedRow::of_file(error)));
+                        stream::iter([errors_batch(found, source.rejects.is_some())]).boxed()
                     }
                 }
             }
@@ -203,35 +202,19 @@ fn name(source: &CopySource, file: usize) -> &str {
     source.scan.as_ref().and_then(|scan| scan.files.get(file)).map_or("", |file| file.name.as_str())
 }
 
-fn unreadable(file: &str, error: &Error) -> FileError {
-    FileError { file: file.to_owned(), line: None, row: None, message: error.to_string() }
-}
-
-fn rejected(file: &str, error: RowError, has_lines: bool) -> FileError {
-    FileError {
-        file: file.to_owned(),
-        line: has_lines.then_some(error.line),
-        row: Some(error.row + 1),
-        message: error.message,
-    }
-}
-
 /// The rows that would be rejected, and the files that cannot be read.
-fn errors_of(input: Input) -> BoxStream<'static, Result<RecordBatch>> {
+fn errors_of(input: Input, as_rejects: bool) -> BoxStream<'static, Result<RecordBatch>> {
     let ready = input.read_all(ReadOptions::default());
-    let has_lines = input.has_lines();
     ready
         .filter_map(move |(index, event)| {
             let file = input.name(index);
             let batch = match event {
                 Ok(Ready::Rows(loaded)) if loaded.errors.is_empty() => None,
                 Ok(Ready::Rows(loaded)) => {
-                    let found: Vec<FileError> =
-                        loaded.errors.into_iter().map(|error| rejected(file, error, has_lines)).collect();
-                    Some(errors_batch(&found))
+                    Some(errors_batch(loaded.rejected().map(|row| (file, row)), as_rejects))
                 }
                 Ok(Ready::Other(FileEvent::Failed(error))) if is_fault_of_file(&error) => {
-                    Some(errors_batch(&[unreadable(file, &error)]))
+                    Some(errors_batch([(file, RejectedRow::of_file(&error))], as_rejects))
                 }
                 Ok(Ready::Other(FileEvent::Failed(error))) => {
                     Some(Err(error.context(format!("file '{file}'"))))
@@ -281,29 +264,35 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
     .boxed()
 }
 
-fn errors_batch(found: &[FileError]) -> Result<RecordBatch> {
-    let number = |of: &dyn Fn(&FileError) -> Option<u64>| -> ArrayRef {
+/// Takes errors with the names of their files.
+fn errors_batch<'a>(
+    found: impl IntoIterator<Item = (&'a str, RejectedRow)>,
+    as_rejects: bool,
+) -> Result<RecordBatch> {
+    let (files, found): (Vec<&str>, Vec<RejectedRow>) = found.into_iter().unzip();
+    let number = |of: &dyn Fn(&RejectedRow) -> Option<u64>| -> ArrayRef {
         let numbers = found.iter().map(|error| of(error).and_then(|n| i64::try_from(n).ok()));
         Arc::new(numbers.collect::<Int64Array>())
     };
-    // Split `name type` where the type begins. The last word of a name is never part of a type.
-    let column_name = |column: &str| -> String {
-        let border = column.match_indices(' ').find(|(at, _)| {
-            let ty = column.get(at + 1..).unwrap_or_default();
-            stevedore_types::sql_type::SqlType::parse(ty).is_ok()
-        });
-        border.and_then(|(at, _)| column.get(..at)).unwrap_or(column).to_owned()
+    let text = |of: fn(&RejectedRow) -> Option<&str>| -> ArrayRef {
+        Arc::new(found.iter().map(of).collect::<StringArray>())
     };
-    let arrays: Vec<ArrayRef> = vec![
-        Arc::new(found.iter().map(|error| Some(error.file.as_str())).collect::<StringArray>()),
-        number(&|error| error.line),
-        number(&|error| error.row),
-        Arc::new(
-            found.iter().map(|error| parts(&error.message).column.map(column_name)).collect::<StringArray>(),
-        ),
-        Arc::new(found.iter().map(|error| parts(&error.message).value).collect::<StringArray>()),
-        Arc::new(found.iter().map(|error| Some(parts(&error.message).reason)).collect::<StringArray>()),
-    ];
+    let mut arrays: Vec<ArrayRef> =
+        vec![Arc::new(StringArray::from(files)), number(&|error| error.line), number(&|error| error.row)];
+    if as_rejects {
+        arrays.extend([
+            text(|row| row.column.as_deref()),
+            text(|row| Some(row.code.name())),
+            text(|row| Some(&row.message)),
+            text(|row| row.raw_record.as_deref()),
+        ]);
+        return Ok(RecordBatch::try_new(Arc::clone(&REJECTS), arrays)?);
+    }
+    arrays.extend([
+        text(|error| parts(&error.message).column_name()),
+        text(|error| parts(&error.message).value),
+        text(|error| Some(parts(&error.message).reason)),
+    ]);
     Ok(RecordBatch::try_new(Arc::clone(&ERRORS), arrays)?)
 }
 

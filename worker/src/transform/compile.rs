@@ -26,14 +26,14 @@ use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
-use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::defaults::DefaultValue;
 use super::rules::{LoadRules, with_epochs};
-use super::{Output, OutputSource, PathFallback, Transform, TransformRequest};
+use super::{HivePartitions, Output, OutputSource, PathFallback, Transform, TransformRequest, star};
 use crate::query::from_datafusion;
 use crate::query::functions::{self, CAST};
 use crate::query::planning::names::{RelationColumns, Relations};
@@ -121,7 +121,9 @@ impl Transform {
         let exact = filter.and_then(|filter| exact_row_filter(filter, &compiled.input, &decoded));
         let is_filtered_by_decoder = exact.is_some();
         let row_filter = exact.or_else(|| row_filter(filter?, &compiled.input, &decoded));
+        let name_of = |target: Option<usize>| Some(targets.get(target?)?.name.clone());
         Ok(Self {
+            decoded_for: compiled.decoded_for.into_iter().map(name_of).collect(),
             decoded_columns: decoded_columns(&outputs, &compiled.spec)
                 .filter(|_| is_optimized && compiled.file_columns.is_empty()),
             is_filtered_by_decoder,
@@ -297,8 +299,8 @@ async fn by_select(
     now: DateTime<Utc>,
 ) -> Result<Compiled> {
     let mut statement = parse(request.sql)?;
-    let has_star = names::has_star(&statement);
-    let mut sources = source_columns(&statement, request, targets.len());
+    let star_width = star::expand(&mut statement, request, targets)?;
+    let mut sources = source_columns(&statement, request, star_width);
     let (projection, filter) = analyzed(state, &mut statement, request, &sources).await?;
     if projection.len() != targets.len() {
         return Err(Error::invalid(format!(
@@ -432,9 +434,12 @@ async fn by_select(
         })
         .collect::<Result<Vec<_>>>()?;
     let filter = filter.map(place).transpose()?;
-    let by_own_types = own_types || has_star;
+    let by_own_types = own_types || star_width.is_some();
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
     spec.numbers = column_numbers;
+    if let Some(width) = star_width.filter(|_| request.format.kind.is_text()) {
+        star::check_other_fields(&mut spec, width, request.table);
+    }
     mark_path_fallbacks(&mut spec, &stand_ins);
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
@@ -461,6 +466,13 @@ impl Sources {
         self.columns.iter_mut().find(|(known, _)| known == name).map(|(_, column)| column)
     }
 
+    /// Adds a named field of a text file. If the field is missing, the path may provide its value.
+    fn add_field(&mut self, name: &str, ty: SqlType, folders: &HivePartitions) {
+        self.add(name, name, ty, ColumnSource::Name(name.to_owned()));
+        let folder = folders.names.iter().find(|folder| is_same_name(folder, name));
+        self.stand_ins.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
+    }
+
     fn add(&mut self, planned: &str, name: &str, ty: SqlType, source: ColumnSource) {
         let column =
             OutputColumn { name: name.to_owned(), ty: Some(ty), source, nullable: true, has_default: false };
@@ -474,7 +486,11 @@ fn may_be_named(name: &str) -> bool {
     !numbered && Metadata::of_name(name).is_none()
 }
 
-fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets: usize) -> Sources {
+fn source_columns(
+    statement: &Statement,
+    request: &TransformRequest<'_>,
+    star_width: Option<usize>,
+) -> Sources {
     let mentioned = names::mentioned(statement);
     let mut sources = Sources::default();
     if request.format.kind.is_delimited() {
@@ -486,16 +502,14 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
         if request.format.parse_header {
             // Each file's header determines whether it has these columns.
             for name in mentioned.iter().filter(|name| may_be_named(name)) {
-                sources.add(name, name, SqlType::String, ColumnSource::Name(name.clone()));
+                sources.add_field(name, SqlType::String, request.folders);
             }
         }
     } else {
         if request.format.kind.is_json() {
             for name in &mentioned {
                 if may_be_named(name) {
-                    sources.add(name, name, SqlType::Variant, ColumnSource::Name(name.clone()));
-                    let folder = request.folders.names.iter().find(|folder| is_same_name(folder, name));
-                    sources.stand_ins.extend(folder.map(|folder| (name.clone(), folder.clone())));
+                    sources.add_field(name, SqlType::Variant, request.folders);
                 }
             }
         } else {
@@ -532,7 +546,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
         .collect();
     // A * expands to the files' columns, plus the Hive partition columns if the total then matches the target.
     let known = request.source_columns.len();
-    let in_star = names::has_star(statement) && known > 0 && known + folders.len() == targets;
+    let in_star = known > 0 && star_width == Some(known + folders.len());
     for folder in folders {
         if in_star || mentioned.iter().any(|name| is_same_name(name, folder)) {
             let planned = folder.to_lowercase();
@@ -544,15 +558,6 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
         }
     }
     sources
-}
-
-/// The reason why a COPY does not support `SELECT *` for this format, if it does not.
-fn star_refused(format: &FileFormat) -> Option<&'static str> {
-    match (format.kind.is_delimited(), format.parse_header) {
-        (false, _) => None,
-        (true, false) => Some("CSV and TSV files have no named columns"),
-        (true, true) => Some("each CSV or TSV file has its own columns; without a SELECT they match by name"),
-    }
 }
 
 /// The projection and filter of the SELECT, with types coerced and columns unqualified.
@@ -577,13 +582,10 @@ async fn analyzed(
         })
         .map(|(name, _)| name.clone())
         .collect();
-    let columns = RelationColumns {
-        columns: fields.iter().map(|field| field.name().clone()).collect(),
-        hidden,
-        star_refused: star_refused(request.format),
-    };
+    let columns =
+        RelationColumns { columns: fields.iter().map(|field| field.name().clone()).collect(), hidden };
     let relations: Relations = [(request.relation.to_owned(), columns)].into();
-    names::resolve(statement, &relations)?;
+    names::resolve(statement, &relations);
     let tables = MemorySchemaProvider::new();
     let table = Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))));
     tables.register_table(request.relation.to_owned(), table).map_err(error)?;

@@ -11,7 +11,9 @@
 mod compile;
 mod defaults;
 mod evaluate;
+mod rows;
 mod rules;
+mod star;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,6 +24,7 @@ pub(crate) use compile::target_columns;
 use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;
+pub(crate) use rows::{RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
@@ -107,6 +110,8 @@ pub struct Transform {
     is_filtered_by_decoder: bool,
     /// Maps each table column to its decoded column, or to `None` for its default. `None` if any column is computed.
     decoded_columns: Option<Vec<Option<usize>>>,
+    /// For each decoded column, the name of its table column, if it is decoded for exactly one.
+    decoded_for: Vec<Option<String>>,
     /// One for each column of the table.
     outputs: Vec<Output>,
     schema: SchemaRef,
@@ -166,6 +171,13 @@ impl Transform {
         self
     }
 
+    /// Makes [`TableRows::rejected`] return each row's raw record and exact cause.
+    #[must_use]
+    pub(crate) fn with_raw_records(mut self) -> Self {
+        self.spec.keeps_records = true;
+        self
+    }
+
     /// The output schema: every table column, with field ids.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
@@ -204,8 +216,8 @@ impl Transform {
             && self.decoded_columns.as_ref().is_some_and(|columns| columns.iter().all(Option::is_some))
     }
 
-    /// Equivalent to [`Transform::apply`] for rows that are valid as decoded. Inspects no values.
-    pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<LoadedBatch> {
+    /// Equivalent to [`Transform::table_rows`] for rows that are valid as decoded. Inspects no values.
+    pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<TableRows> {
         let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
         if !is_good || !self.takes_decoded() {
             return None;
@@ -217,7 +229,14 @@ impl Transform {
             .map(|column| decoded.batch.columns().get((*column)?).cloned());
         // This rejects NULL in a NOT NULL column.
         let batch = RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Option<_>>()?).ok()?;
-        Some(LoadedBatch { batch, errors: Vec::new(), input_bytes: decoded.input_bytes })
+        Some(TableRows {
+            batch,
+            row_numbers: decoded.row_numbers.clone(),
+            errors: Vec::new(),
+            input_bytes: decoded.input_bytes,
+            details: Vec::new(),
+            has_lines: self.spec.format.kind.is_text(),
+        })
     }
 
     /// Converts decoded rows to table rows. CPU-bound.
@@ -225,6 +244,12 @@ impl Transform {
     /// # Errors
     /// Fails only if the batch does not match [`Transform::spec`] or memory runs out. Bad rows are part of the result.
     pub fn apply(&self, decoded: DecodedBatch, file: &StageFile) -> Result<LoadedBatch> {
+        let TableRows { batch, errors, input_bytes, .. } = self.table_rows(decoded, file)?;
+        Ok(LoadedBatch { batch, errors, input_bytes })
+    }
+
+    /// Like [`Transform::apply`], but also returns the number of each row and the details of rejected rows.
+    pub(crate) fn table_rows(&self, decoded: DecodedBatch, file: &StageFile) -> Result<TableRows> {
         evaluate::apply(self, decoded, file)
     }
 }

@@ -264,7 +264,7 @@ async fn what_a_transform_may_not_hold_is_refused_by_name() {
         ("SELECT \"$1\" FROM \"__rel_0\" UNION ALL SELECT \"$1\" FROM \"__rel_0\"", "a set operation"),
         ("SELECT row_number() OVER () FROM \"__rel_0\"", "a window function"),
         ("SELECT \"$1\", \"$2\" FROM \"__rel_0\"", "returns 2 columns, but 1 are expected"),
-        ("SELECT * FROM \"__rel_0\"", "SELECT * is not possible here"),
+        ("SELECT *, 1 FROM \"__rel_0\"", "leave no target column for *"),
         ("SELECT __cast(__cast(\"$1\", 'DATE'), 'BOOLEAN') FROM \"__rel_0\"", "cannot cast DATE to BOOLEAN"),
         ("SELECT nope FROM \"__rel_0\"", "column 'nope' does not exist"),
     ] {
@@ -333,4 +333,17 @@ async fn a_select_reads_folders_and_its_where_says_which_files_are_wanted() {
     };
     let files = ["month=1/f", "month=02/f", "month=01/f", "f"].map(file);
     assert_eq!(transform.wanted_files(&files), Some(vec![true, false, true, false]));
+}
+
+#[tokio::test]
+async fn rows_keep_their_numbers_when_others_are_filtered_or_rejected() {
+    let table = table(vec![column("a", "TINYINT")]);
+    let sql = "SELECT \"$1\" FROM \"__rel_0\" WHERE __cast(\"$1\", 'INT') > 0";
+    let transform = compile(&Fixture::new(), FormatKind::Csv, sql, &table, &[]).await.unwrap();
+    let batch = decoded(transform.spec(), vec![["0", "1", "x", "3", "400", "-5", "6"].map(Some).to_vec()]);
+    let file = StageFile { name: "f.csv".into(), last_modified_ms: 0, folders: Default::default() };
+    let rows = transform.table_rows(batch, &file).unwrap();
+    assert_eq!(rows.row_numbers, [1, 3, 6]);
+    assert!(rows.rejected().map(|row| (row.row, row.raw_record)).eq([(Some(3), None), (Some(5), None)]));
+    assert_eq!(text_rows(&[rows.batch]), ["1", "3", "6"]);
 }

@@ -99,7 +99,7 @@ impl ColumnPlan {
             outputs.push(Output { column: column.clone(), ty, source });
         }
         let whole = outputs.iter().any(|output| matches!(output.source, ColumnOrigin::WholeRow));
-        let read: Vec<usize> = (0..columns.len())
+        let mut read: Vec<usize> = (0..columns.len())
             .filter(|i| {
                 whole
                     || outputs
@@ -109,6 +109,11 @@ impl ColumnPlan {
             .collect();
         for (_, column) in columns.iter().enumerate().filter(|(i, _)| read.binary_search(i).is_err()) {
             spec.report_unmatched(&column.name);
+        }
+        if spec.keeps_records {
+            read = (0..columns.len())
+                .filter(|i| read.binary_search(i).is_ok() || columns[*i].natural_type().is_ok())
+                .collect();
         }
         let fields: Vec<Field> =
             outputs.iter().map(|output| output.ty.to_field(&output.column.name, true)).collect();

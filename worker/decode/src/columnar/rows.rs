@@ -10,12 +10,14 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 
 use super::calendar::to_gregorian;
+use super::columns::FileColumn;
 use super::layout::settle;
 use super::plan::{ColumnOrigin, ColumnPlan, Output, is_text};
 use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
 use crate::findings::Finding;
 use crate::parse::lossless::CUT_NANOSECONDS;
+use crate::source_records::attach_columns;
 use crate::spec::{DecodedBatch, RowError};
 use crate::{errors, variant};
 
@@ -72,7 +74,7 @@ impl ColumnPlan {
             defaulted.push(default.then(|| BooleanArray::from(vec![true; rows])));
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let mut batch = RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
+        let mut decoded = RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
             .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))?;
         let mut errors = Vec::new();
         if !rejected.is_empty() {
@@ -88,13 +90,24 @@ impl ColumnPlan {
             row_numbers.retain(|_| rows.next().is_some_and(|good| *good));
             let good = BooleanArray::from(good);
             let filtered = |error| Error::internal(format!("rows cannot be filtered: {error}"));
-            batch = compute::filter_record_batch(&batch, &good).map_err(filtered)?;
+            decoded = compute::filter_record_batch(&decoded, &good).map_err(filtered)?;
             for mask in defaulted.iter_mut().flatten() {
-                *mask = BooleanArray::from(vec![true; batch.num_rows()]);
+                *mask = BooleanArray::from(vec![true; decoded.num_rows()]);
             }
         }
         let lines = row_numbers.iter().map(|number| number + 1).collect();
-        Ok(DecodedBatch { batch, row_numbers, lines, defaulted, errors, input_bytes })
+        if self.spec.keeps_records {
+            decoded = attach_columns(&decoded, self.source_columns(batch), rows)?;
+        }
+        Ok(DecodedBatch { batch: decoded, row_numbers, lines, defaulted, errors, input_bytes })
+    }
+
+    /// Returns the file's columns for source records. A column that cannot be converted is not loaded either, and is omitted.
+    fn source_columns(&self, batch: &RecordBatch) -> impl Iterator<Item = (Field, ArrayRef)> {
+        self.read.iter().zip(batch.columns()).filter_map(|(column, array)| {
+            let column = &self.columns[*column];
+            Some((column.source.clone().with_name(&column.name), self.normalize(array, column).ok()?))
+        })
     }
 
     /// Returns a file column's array from a batch, as the library produced it.
@@ -153,13 +166,11 @@ impl ColumnPlan {
         Ok(())
     }
 
-    /// Prepares an array of a file's column for casting.
-    fn prepare_for_cast(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
-        let column = &self.columns[column];
-        let mut field = column.source.clone();
+    /// Converts an array from the library's representation to the column's source type.
+    fn normalize(&self, array: &ArrayRef, column: &FileColumn) -> Result<ArrayRef> {
         let gregorian = column.hybrid.as_ref().map(|hybrid| to_gregorian(array, hybrid)).transpose()?;
         let array = gregorian.as_ref().unwrap_or(array);
-        let mut array = match &column.physical {
+        Ok(match &column.physical {
             Some(physical) => compute::cast(array, physical)
                 .map_err(|error| Error::bad_data(format!("column '{}': {error}", column.name)))?,
             None => match &column.raw {
@@ -167,7 +178,13 @@ impl ColumnPlan {
                     .map_err(|error| error.context(format!("column '{}'", column.name)))?,
                 None => array.clone(),
             },
-        };
+        })
+    }
+
+    /// Prepares an array of a file's column for casting.
+    fn prepare_for_cast(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
+        let column = &self.columns[column];
+        let (mut array, mut field) = (self.normalize(array, column)?, column.source.clone());
         let null_if = &self.spec.format.null_if;
         if !null_if.is_empty() && is_text(field.data_type()) {
             array = nulls_for(&array, null_if)?;

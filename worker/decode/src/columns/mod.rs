@@ -96,7 +96,7 @@ impl TextSize {
     }
 }
 
-/// At most this many errors per block get a full message. Only the first error of a file is ever shown.
+/// At most this many errors per block get a full message, unless rejected rows are kept. A load reports only a file's first error.
 const DESCRIBED_ERRORS: usize = 1000;
 
 /// The rejected rows of a batch. The first reason for each row is kept.
@@ -105,9 +105,14 @@ pub(crate) struct Rejects {
     flags: Vec<u64>,
     errors: Vec<(usize, String)>,
     described: usize,
+    describes_all: bool,
 }
 
 impl Rejects {
+    pub(crate) fn new(spec: &DecodeSpec) -> Self {
+        Self { describes_all: spec.keeps_records, ..Self::default() }
+    }
+
     /// Rejects a row, unless it is already rejected.
     #[cold]
     pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
@@ -120,7 +125,7 @@ impl Rejects {
         }
         self.flags[word] |= bit;
         self.described += 1;
-        let message = if self.described <= DESCRIBED_ERRORS {
+        let message = if self.describes_all || self.described <= DESCRIBED_ERRORS {
             message()
         } else {
             "invalid row; too many errors nearby to describe each".to_owned()

@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::ops::Range;
 
 use stevedore_types::case_variants::unnumbered;
 
@@ -257,6 +258,14 @@ impl<'a> Records<'a> {
     /// The span of the whole record, or `None` if it is invalid.
     pub(crate) fn record(&self, row: usize) -> Option<Span> {
         self.value(row, self.names.len())
+    }
+
+    /// Returns where each remaining record is in the block, whether or not it is valid.
+    pub(crate) fn into_bounds(mut self) -> impl Iterator<Item = Range<usize>> {
+        let bytes = self.bytes;
+        std::iter::from_fn(move || self.next_record()).filter_map(move |(start, end, _)| {
+            (skip_space(&bytes[..end], start) != end).then_some(start..end)
+        })
     }
 
     /// Replaces the current records with up to `rows` next ones. Leaves none at the end of the block.

@@ -30,11 +30,13 @@ pub(super) fn checked(
         return chunks;
     };
     let root = schema.get_column_root_idx(leaf);
-    let lossless = plan.outputs.iter().enumerate().any(|(index, output)| {
+    let mut outputs = plan.outputs.iter().enumerate().filter(|(_, output)| {
         let reads_it = matches!(output.source, ColumnOrigin::Column(column) if column == root);
-        (reads_it || matches!(output.source, ColumnOrigin::WholeRow)) && plan.spec.cast_of(index).lossless
+        reads_it || matches!(output.source, ColumnOrigin::WholeRow)
     });
-    let findings = plan.spec.findings.clone();
+    let lossless = outputs.clone().any(|(index, _)| plan.spec.cast_of(index).lossless);
+    // A column that is read only for source records loses nothing.
+    let findings = outputs.next().and(plan.spec.findings.clone());
     if !lossless && findings.is_none() {
         return chunks;
     }

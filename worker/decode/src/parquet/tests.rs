@@ -25,6 +25,7 @@ mod batch_memory;
 mod filter;
 mod joined;
 mod old_writers;
+mod source_records;
 mod types;
 
 fn format(options: &[(&str, &str)]) -> FileFormat {

@@ -113,6 +113,11 @@ impl BlockDecoder for CsvDecoder {
                     other => other.describe(),
                 });
             }
+            let start_of = |row: usize| match row < tokens.rows() {
+                true => tokens.field(row, 0, self.dialect.delimiter.len()).0,
+                false => tokeniser.position(),
+            };
+            batches.locate((0..tokens.rows()).map(|row| start_of(row)..start_of(row + 1)));
             batches.append(&tokens.lines, |i, builder, marks: &mut Marks<'_>| {
                 let Some(position) = layout.positions[i] else {
                     return self.append_missing(i, tokens.rows(), builder, marks);

@@ -9,7 +9,7 @@ use stevedore_types::{Error, Result};
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
 use crate::columns::Marks;
-use crate::errors::cut;
+use crate::errors;
 use crate::json::floats::FLOATS_ONLY;
 use crate::ndjson::cells::{JsonCells, Sampled};
 use crate::ndjson::records::{Names, Problem, Records};
@@ -124,6 +124,7 @@ impl BlockDecoder for NdjsonDecoder {
             Sampled::of_type(ty)
         };
         let mut records = Records::new(&self.names, &block, spec.max_nesting, &self.required);
+        let mut bounds = Records::new(&self.names, &block, spec.max_nesting, &[]).into_bounds();
         records.tell_unknown = spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, &block, self.names.len() * 4)?;
         loop {
@@ -146,7 +147,7 @@ impl BlockDecoder for NdjsonDecoder {
                 });
             }
             for (row, name) in records.unknown().iter().filter(|(_, name)| !spec.is_omitted(name)) {
-                batches.reject(*row, || format!("field '{}' matches no column of the table", cut(name)));
+                batches.reject(*row, || errors::unknown_field(name));
             }
             let cells = |i: usize| JsonCells {
                 bytes,
@@ -160,6 +161,7 @@ impl BlockDecoder for NdjsonDecoder {
             if !records.with_floats().is_empty() {
                 self.reject_misplaced_floats(records.with_floats(), cells, &mut batches);
             }
+            batches.locate(bounds.by_ref().take(records.rows()));
             batches.append(records.lines(), |i, builder, marks: &mut Marks<'_>| {
                 builder.append_json(&cells(i), marks);
             });

@@ -24,6 +24,7 @@ mod joined;
 mod json;
 mod parts;
 mod shapes;
+mod source_records;
 mod values;
 
 /// The result of decoding a file. Rows are strings, with `~` for NULL and `?` for a pending default.

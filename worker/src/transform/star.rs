@@ -1,0 +1,70 @@
+//! The `*` in the SELECT of a COPY. It supplies the target columns that the other expressions do not.
+//!
+//! In formats with an embedded schema it stands for the file's columns in order, and the planner expands it. Text files declare
+//! no columns, so there it stands for the fields that a COPY without a SELECT would load into those target columns.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
+use stevedore_decode::spec::{ColumnSource, DecodeSpec};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
+
+use super::TransformRequest;
+use crate::query::planning::names::mentioned;
+
+/// Returns the number of target columns that the `*` supplies, if there is one. For text formats, replaces it with their fields.
+///
+/// # Errors
+/// Invalid input if the other expressions leave no column.
+pub(super) fn expand(
+    statement: &mut Statement,
+    request: &TransformRequest<'_>,
+    targets: &[&Column],
+) -> Result<Option<usize>> {
+    let mentioned = mentioned(statement);
+    let Statement::Query(query) = statement else { return Ok(None) };
+    let SetExpr::Select(select) = query.body.as_mut() else { return Ok(None) };
+    let is_star =
+        |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+    let Some(start) = select.projection.iter().position(is_star) else { return Ok(None) };
+    let width = (targets.len() + 1).saturating_sub(select.projection.len());
+    if width == 0 {
+        return Err(Error::invalid(
+            "the other expressions in the SELECT of the COPY leave no target column for *",
+        )
+        .hint("the target needs a column for each field of the files and for each expression"));
+    }
+    if request.format.kind.is_text() {
+        let field = |(number, column): (usize, &&Column)| {
+            // A JSON field is decoded under only one spelling of its name.
+            let is_same =
+                |name: &&String| !request.case_sensitive && name.to_lowercase() == column.name.to_lowercase();
+            let name = match request.format.is_positional() {
+                true => format!("${number}"),
+                false => mentioned.iter().find(is_same).unwrap_or(&column.name).clone(),
+            };
+            let alias = Ident::with_quote('"', format!("__star_{number}"));
+            SelectItem::ExprWithAlias { expr: Expr::Identifier(Ident::with_quote('"', name)), alias }
+        };
+        select.projection.splice(start..=start, (1..=width).zip(targets.iter().skip(start)).map(field));
+    }
+    Ok(Some(width))
+}
+
+/// Makes a text decoder treat the fields that a `*` of `width` columns does not load as it does without a SELECT, so that none
+/// is dropped silently.
+pub(super) fn check_other_fields(spec: &mut DecodeSpec, width: usize, table: &TableSchema) {
+    if spec.format.is_positional() {
+        spec.record_fields = Some(width);
+        return;
+    }
+    let fields = spec.columns.iter().map(|column| match &column.source {
+        ColumnSource::Name(name) => Some(name.clone()),
+        // These may load a field of any name.
+        ColumnSource::Position(_) | ColumnSource::WholeRow => None,
+    });
+    let known = fields.chain(table.columns.iter().map(|column| Some(column.name.clone())));
+    spec.table = known.collect::<Option<_>>().map(Arc::new);
+    spec.of_table = spec.table.is_some();
+}
