@@ -4,6 +4,7 @@ page by page, on a server of its own, and the guide also from its first page to 
 
 A statement after a comment `-- error: text` must fail with that text. A block that opens with ```sql no-run
 is only shown. A ```text output block is compared with the rows: see doc_output.py. In the guide `fs:///data/` stands for the folder of the sample files, which every page gets afresh.
+A ```sh edit block changes those files, and runs between the statements around it.
 
 The quickstart goes over the files that `stevedore quickstart` makes. Its blocks that open with ```sql s3 run where the
 files are in a bucket.
@@ -55,9 +56,21 @@ def statements(page, kinds=("",)):
         yield from found
 
 
+def edits(page, replaced):
+    """(line, script) of a page's ```sh edit blocks, with the directories of replaced fs:// URLs replaced too."""
+    text = page.read_text(encoding="utf-8")
+    for block in re.finditer(r"^```sh edit\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+        [(old, new)] = [(old[5:], new[5:]) for old, new in replaced.items() if old.startswith("fs://")]
+        assert old in block[1], f"{page.name} edits a file outside of {old}"
+        yield text.count("\n", 0, block.start()), block[1].replace(old, new)
+
+
 def run_page(connection, page, replaced, kinds=("",)):
     """Runs a page, with some texts replaced; fails where something does not come out as the page says."""
+    pending = list(edits(page, replaced))
     for line, sql, expected, output in statements(page, kinds):
+        while pending and pending[0][0] < line:
+            subprocess.run(["sh", "-ec", pending.pop(0)[1]], check=True)
         for text, other in replaced.items():
             sql = sql.replace(text, other)
         # The first failure ends the page: what follows might work on other objects than it means.
@@ -169,7 +182,7 @@ def tour(tmp_path_factory):
 def test_the_tour_of_quickstart_comes_to_its_end(tour):
     # It checks its results itself, and fails where one is not as foretold.
     printed, _ = tour
-    for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE STREAM", "EXECUTE TASK", "The tour took"):
+    for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE STREAM", "EXECUTE TASK", "VERIFY", "The tour took"):
         assert step in printed
     assert f"{binary()} local --data-dir" in printed
     if "debug" in Path(binary()).parts:
@@ -212,7 +225,7 @@ def test_the_quickstart_runs_on_local_files(language, tour, tmp_path):
 
 @pytest.mark.parametrize("language", QUICKSTARTS)
 def test_the_quickstart_runs_on_a_bucket(language, tour, bucket, tmp_path):
-    _, files = tour
+    files = shutil.copytree(tour[1], (tmp_path / "files").resolve())
     with (
         Server(tmp_path / "data", allow_fs=[files], allow_private_network=True) as server,
         server.connect() as connection,

@@ -51,6 +51,7 @@ def shell(script, environment):
         ["sh", "-ec", script], env=environment, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
     )
     assert result.returncode == 0, result.stderr
+    return result.stdout
 
 
 def wait_until(condition):
@@ -145,19 +146,37 @@ def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samp
     queries = [sql for _, sql, *_ in statements(page) if sql.startswith("SELECT")]
     per_file, runs, incomplete_runs, bad_files, last_load = queries
     wait_until(lambda: [row["state"] for row in run(connection, runs)] == ["SUCCEEDED"])
-    loaded = {row["source_file"]: row["row_count"] for row in run(connection, per_file)}
+    loaded = {row["source$file"]: row["row_count"] for row in run(connection, per_file)}
     assert loaded == {"orders-1.csv": 100, "orders-2.csv": 100, "orders-3.csv.gz": 100}
     assert [row["files_failed"] for row in run(connection, incomplete_runs)] == [1]
     assert [row["file_name"] for row in run(connection, bad_files)] == ["orders-bad.csv"]
     assert run(connection, last_load)[0]["last_load"] is not None
 
 
-def test_reloading_a_corrected_file_leaves_no_duplicates(connection, samples):
-    run_page(connection, HOW_TO / "find-bad-rows.md", {"fs:///data/": f"fs://{samples}/"})
-    file = samples / "broken/orders-bad.csv"
-    file.write_text(file.read_text().replace("six", "6"))
-    run_script(connection, example("find-bad-rows.md", "Reload a corrected file", "sql no-run", {}))
+def test_the_commands_keep_a_bad_row_and_replace_the_corrected_file(server, connection, samples, tmp_path):
+    def run_example(*where):
+        shell(f"cd {tmp_path}\n" + example(*where, {"/data/": f"{samples}/"}), {"STEVEDORE_ADDR": server.address})
+
+    run(connection, CREATE_ORDERS)
+    run_example("find-bad-rows.md", "Keep rejected rows in a local file", "sh")
+    assert "six,Ada" in (tmp_path / "rejects.csv").read_text()
+    run_example("replace-a-file.md", "Load the correction", "sh edit")
+    run_example("replace-a-file.md", "From the command line", "sh")
     assert [row["id"] for row in run(connection, "SELECT id FROM orders ORDER BY id")] == [1, 2, 3, 4, 5, 6, 7]
+
+
+def test_reverting_a_job_keeps_the_rows_of_a_later_one(connection, samples):
+    page, heading = "revert-a-load.md", "Revert a whole COPY"
+    run_page(connection, HOW_TO / page, {"fs:///data/": f"fs://{samples}/"})
+    [row] = run_script(connection, example(page, heading, "sql", {}))
+    run_script(connection, example(page, heading, "sql no-run", {"<job id>": row["source$job"]}))
+    assert run(connection, "SELECT id FROM orders") == [{"id": 150}]
+
+
+def test_the_verify_command_prints_what_the_page_shows(server, connection, samples):
+    run_page(connection, HOW_TO / "verify-a-table.md", {"fs:///data/": f"fs://{samples}/"})
+    command, shown = example("verify-a-table.md", "Verify from a script", "console", {"$ ": ""}).split("\n", 1)
+    assert shell(command, {"STEVEDORE_ADDR": server.address}) == shown
 
 
 def test_the_upsert_tasks_merge_a_new_file(connection):

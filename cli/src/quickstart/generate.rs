@@ -112,7 +112,7 @@ pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<Generated> {
             ndjson(path, half(sizes.frames, part))
         })?;
     }
-    write("broken/frame_events.csv".to_owned(), &|path| broken_csv(path))?;
+    write("broken/frame_events.csv".to_owned(), &|path| small_csv(path, Some(BAD_LINE)))?;
     Ok(generated)
 }
 
@@ -129,6 +129,11 @@ pub(super) fn late_file(folder: &Path, expected: &Expected) -> Result<()> {
     let range = expected.frames..expected.frames + expected.late_frames;
     write_file(&folder.join(late_file_name()), &|path| parquet(path, range.clone(), frame_batch))?;
     Ok(())
+}
+
+/// Writes a version of the file that the tour corrects. The one in `broken/` is left for the manual's tutorial.
+pub(super) fn delivery(folder: &Path, bad_line: Option<u64>) -> Result<()> {
+    write_file(&folder.join("delivery/frame_events.csv"), &|path| small_csv(path, bad_line)).map(drop)
 }
 
 fn half(rows: u64, part: u64) -> Range<u64> {
@@ -279,12 +284,12 @@ fn csv(path: &Path, rows: Range<u64>) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// One row has a word where a number belongs.
-fn broken_csv(path: &Path) -> Result<()> {
+/// The row on `bad_line` has a word where a number belongs.
+fn small_csv(path: &Path, bad_line: Option<u64>) -> Result<()> {
     let mut out = BufWriter::new(File::create(path)?);
     writeln!(out, "{CSV_HEADER}")?;
     for (line, frame) in (2..).zip((0..BAD_FILE_ROWS).map(events::frame)) {
-        let index = if line == BAD_LINE { "three".to_owned() } else { frame.frame_index.to_string() };
+        let index = if Some(line) == bad_line { "three".to_owned() } else { frame.frame_index.to_string() };
         out.write_all(csv_line(&frame, &index).as_bytes())?;
     }
     Ok(out.flush()?)

@@ -200,11 +200,16 @@ SELECT 'NDJSON', count(*), round(sum(risk_score), 4), count(risk_score)
 FROM frame_events_ndjson
 ORDER BY loaded_from";
 
-pub(super) const COPY_BROKEN: &str = "\
+pub(super) const COPY_DELIVERY: &str = "\
 COPY INTO frame_events_csv
-FROM @drive_data/broken/
+FROM @drive_data/delivery/
 FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1)
-ON_ERROR = CONTINUE";
+ON_ERROR = CONTINUE REJECTS = bad_events
+ON_CHANGE = REPLACE";
+
+pub(super) const REJECTS: &str = "SELECT file, line, error_code, raw_record FROM bad_events";
+
+pub(super) const VERIFY: &str = "VERIFY frame_events_csv FROM @drive_data/delivery/";
 
 pub(super) const SHOW_TABLES: &str = "SHOW TABLES";
 
@@ -249,7 +254,9 @@ mod tests {
             COPY_CSV,
             COPY_NDJSON,
             COMPARE,
-            COPY_BROKEN,
+            COPY_DELIVERY,
+            REJECTS,
+            VERIFY,
             SHOW_TABLES,
         ];
         for text in texts {

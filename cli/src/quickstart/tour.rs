@@ -9,7 +9,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 use super::folder::TourFolder;
-use super::generate::{BAD_FILE_ROWS, BAD_LINE, Expected, late_file, late_file_name};
+use super::generate::{BAD_FILE_ROWS, BAD_LINE, Expected, delivery, late_file, late_file_name};
 use super::statements as sql;
 use crate::client::Client;
 use crate::shell::{self, Options};
@@ -102,9 +102,10 @@ impl<'a> Tour<'a> {
         self.task().await?;
         self.text_formats().await?;
         self.bad_row().await?;
+        self.correction().await?;
         self.print_heading("The tables that the tour created")?;
         let tables = self.statement(sql::SHOW_TABLES).await?;
-        check("tables", tables.rows.len(), 7)
+        check("tables", tables.rows.len(), 8)
     }
 
     fn print_heading(&mut self, heading: &str) -> Result<()> {
@@ -291,12 +292,28 @@ impl<'a> Tour<'a> {
     }
 
     async fn bad_row(&mut self) -> Result<()> {
-        self.print_heading("A file with a bad row: ON_ERROR = CONTINUE skips the row and reports it")?;
-        let answer = self.statement(sql::COPY_BROKEN).await?;
+        self.print_heading("A file with a bad row: ON_ERROR = CONTINUE skips the row, and REJECTS keeps it")?;
+        self.deliver(Some(BAD_LINE)).await?;
+        let answer = self.statement(sql::COPY_DELIVERY).await?;
         check("files of the load with a bad row", answer.rows.len(), 1)?;
         check("rows of the load with a bad row", answer.sum("Rows_loaded")?, BAD_FILE_ROWS - 1)?;
         check("errors of the load with a bad row", answer.sum("Errors_seen")?, 1)?;
-        check("line of the bad row", answer.sum("First_error_line")?, BAD_LINE)
+        check("line of the bad row", answer.sum("First_error_line")?, BAD_LINE)?;
+        check("line of the rejected row", self.statement(sql::REJECTS).await?.sum("line")?, BAD_LINE)
+    }
+
+    async fn correction(&mut self) -> Result<()> {
+        self.print_heading("The corrected file arrives under the same name, and replaces its earlier rows")?;
+        self.deliver(None).await?;
+        self.copy(sql::COPY_DELIVERY, 1, BAD_FILE_ROWS).await?;
+        let verified = self.statement(sql::VERIFY).await?;
+        check("status of the corrected file", verified.column("status")?, vec!["ok"])?;
+        check("rows of the corrected file", verified.sum("rows_in_table")?, BAD_FILE_ROWS)
+    }
+
+    async fn deliver(&mut self, bad_line: Option<u64>) -> Result<()> {
+        let folder = self.folder.files();
+        super::blocking(move || delivery(&folder, bad_line)).await
     }
 }
 
