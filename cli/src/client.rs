@@ -267,8 +267,12 @@ impl Client {
 
     /// Runs a statement and collects its rows.
     pub async fn query(&self, sql: &str) -> Result<Vec<RecordBatch>> {
-        let statement = self.prepare(sql).await?;
-        self.run(&statement).await?.batches.try_collect().await
+        self.stream(sql).await?.batches.try_collect().await
+    }
+
+    /// Runs a statement and returns its rows as they arrive.
+    pub(crate) async fn stream(&self, sql: &str) -> Result<ResultRows> {
+        self.run(&self.prepare(sql).await?).await
     }
 
     /// Returns the progress of a running query.

@@ -118,6 +118,21 @@ print(json.dumps([*counts, [loads[0].notes, loads[-1].notes]]))
     assert notes[0] == [] and any("vip" in note for note in notes[1]), notes
 
 
+def test_a_load_keeps_rejected_rows_and_replaces_a_corrected_delivery(script, tmp_path):
+    counts = script("""
+import pathlib, pyarrow as pa
+stevedore_load.load("orders.csv", "orders")
+loads = [
+    stevedore_load.load(pa.table({"id": ["3", "four"]}), "orders", name="monday", rejects=pathlib.Path("r.csv")),
+    stevedore_load.load(pa.table({"id": ["3", "4"]}), "orders", name="monday", on_change="replace"),
+    stevedore_load.load("orders.csv", "orders", on_change="replace", force=True),
+]
+print(json.dumps([[each.rows, each.rejected_rows, each.replaced_rows] for each in loads]))
+""")
+    assert counts == [[1, 1, 0], [2, 0, 1], [2, 0, 2]]
+    assert (tmp_path / "r.csv").read_text().splitlines()[1].startswith("monday,,2,id,invalid_value,")
+
+
 def test_the_header_can_be_stated(script, tmp_path):
     (tmp_path / "words.csv").write_text("axle,Ulm\ncog,Rome\n")
     assert script("""

@@ -1,8 +1,12 @@
 //! `stevedore load` against an instance: table creation, header detection and cleanup.
 
 mod as_saved;
+mod changes;
 mod command;
+mod process;
+mod rejects;
 mod routes;
+mod verify;
 
 use stevedore::client::Client;
 use stevedore::load::{Header, Load, run};

@@ -45,11 +45,23 @@ def load(
     format_options: str | None = None,
     header: bool | None = None,
     on_error: str | None = None,
+    rejects: str | os.PathLike[str] | None = None,
+    on_change: str | None = None,
+    force: bool = False,
     name: str | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
-        files, into, format=format, format_options=format_options, header=header, on_error=on_error, name=name
+        files,
+        into,
+        format=format,
+        format_options=format_options,
+        header=header,
+        on_error=on_error,
+        rejects=rejects,
+        on_change=on_change,
+        force=force,
+        name=name,
     )
 
 

@@ -89,6 +89,9 @@ class Connection:
         format_options: str | None = None,
         header: bool | None = None,
         on_error: str | None = None,
+        rejects: str | os.PathLike[str] | None = None,
+        on_change: str | None = None,
+        force: bool = False,
         name: str | None = None,
     ) -> Loaded:
         """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
@@ -97,28 +100,35 @@ class Connection:
         files' format is detected, and a bad row fails the load.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
-        is skipped if the table has already loaded the same rows under that name.
+        is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
+        rows replace those that were loaded under the name.
         """
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
+        options |= {"--on-change": on_change, "--rejects": None if rejects is None else os.fspath(rejects)}
+        flags = ["--force"] if force else []
         if header is not None:
             options["--header"] = "yes" if header else "no"
         if not is_frame(files):
             if name is not None:
                 raise ValueError("name is for data frames; files are identified by their paths")
-            return self._run_load(options, _paths(files), subprocess.DEVNULL)
+            return self._run_load(options, flags, _paths(files), subprocess.DEVNULL)
         if format is not None or format_options is not None or header is not None:
             raise ValueError("format, format_options and header are for files, not for data frames")
+        if name is None and on_change is not None:
+            raise ValueError("on_change needs name, which identifies the earlier version of a data frame")
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         options |= {"--format": "parquet", "--name": name or f"frame-{uuid.uuid4()}"}
         with as_parquet(files) as file:
-            return self._run_load(options, ["-"], file)
+            return self._run_load(options, flags, ["-"], file)
 
-    def _run_load(self, options: dict[str, str | None], sources: list[str], stdin: int | IO[bytes]) -> Loaded:
+    def _run_load(
+        self, options: dict[str, str | None], flags: list[str], sources: list[str], stdin: int | IO[bytes]
+    ) -> Loaded:
         given = [f"{name}={value}" for name, value in options.items() if value is not None]
         # `subprocess.run` would kill the command on Ctrl-C, before it can ask the server to cancel the load.
         with subprocess.Popen(
-            [*self._load_command, *given, "--", *sources],
+            [*self._load_command, *given, *flags, "--", *sources],
             stdin=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

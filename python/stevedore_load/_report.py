@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 _SUMMARY = re.compile(r"^loaded ([\d,]+) rows? from ([\d,]+) files? into ", re.MULTILINE)
 _REJECTED = re.compile(r"; rejected: ([\d,]+) rows?(?:, ([\d,]+) files?)?$", re.MULTILINE)
+_REPLACED = re.compile(r"^loaded .*; replaced: ([\d,]+) row", re.MULTILINE)
 _NOTE = re.compile(r"^note: (.*)", re.MULTILINE)
 
 
@@ -23,12 +24,15 @@ class Loaded:
     """Files that `on_error` skipped as a whole."""
     notes: tuple[str, ...] = ()
     """Warnings, such as columns that were not loaded."""
+    replaced_rows: int = 0
+    """Rows of earlier versions that `on_change="replace"` removed."""
 
 
 def parse_report(stdout: str, stderr: str) -> Loaded:
     rows, files = _totals(_SUMMARY, stdout)
     rejected_rows, rejected_files = _totals(_REJECTED, stdout)
-    return Loaded(rows, files, stdout, rejected_rows, rejected_files, tuple(_NOTE.findall(stderr)))
+    replaced = sum(int(count.replace(",", "")) for count in _REPLACED.findall(stdout))
+    return Loaded(rows, files, stdout, rejected_rows, rejected_files, tuple(_NOTE.findall(stderr)), replaced)
 
 
 def _totals(pattern: re.Pattern[str], text: str) -> tuple[int, int]:

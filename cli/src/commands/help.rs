@@ -19,7 +19,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "load orders.csv --into orders",
             "load 's3://acme/events/*.parquet' --into events --partition-by 'day(at)'",
-            "load exports/ --into orders --on-error continue",
+            "load exports/ --into orders --on-error continue --rejects rejects.csv",
+            "load exports/ --into orders --on-change replace",
             "load exports/ --into orders --dry-run",
         ],
     ),
@@ -44,6 +45,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "doctor worker --config worker.toml",
         ],
     ),
+    ("verify", &["verify orders @landing/2024/", "verify events 's3://acme/events/*.parquet'"]),
     ("put", &["put 'orders/*.csv' @landing/2024/"]),
     ("get", &["get @landing/2024/ copies/ --pattern '.*[.]csv'"]),
     ("login", &["login --addr grpc+tls://db.example.com:8900 --user ada"]),
@@ -80,7 +82,7 @@ pub(super) fn arrange(program: Command) -> Command {
     with_examples(program, "").mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
-            "sql" | "load" | "put" | "get" => CLIENT_HEADINGS,
+            "sql" | "load" | "verify" | "put" | "get" => CLIENT_HEADINGS,
             "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };

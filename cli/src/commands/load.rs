@@ -1,7 +1,10 @@
 //! `stevedore load`: loads files into a table with one command.
 
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
@@ -33,7 +36,7 @@ pub(super) struct LoadArgs {
     /// The partitioning of a new table, such as 'day(placed)' or 'country, month(at)'.
     #[arg(long, value_name = "COLUMNS")]
     partition_by: Option<String>,
-    /// Print the table definition and the files to load, without changing anything.
+    /// Print the table definition, the files to load and their first bad rows, without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Run the load only once per key. A repeat reports the outcome of the first run.
@@ -61,6 +64,16 @@ pub(super) struct LoadArgs {
     /// How to handle bad rows: abort, abort_N, continue, skip_file, skip_file_N or skip_file_N% [default: abort]
     #[arg(long, value_name = "MODE")]
     on_error: Option<String>,
+    /// Append the rejected rows to this local CSV file. Makes continue the default of --on-error.
+    #[arg(long, value_name = "FILE")]
+    rejects: Option<PathBuf>,
+    /// How to handle a file that has changed since it was loaded: skip, replace, append or error [default: append if both
+    /// versions are uploaded, otherwise skip]
+    #[arg(long, value_name = "MODE", value_parser = on_change)]
+    on_change: Option<OnChange>,
+    /// Also load files that are already loaded. This duplicates their rows, unless --on-change is replace.
+    #[arg(long)]
+    force: bool,
     /// The connection (see CREATE CONNECTION) to use for a URL. By default, the load uses credentials from the environment,
     /// such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "NAME")]
@@ -70,6 +83,11 @@ pub(super) struct LoadArgs {
 /// Parses the value of `--format`.
 fn format_kind(name: &str) -> std::result::Result<FormatKind, String> {
     FormatKind::parse("--format", name).map_err(|error| error.message().to_owned())
+}
+
+fn on_change(name: &str) -> std::result::Result<OnChange, String> {
+    let mode = OnChange::ALL.into_iter().find(|mode| name.eq_ignore_ascii_case(mode.as_str()));
+    mode.ok_or_else(|| format!("allowed: {}", OnChange::ALL.map(OnChange::as_str).join(", ")))
 }
 
 impl LoadArgs {
@@ -88,10 +106,13 @@ impl LoadArgs {
             },
             create: self.create || !self.no_create,
             partition_by: self.partition_by.clone(),
-            on_error: self.on_error.clone(),
+            on_error: self.on_error.clone().or_else(|| self.rejects.is_some().then(|| "continue".to_owned())),
             connection: self.connection.clone(),
             idempotency_key: self.idempotency_key.clone(),
             dry_run: self.dry_run,
+            on_change: self.on_change,
+            force: self.force,
+            rejects: self.rejects.clone(),
         }
     }
 }

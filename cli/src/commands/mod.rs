@@ -23,6 +23,7 @@ mod status;
 mod tls;
 mod transfer;
 mod vending;
+mod verify;
 mod worker;
 
 use std::net::SocketAddr;
@@ -73,6 +74,8 @@ enum Command {
     Sql(sql::SqlArgs),
     /// Load files into a table, creating the table if needed.
     Load(load::LoadArgs),
+    /// Compare a table with the files at a location, and exit with 1 on a discrepancy.
+    Verify(verify::VerifyArgs),
     /// Upload local files to a stage.
     Put(transfer::PutArgs),
     /// Download files from a stage to a local directory.
@@ -153,6 +156,7 @@ impl Cli {
             | Command::Logout(_)
             | Command::Sql(_)
             | Command::Load(_)
+            | Command::Verify(_)
             | Command::Put(_)
             | Command::Get(_)
             | Command::Certs(_)
@@ -175,6 +179,7 @@ impl Cli {
                 Command::Logout(args) => login::logout(args).await,
                 Command::Sql(args) => sql::run(args).await,
                 Command::Load(args) => load::run(args).await,
+                Command::Verify(args) => verify::run(args).await,
                 Command::Put(args) => transfer::put(args).await,
                 Command::Get(args) => transfer::get(args).await,
                 Command::Certs(args) => certs::run(args),

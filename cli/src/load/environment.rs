@@ -12,7 +12,7 @@ use crate::sql_text::literal;
 
 /// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
 #[derive(Default)]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     sql: String,
     secrets: Vec<String>,
 }
@@ -34,8 +34,13 @@ const AZBLOB: Variables = &[
 const HUB: Variables = &[("TOKEN", true, &["HF_TOKEN"]), ("ENDPOINT_URL", false, &["HF_ENDPOINT"])];
 
 impl Connection {
+    /// The named connection, or else the one that the environment has for the URL.
+    pub(crate) fn choose(name: Option<&str>, url: &str) -> Result<Self> {
+        name.map_or_else(|| Self::of_environment(url), |name| Ok(Self::named(name)))
+    }
+
     /// A connection that already exists on the server.
-    pub(super) fn named(name: &str) -> Self {
+    fn named(name: &str) -> Self {
         Self { sql: format!(" CONNECTION = (CONNECTION_NAME = {})", literal(name)), secrets: Vec::new() }
     }
 
@@ -43,7 +48,7 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the GOOGLE_APPLICATION_CREDENTIALS file cannot be read.
-    pub(super) fn of_environment(url: &str) -> Result<Self> {
+    fn of_environment(url: &str) -> Result<Self> {
         Self::of_variables(url, &|name| std::env::var(name).ok())
     }
 
@@ -101,12 +106,12 @@ impl Connection {
     }
 
     /// The clause for CREATE STAGE, which may be empty.
-    pub(super) fn in_sql(&self) -> &str {
+    pub(crate) fn in_sql(&self) -> &str {
         &self.sql
     }
 
     /// Masks any secret that ended up in the error.
-    pub(super) fn masked(&self, error: Error) -> Error {
+    pub(crate) fn masked(&self, error: Error) -> Error {
         let text = |text: &str| {
             self.secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
         };

@@ -18,6 +18,8 @@ use crate::shell;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay between reconnection attempts.
 const RETRY: Duration = Duration::from_millis(500);
+/// Number of files requested per page.
+const PAGE: u32 = 1_000;
 
 pub(super) struct Request<'a> {
     /// The COPY INTO statement.
@@ -152,7 +154,28 @@ pub(super) fn failure(job: &v1::Job) -> Error {
         return Error::cancelled(format!("the load was cancelled, nothing was loaded (job {})", job.job_id));
     }
     match &job.error {
-        Some(error) => super::without_position(stevedore_status::error_of(error)),
+        Some(error) => {
+            super::changes::error_with_flag(super::without_position(stevedore_status::error_of(error)))
+        }
         None => Error::internal(format!("job {} was aborted without a reason", job.job_id)),
+    }
+}
+
+/// Lists a job's files that are wanted, page by page, until it has found `enough`.
+pub(super) async fn files(
+    client: &Client,
+    job_id: &str,
+    is_wanted: fn(&v1::JobFile) -> bool,
+    enough: usize,
+) -> Result<Vec<v1::JobFile>> {
+    let (mut files, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let request = v1::ListJobFilesRequest { job_id: job_id.to_owned(), page_size: PAGE, page_token };
+        let page = client.jobs().list_job_files(request).await.map_err(|s| error_of_status(&s))?.into_inner();
+        files.extend(page.files.into_iter().filter(is_wanted));
+        page_token = page.next_page_token;
+        if page_token.is_empty() || files.len() >= enough {
+            return Ok(files);
+        }
     }
 }

@@ -7,8 +7,10 @@
 //! Never parses the files itself, because the server may run elsewhere. Never leaves a table half loaded, because COPY INTO is
 //! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
+mod changes;
 mod detect;
-mod environment;
+mod dry_run;
+pub(crate) mod environment;
 mod files;
 mod format;
 mod input;
@@ -17,6 +19,8 @@ mod job;
 mod late_fields;
 mod loaded_files;
 mod plan;
+mod rejects;
+mod rejects_file;
 mod report;
 mod scratch;
 mod sources;
@@ -30,8 +34,11 @@ use std::time::Instant;
 
 use arrow::array::RecordBatch;
 use interrupt::Interrupt;
+pub(crate) use report::counted;
 use scratch::Scratch;
+use sha2::{Digest, Sha256};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
 use upload::Uploads;
 use work::Work;
@@ -78,9 +85,45 @@ pub struct Load {
     pub idempotency_key: Option<String>,
     /// Report what would be loaded, without loading it.
     pub dry_run: bool,
+    /// `None` appends an upload that follows another version's upload, and skips any other changed file.
+    pub on_change: Option<OnChange>,
+    /// Whether to load files that are already loaded.
+    pub force: bool,
+    /// The local CSV file to which rejected rows are appended. `on_error` must tolerate them.
+    pub rejects: Option<PathBuf>,
 }
 
 impl Load {
+    fn check(&self) -> Result<()> {
+        if self.rejects.is_some() && !self.tolerates_errors() {
+            return Err(Error::invalid(
+                "--rejects keeps no rows with --on-error abort, because the first bad row fails the load",
+            )
+            .hint("use --on-error continue or --on-error skip_file"));
+        }
+        match self.on_change {
+            Some(OnChange::Replace) if self.sources == ["-"] && self.name.is_none() => {
+                Err(Error::invalid("--on-change replace needs --name for standard input")
+                    .hint("--name stdin replaces the rows of all earlier input that had no name"))
+            }
+            Some(mode) if self.force && !mode.loads() => Err(Error::invalid(format!(
+                "--force loads changed files, which contradicts --on-change {}",
+                mode.as_str()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A SQL comment that distinguishes different requests with the same key. The statement cannot, because stage names differ
+    /// on every run.
+    fn mark(&self) -> String {
+        let load = format!("{:?}", Self { dry_run: false, ..self.clone() });
+        // Keys outlive upgrades, so options added after 0.2.0 count only if they are set.
+        let load = load.replace(", on_change: None, force: false, rejects: None", "");
+        let digest = hex::encode(&Sha256::digest(load)[..8]);
+        format!("/* stevedore load {digest} */ ")
+    }
+
     /// Whether ON_ERROR lets the load succeed despite bad rows or files.
     fn tolerates_errors(&self) -> bool {
         self.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"))
@@ -98,7 +141,7 @@ impl Load {
 }
 
 /// Converts `[database.]table` to a SQL name: unchanged if it has quotes, otherwise in lower case.
-fn table_name(table: &str, database: Option<&str>) -> Result<String> {
+pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> {
     let lower = |text: &str| sql_text::name(&text.to_lowercase());
     let name = match table.contains('"') {
         true => table.to_owned(),
@@ -116,7 +159,7 @@ fn table_name(table: &str, database: Option<&str>) -> Result<String> {
 }
 
 /// Removes the position from the error of a statement that the user did not write.
-fn without_position(error: Error) -> Error {
+pub(crate) fn without_position(error: Error) -> Error {
     let plain = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
     match error.hint_text() {
         Some(hint) => plain.hint(hint),
@@ -136,15 +179,16 @@ pub fn local_folders(sources: &[String], current: &Path) -> Result<Vec<PathBuf>>
 ///
 /// # Errors
 /// Outcome unknown, if the connection to the server is lost. After an error in the request, the files or their rows, nothing
-/// was loaded.
+/// was loaded. A storage error may report that the load committed, but its rejected rows were not saved.
 pub async fn run(
     client: &Client,
     load: &Load,
     options: &Options,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
+    load.check()?;
     let table = table_name(&load.table, load.database.as_deref())?;
-    let (scratch, uploads) = (Scratch::new(client), Uploads::new(client));
+    let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let interrupt = Interrupt::listen();
     let work = Work {
         client,
@@ -177,7 +221,7 @@ async fn known_columns(client: &Client, table: &str) -> Result<Option<Vec<String
     }
 }
 
-fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {
+pub(crate) fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {
     let mut rows = Vec::new();
     for batch in batches {
         let columns = shell::cells(batch)?;
@@ -188,9 +232,21 @@ fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {
     Ok(rows)
 }
 
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|e| Error::internal(format!("accessing local files failed: {e}")))?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_idempotency_key_of_a_released_version_still_matches() {
+        let load = Load { table: "t".to_owned(), ..Load::default() };
+        assert_eq!(load.mark(), "/* stevedore load 31b488a266b080e3 */ ");
+        assert_ne!(load.mark(), Load { force: true, ..load }.mark());
+    }
 
     #[test]
     fn names_and_literals_survive_sql() {

@@ -11,6 +11,7 @@ use std::collections::HashMap;
 
 use stevedore_types::{Error, Result};
 
+use super::changes::ChangeRule;
 use super::files::Files;
 use super::format::FormatOptions;
 use super::scratch::Scratch;
@@ -37,6 +38,9 @@ pub(super) struct Plan {
     pub(super) is_sampled: bool,
     /// The complete COPY INTO statement.
     pub(super) copy: String,
+    pub(super) files: Files,
+    /// The options of `copy` that determine which rows it rejects.
+    pub(super) read_options: String,
 }
 
 /// A column as `infer_schema` reports it.
@@ -68,15 +72,15 @@ pub(super) async fn plan(
     // For self-describing files, a new table has exactly their types, so LOSSLESS is not needed.
     let lossless = if kind.is_text() || known.is_some() { " LOSSLESS = TRUE" } else { "" };
     let late_fields = super::late_fields::option(format, new_columns.is_some() && depth == Depth::Sample);
-    let copy = format!(
-        "COPY INTO {table} FROM {} FILE_FORMAT = ({}{late_fields}){on_error}{lossless}",
-        files.in_copy(),
-        format.in_sql()
-    );
+    let read_options = format!("FILE_FORMAT = ({}{late_fields}){on_error}{lossless}", format.in_sql());
+    let copy =
+        format!("COPY INTO {table} FROM {} {read_options}{}", files.in_copy(), ChangeRule::of(load).in_sql());
     Ok(Plan {
         is_sampled: new_columns.is_some() && kind.is_text() && depth == Depth::Sample,
         new_columns,
         copy,
+        files: files.clone(),
+        read_options,
     })
 }
 

@@ -12,15 +12,11 @@ use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
 use stevedore_proto::v1;
-use stevedore_status::error_of_status;
 use stevedore_types::Result;
 
-use super::print_message;
+use super::{job, print_message};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
-
-/// Number of files requested per page.
-const PAGE: u32 = 1_000;
 
 /// A load that has committed.
 pub(super) struct Report<'a> {
@@ -110,26 +106,14 @@ impl Report<'_> {
     /// Returns the first files that were loaded or failed, sorted by name. If there were errors, returns all of them so that
     /// the errors can be counted.
     async fn files(&self, client: &Client, most: usize) -> Result<Vec<v1::JobFile>> {
-        let mut files: Vec<v1::JobFile> = Vec::new();
         // Nothing was new, so there was no job.
         if self.job.job_id.is_empty() {
-            return Ok(files);
+            return Ok(Vec::new());
         }
         let most = if self.job.progress.unwrap_or_default().errors > 0 { usize::MAX } else { most };
-        let mut page_token = String::new();
-        loop {
-            let request =
-                v1::ListJobFilesRequest { job_id: self.job.job_id.clone(), page_size: PAGE, page_token };
-            let page =
-                client.jobs().list_job_files(request).await.map_err(|s| error_of_status(&s))?.into_inner();
-            let told =
-                |file: &v1::JobFile| matches!(file.status.as_str(), "loaded" | "partially_loaded" | "failed");
-            files.extend(page.files.into_iter().filter(told));
-            page_token = page.next_page_token;
-            if page_token.is_empty() || files.len() >= most {
-                break;
-            }
-        }
+        let was_read =
+            |file: &v1::JobFile| matches!(file.status.as_str(), "loaded" | "partially_loaded" | "failed");
+        let mut files = job::files(client, &self.job.job_id, was_read, most).await?;
         for file in &mut files {
             file.path = (self.shown)(&file.path);
         }
@@ -137,7 +121,7 @@ impl Report<'_> {
         Ok(files)
     }
 
-    /// The summary line: what was loaded and what was skipped.
+    /// The summary line: what was loaded, replaced and skipped.
     fn line(&self, timing: bool) -> String {
         let skipped: u64 = self.job.skipped.values().sum();
         let progress = self.job.progress.unwrap_or_default();
@@ -152,6 +136,9 @@ impl Report<'_> {
         };
         if timing {
             let _ = write!(line, " ({})", shell::duration(self.took));
+        }
+        if self.job.rows_deleted > 0 {
+            let _ = write!(line, "; replaced: {}", counted(self.job.rows_deleted, "row"));
         }
         let text = |reason: &str| match reason {
             "claimed" => "that another job is loading".to_owned(),
@@ -186,7 +173,7 @@ fn rejected(files: &[v1::JobFile]) -> String {
 }
 
 /// `1 row`, `1,000 rows`.
-fn counted(count: u64, what: &str) -> String {
+pub(crate) fn counted(count: u64, what: &str) -> String {
     format!("{} {what}{}", indicatif::HumanCount(count), if count == 1 { "" } else { "s" })
 }
 

@@ -1,8 +1,8 @@
 //! Uploads local files that the server cannot read to the user's stage, and removes them after the load.
 //!
 //! The ledger identifies a file by its path. The upload path is derived from the file's local path and its content, so the same
-//! file is loaded only once, wherever it is uploaded from, and a modified file counts as a new one. Files that the table has
-//! already loaded are not uploaded. A file appears in the stage completely or not at all. Files left by an aborted load are
+//! file is loaded only once, wherever it is uploaded from, and a modified file gets a new path. Files that the load
+//! would skip are not uploaded. A file appears in the stage completely or not at all. Files left by an aborted load are
 //! removed by a later load after a day.
 //!
 //! Two loads may share a file in the stage, and one may remove it while the other still needs it. The server then reports an
@@ -16,10 +16,13 @@ use std::sync::{Mutex, PoisonError};
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_status::error_of_status;
-use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+use stevedore_types::checksum::Checksum;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::changes::{ChangeRule, changed_error};
 use super::files::{Choice, Files, MAX_NAMES};
 use super::loaded_files::LoadedFiles;
 use super::{rows_of, without_position};
@@ -52,6 +55,7 @@ pub(super) struct Sending {
 /// A load's files in the stage.
 pub(super) struct Uploads<'a> {
     client: &'a Client,
+    rule: ChangeRule,
     /// The files that this load uploaded, relative to [`FOLDER`].
     brought: Mutex<BTreeSet<String>>,
 }
@@ -65,9 +69,11 @@ pub(super) struct Ready {
     pub(super) known: u64,
     /// The `known` files that were loaded with errors.
     partial: FileTally,
-    /// Files that the server has read in place before, and that have changed since. They are skipped.
     pub(super) skipped_changed: FileTally,
-    /// Files that the table has loaded before as an upload with different content. They are loaded as new files.
+    pub(super) skipped_reverted: FileTally,
+    /// Files whose earlier rows the load replaces.
+    replacing: FileTally,
+    /// Changed files that are appended by default, because their earlier version was uploaded too.
     reloaded: Vec<String>,
     /// The files in `names`, as they were looked up in the ledger.
     sent: Vec<v1::LocalFile>,
@@ -78,10 +84,6 @@ fn upload_name(sending: &Sending, sha256: &[u8]) -> String {
     upload_path(&sending.known_as, sha256).split_off(FOLDER.len())
 }
 
-fn is_to_be_loaded(status: LocalFileStatus) -> bool {
-    matches!(status, LocalFileStatus::Unspecified | LocalFileStatus::New | LocalFileStatus::NewContent)
-}
-
 impl Sending {
     fn about(&self, error: Error) -> Error {
         error.context(format!("local file '{}'", self.shown))
@@ -89,22 +91,25 @@ impl Sending {
 
     async fn hashed(&self) -> Result<v1::LocalFile> {
         let LocalFile { path, size, modified_ms } = &self.file;
+        let mut checksum = Checksum::default();
+        let sha256 = transfer::sha256_inspecting(path, u64::MAX, |bytes| checksum.update(bytes)).await;
         Ok(v1::LocalFile {
             path: self.known_as.clone(),
             given_path: path.to_string_lossy().into_owned(),
             size: *size,
             last_modified_ms: *modified_ms,
-            sha256: transfer::sha256_of(path, u64::MAX).await.map_err(|error| self.about(error))?,
+            checksum: Some(checksum.value()),
+            sha256: sha256.map_err(|error| self.about(error))?,
         })
     }
 }
 
 impl<'a> Uploads<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, brought: Mutex::new(BTreeSet::new()) }
+    pub(super) fn new(client: &'a Client, rule: ChangeRule) -> Self {
+        Self { client, rule, brought: Mutex::new(BTreeSet::new()) }
     }
 
-    /// Uploads the files that `table` has not loaded yet. `table` is `None` if it does not exist.
+    /// Uploads the files that are to be loaded. `table` is `None` if it does not exist.
     pub(super) async fn send(&self, files: &[Sending], table: Option<&str>, bar: &Progress) -> Result<Ready> {
         let bytes = |file: &Sending| OTHER_BYTES + file.known_as.rsplit('/').next().map_or(0, str::len);
         if files.iter().map(bytes).sum::<usize>() > MAX_NAMES {
@@ -122,7 +127,7 @@ impl<'a> Uploads<'a> {
             let statuses = loaded.statuses(&hashed).await?;
             let mut uploads = Vec::new();
             for ((file, hashed), status) in files.iter().zip(hashed).zip(statuses) {
-                match ready.note(file, status) {
+                match ready.note(&file.shown, status, self.rule)? {
                     true => {
                         uploads.push(self.send_one(file, hashed.sha256.clone(), bar));
                         ready.sent.push(hashed);
@@ -144,7 +149,7 @@ impl<'a> Uploads<'a> {
         let mut loaded = LoadedFiles::new(self.client, Some(table));
         for files in ready.sent.chunks(CHECK_BATCH_SIZE) {
             let statuses = loaded.statuses(files).await?;
-            if let Some((file, _)) = files.iter().zip(statuses).find(|(_, status)| !is_to_be_loaded(*status))
+            if let Some((file, _)) = files.iter().zip(statuses).find(|(_, status)| !self.rule.loads(*status))
             {
                 return Err(Error::conflict(format!(
                     "another job loaded '{}' in the meantime",
@@ -230,38 +235,53 @@ impl<'a> Uploads<'a> {
 
 impl Ready {
     /// Records a file's status in the ledger. Returns whether the file should be loaded.
-    fn note(&mut self, file: &Sending, status: LocalFileStatus) -> bool {
+    fn note(&mut self, name: &str, status: LocalFileStatus, rule: ChangeRule) -> Result<bool> {
+        let loads = rule.loads(status);
         match status {
             LocalFileStatus::Unspecified | LocalFileStatus::New => {}
-            LocalFileStatus::NewContent => self.reloaded.push(file.shown.clone()),
+            _ if loads => match rule.on_change {
+                Some(OnChange::Replace) => self.replacing.add(name),
+                None if !rule.force => self.reloaded.push(name.to_owned()),
+                _ => {}
+            },
             LocalFileStatus::Loaded => self.known += 1,
             LocalFileStatus::PartiallyLoaded => {
                 self.known += 1;
-                self.partial.add(&file.shown);
+                self.partial.add(name);
             }
-            LocalFileStatus::Changed => self.skipped_changed.add(&file.shown),
+            LocalFileStatus::NewContent | LocalFileStatus::Changed => match rule.on_change {
+                Some(OnChange::Error) => return Err(changed_error(name)),
+                _ => self.skipped_changed.add(name),
+            },
+            LocalFileStatus::Reverted => self.skipped_reverted.add(name),
         }
-        is_to_be_loaded(status)
+        Ok(loads)
     }
 
     /// Whether there were files, and all of them are skipped.
     pub(super) fn is_all_skipped(&self) -> bool {
-        self.names.is_empty() && (self.known > 0 || self.skipped_changed.count() > 0)
+        self.names.is_empty()
+            && (self.known > 0 || self.skipped_changed.count() + self.skipped_reverted.count() > 0)
     }
 
     /// Notes for the user about reloaded and skipped files.
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub(super) fn notes(&self, is_dry_run: bool) -> Vec<String> {
+        let (verb, flags) = if is_dry_run { ("would be", "") } else { ("was", " --force") };
         let reloaded = |name| {
             format!(
-                "'{name}' has changed since it was last loaded; it was loaded as a new file, and the earlier \
-                 rows remain"
+                "'{name}' has changed since it was last loaded; it {verb} loaded as a new file, and the earlier \
+                 rows remain (--on-change replace{flags} replaces them)"
             )
         };
-        let skipped = [
+        let others = [
+            self.replacing
+                .note("would replace the rows of an earlier version", str::to_owned)
+                .filter(|_| is_dry_run),
             self.partial.note(SKIPPED_PARTIAL, str::to_owned),
             self.skipped_changed.note(SKIPPED_CHANGED, str::to_owned),
+            self.skipped_reverted.note(SKIPPED_REVERTED, str::to_owned),
         ];
-        self.reloaded.iter().map(reloaded).chain(skipped.into_iter().flatten()).collect()
+        self.reloaded.iter().map(reloaded).chain(others.into_iter().flatten()).collect()
     }
 
     /// The uploaded files, for use in statements. `shown` holds the user's arguments.

@@ -9,10 +9,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
-use arrow::datatypes::DataType;
-use futures::StreamExt;
-use sha2::{Digest, Sha256};
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
 use stevedore_types::error::ResultExt;
@@ -20,21 +16,24 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::changes::note_with_flag;
 use super::detect::Detector;
+use super::dry_run::DryRun;
 use super::environment::Connection;
 use super::files::{Choice, Files};
 use super::format::FormatOptions;
 use super::input::Input;
 use super::interrupt::Interrupt;
 use super::plan::{Depth, Plan, plan};
+use super::rejects::Rejects;
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
 use super::sources::{LocalSources, Sources, StageFiles};
 use super::upload::{Ready, Sending, Uploads};
-use super::{Load, job, known_columns, print_message, rows_of, without_position};
+use super::{Load, blocking, job, known_columns, print_message, rejects_file, rows_of, without_position};
 use crate::client::Client;
 use crate::local_files::LocalFile;
-use crate::shell::{self, Format, Options};
+use crate::shell::Options;
 use crate::source::format_of;
 use crate::sql_text::literal;
 use crate::transfer::Progress;
@@ -87,11 +86,15 @@ impl Work<'_> {
                 "note: the idempotency key belongs to job {}, which is not run again",
                 job.job_id
             ));
-            return self.finish(&job.job_id, &Ready::default(), out).await;
+            return self.finish(&job.job_id, &Ready::default(), out).await.map(drop);
         }
         let arguments = self.load.sources.clone();
         let current = std::env::current_dir().context(|| "the current directory".to_owned())?;
         let sources = blocking(move || Sources::parse(&arguments, &current)).await?;
+        if let Some(path) = self.load.rejects.clone() {
+            let sources = sources.clone();
+            blocking(move || rejects_file::check(&path, &sources)).await?;
+        }
         let input = match &sources {
             Sources::Input => Some(self.unless_interrupted(Input::read(self.load.name.as_deref())).await?),
             _ => None,
@@ -159,10 +162,7 @@ impl Work<'_> {
         let shown = self.load.display_sources();
         match (sources, input) {
             (Sources::Server(target), _) => {
-                let connection = match &self.load.connection {
-                    Some(name) => Connection::named(name),
-                    None => Connection::of_environment(&target.url)?,
-                };
+                let connection = Connection::choose(self.load.connection.as_deref(), &target.url)?;
                 let stage = match self.stage(target, &connection).await {
                     Ok(stage) => stage,
                     // The path does not exist on this machine, and the server is not allowed to read it.
@@ -250,8 +250,8 @@ impl Work<'_> {
         }
     }
 
-    /// Plans the load, creates the table and runs the job. An error means that nothing was loaded or that the outcome is
-    /// unknown.
+    /// Plans the load, creates the table and runs the job. An error means that nothing was loaded, that the outcome is
+    /// unknown, or that the rejected rows were not saved.
     async fn load_files(
         &self,
         files: &Files,
@@ -269,7 +269,12 @@ impl Work<'_> {
         let mut format = self.format(files, known).await?;
         let mut plan = self.plan((files, &format), known, depth).await?;
         if self.load.dry_run {
-            return self.explain(&plan, files, ready, out).await;
+            if let Some(columns) = &plan.new_columns {
+                writeln!(out, "{};", self.create_table(columns))?;
+            }
+            let dry_run =
+                DryRun { client: self.client, load: self.load, plan: &plan, ready, options: self.options };
+            return self.unless_interrupted(dry_run.print(out)).await.map_err(without_position);
         }
         if let Some(columns) = &plan.new_columns {
             match self.client.query(&self.create_table(columns)).await {
@@ -358,10 +363,21 @@ impl Work<'_> {
     }
 
     async fn run_job(&self, plan: &Plan, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<()> {
+        let rejects = self.load.rejects.as_deref().map(|path| Rejects {
+            client: self.client,
+            load: self.load,
+            table: self.table,
+            plan,
+            ready,
+            path,
+        });
+        if let Some(rejects) = &rejects {
+            rejects.check_server().await?;
+        }
         self.uploads.confirm(ready, self.table).await?;
         let own_key = Uuid::new_v4().to_string();
         let (key, mark) = match &self.load.idempotency_key {
-            Some(key) => (key, self.mark()),
+            Some(key) => (key, self.load.mark()),
             None => (&own_key, String::new()),
         };
         let sql = format!("{mark}{}", plan.copy);
@@ -375,11 +391,18 @@ impl Work<'_> {
             Err(error) => return Err(without_position(error)),
         };
         self.interrupt.begins(&job_id);
-        // The job has copied what it needs from the temporary objects, including credentials. Only a retry needs them again.
-        if !plan.is_sampled {
+        // The job has copied what it needs from the temporary objects, including credentials. Only a retry and the
+        // query for rejected rows need them again.
+        if !plan.is_sampled && rejects.is_none() {
             self.clear_scratch().await;
         }
-        self.finish(&job_id, ready, out).await
+        let job = self.finish(&job_id, ready, out).await?;
+        // After the commit, no error may drop the table.
+        self.created.store(false, Ordering::Relaxed);
+        match rejects {
+            Some(rejects) => rejects.save(&job, self.interrupt).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn clear_scratch(&self) {
@@ -389,7 +412,7 @@ impl Work<'_> {
     }
 
     /// Waits for the job to end and prints its report.
-    async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<()> {
+    async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<v1::Job> {
         let job = job::end(self.client, job_id, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
             return Err(job::failure(&job));
@@ -399,7 +422,7 @@ impl Work<'_> {
             return Err(Error::not_found(format!("no file matches '{}'", self.load.display_sources())));
         }
         self.report(&job, ready, out).await;
-        Ok(())
+        Ok(job)
     }
 
     async fn report(&self, job: &v1::Job, ready: &Ready, out: &mut (dyn Write + Send)) {
@@ -411,6 +434,7 @@ impl Work<'_> {
             *job.skipped.entry("already_loaded".to_owned()).or_default() += changed;
         }
         *job.skipped.entry("changed".to_owned()).or_default() += ready.skipped_changed.count() as u64;
+        *job.skipped.entry("reverted".to_owned()).or_default() += ready.skipped_reverted.count() as u64;
         let shown = |name: &str| ready.shown(name);
         let report = Report {
             job: &job,
@@ -425,11 +449,8 @@ impl Work<'_> {
             took: self.started.elapsed(),
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
-        for note in &job.notes {
-            print_message(&format!("note: {}", ready.shown(note)));
-        }
-        for note in ready.notes() {
-            print_message(&format!("note: {note}"));
+        for note in job.notes.iter().map(|note| ready.shown(note)).chain(ready.notes(self.load.dry_run)) {
+            print_message(&format!("note: {}", note_with_flag(&note)));
         }
     }
 
@@ -465,7 +486,7 @@ impl Work<'_> {
     async fn known_job(&self) -> Result<Option<v1::Job>> {
         let Some(key) = &self.load.idempotency_key else { return Ok(None) };
         let Some(job) = job::of_key(self.client, key).await? else { return Ok(None) };
-        if job.statement.starts_with(self.mark().trim_end()) {
+        if job.statement.starts_with(self.load.mark().trim_end()) {
             return Ok(Some(job));
         }
         Err(Error::conflict(format!(
@@ -474,48 +495,6 @@ impl Work<'_> {
         ))
         .hint("use a unique key for each load"))
     }
-
-    /// A SQL comment that distinguishes different requests with the same key. The statement cannot, because stage names differ
-    /// on every run.
-    fn mark(&self) -> String {
-        let load = Load { dry_run: false, ..self.load.clone() };
-        let digest = hex::encode(&Sha256::digest(format!("{load:?}"))[..8]);
-        format!("/* stevedore load {digest} */ ")
-    }
-
-    /// Prints what would be done.
-    async fn explain(
-        &self,
-        plan: &Plan,
-        files: &Files,
-        ready: &Ready,
-        out: &mut (dyn Write + Send),
-    ) -> Result<()> {
-        let sql = match &plan.new_columns {
-            // EXPLAIN needs a table, and there is none yet.
-            Some(columns) => {
-                writeln!(out, "{};", self.create_table(columns))?;
-                format!("SELECT name, size FROM list_stage({}) ORDER BY name", files.in_function())
-            }
-            None => format!("EXPLAIN {}", plan.copy),
-        };
-        let batches = self.unless_interrupted(self.client.query(&sql)).await.map_err(without_position)?;
-        let batches = batches.iter().map(|batch| renamed(batch, &|name| ready.shown(name)));
-        let batches = batches.collect::<Result<Vec<_>>>()?;
-        if let Some(schema) = batches.first().map(RecordBatch::schema) {
-            let rows = futures::stream::iter(batches.into_iter().map(Ok)).boxed();
-            shell::render(&schema, rows, self.options, out).await?;
-        }
-        if self.options.format == Format::Table {
-            writeln!(out, "nothing was changed or loaded (--dry-run)")?;
-        }
-        Ok(())
-    }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|e| Error::internal(format!("listing files failed: {e}")))?
 }
 
 fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str, shown: String) -> Files {
@@ -580,16 +559,4 @@ fn error_with_display_names(error: Error, ready: &Ready) -> Error {
         Some(hint) => shown.hint(ready.shown(hint)),
         None => shown,
     }
-}
-
-/// Applies `shown` to every string in the batch.
-fn renamed(batch: &RecordBatch, shown: &dyn Fn(&str) -> String) -> Result<RecordBatch> {
-    let columns = batch.columns().iter().map(|column| match column.data_type() {
-        DataType::Utf8 => {
-            let texts = column.as_string::<i32>().iter().map(|text| text.map(shown));
-            std::sync::Arc::new(texts.collect::<StringArray>()) as ArrayRef
-        }
-        _ => column.clone(),
-    });
-    Ok(RecordBatch::try_new(batch.schema(), columns.collect())?)
 }

@@ -10,6 +10,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/copy-into",
     "guide/accounts",
     "guide/connections",
+    "guide/corrections",
     "guide/external-catalogs",
     "guide/file-formats",
     "guide/iceberg-catalog",

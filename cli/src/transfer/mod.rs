@@ -183,13 +183,25 @@ fn stage_path(location: &LocationRef) -> Result<v1::StagePath> {
 
 /// The checksum of the first `limit` bytes of a local file.
 pub(crate) async fn sha256_of(path: &std::path::Path, limit: u64) -> Result<Vec<u8>> {
+    sha256_inspecting(path, limit, |_| {}).await
+}
+
+/// Like [`sha256_of`], and passes the bytes to `inspect` too.
+pub(crate) async fn sha256_inspecting(
+    path: &std::path::Path,
+    limit: u64,
+    mut inspect: impl FnMut(&[u8]),
+) -> Result<Vec<u8>> {
     let mut file = tokio::fs::File::open(path).await.map_err(about(path))?.take(limit);
     let mut hash = Sha256::new();
     let mut piece = vec![0; PIECE_BYTES];
     loop {
         let read = file.read(&mut piece).await.map_err(about(path))?;
         match piece.get(..read) {
-            Some(bytes) if read > 0 => hash.update(bytes),
+            Some(bytes) if read > 0 => {
+                hash.update(bytes);
+                inspect(bytes);
+            }
             _ => return Ok(hash.finalize().to_vec()),
         }
     }

@@ -1,64 +1,17 @@
 //! `stevedore load` as a real process, with its own working directory, environment, pipes and signals.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use stevedore::client::Client;
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
-use stevedore_integration_tests::objectstore::{ACCESS_KEY, Operation, S3Server, SECRET_KEY};
-use stevedore_integration_tests::server::{self, Process};
+use stevedore_integration_tests::objectstore::{Operation, S3Server, SECRET_KEY};
+use stevedore_integration_tests::server::Process;
 
+use super::process::{Ran, command, environment, load, ran};
 use super::{assert_tidy, rows};
-
-/// The result of a command.
-#[derive(Debug)]
-struct Ran {
-    code: Option<i32>,
-    out: String,
-    err: String,
-}
-
-impl Ran {
-    /// The output of a command that must have succeeded.
-    fn said(self) -> String {
-        assert_eq!(self.code, Some(0), "{self:?}");
-        self.out + &self.err
-    }
-
-    /// The error of a command that must have failed.
-    fn failed(self) -> String {
-        assert_eq!(self.code, Some(1), "{self:?}");
-        self.err
-    }
-}
-
-/// `stevedore load <arguments>` in a directory, against a server.
-fn command(address: &str, folder: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(server::binary());
-    command
-        .arg("load")
-        .args(arguments)
-        .current_dir(folder)
-        .env_remove("RUST_LOG")
-        .env("STEVEDORE_ADDR", address)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    command
-}
-
-async fn ran(mut command: Command) -> Ran {
-    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    Ran { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
-}
-
-async fn load(instance: &TestInstance, folder: &Path, arguments: &[&str]) -> Ran {
-    ran(command(instance.url(), folder, arguments)).await
-}
 
 fn interrupt(child: &Child) {
     kill_process(Pid::from_child(child), Signal::INT).unwrap();
@@ -228,14 +181,6 @@ async fn held_load(s3: &S3Server, address: &str) -> Child {
     let child = command.envs(environment(s3)).spawn().unwrap();
     s3.wait_until_held(1).await;
     child
-}
-
-fn environment(s3: &S3Server) -> [(&'static str, String); 3] {
-    [
-        ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
-        ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
-        ("AWS_ENDPOINT_URL", s3.endpoint()),
-    ]
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,142 @@
+//! `stevedore verify`: summarizes the result of VERIFY, and fails if it has a discrepancy.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use arrow::array::RecordBatch;
+use clap::Args;
+use futures::{StreamExt, TryStreamExt};
+use indicatif::HumanCount;
+use stevedore_types::{Error, Result};
+
+use super::server::ServerArgs;
+use crate::client::Client;
+use crate::load::environment::Connection;
+use crate::load::{counted, rows_of, table_name, without_position};
+use crate::shell::{self, Options};
+use crate::source::FileSource;
+use crate::sql_text::literal;
+
+/// Maximum number of discrepancies printed.
+const MAX_SHOWN: usize = 20;
+
+#[derive(Debug, Args)]
+pub(super) struct VerifyArgs {
+    /// The table, optionally qualified with its database.
+    table: String,
+    /// A stage (@landing/2024/), or a URL, directory or glob that the server can read.
+    location: String,
+    /// A regular expression that the rest of a file's path must match.
+    #[arg(long, value_name = "REGEX")]
+    pattern: Option<String>,
+    /// The connection (see CREATE CONNECTION) to use for a URL [default: credentials from the environment]
+    #[arg(long, value_name = "NAME")]
+    connection: Option<String>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) async fn run(args: VerifyArgs) -> Result<()> {
+    let source = match args.location.starts_with('@') {
+        true => FileSource { url: args.location.clone(), path: String::new(), pattern: None, local: None },
+        false => FileSource::parse(&args.location, &std::env::current_dir()?)?,
+    };
+    if source.pattern.is_some() && args.pattern.is_some() {
+        return Err(Error::invalid(format!(
+            "--pattern needs a stage or a directory, but '{}' is a file or a glob",
+            args.location
+        ))
+        .hint("end the URL of a directory with a slash"));
+    }
+    let connection = Connection::choose(args.connection.as_deref(), &source.url)?;
+    let pattern = source.pattern.or(args.pattern).map(|pattern| format!(" PATTERN = {}", literal(&pattern)));
+    let sql = format!(
+        "VERIFY {} FROM {}{}{}",
+        table_name(&args.table, None)?,
+        literal(&(source.url + &source.path)),
+        connection.in_sql(),
+        pattern.unwrap_or_default()
+    );
+    let folders = source.local.into_iter().filter(|folder| folder.is_dir()).collect();
+    let verified = args.server.run(folders, async |client| verify(&client, &sql).await).await;
+    verified.map_err(|error| connection.masked(without_position(error)))
+}
+
+async fn verify(client: &Client, sql: &str) -> Result<()> {
+    let (mut rows, mut summary) = (client.stream(sql).await?, Summary::default());
+    while let Some(batch) = rows.batches.try_next().await? {
+        summary.add(&batch)?;
+    }
+    // A mistyped path must not pass.
+    if summary.statuses.is_empty() {
+        return Err(Error::not_found("no file matches, and the table has loaded none from this location")
+            .hint("check the path, and end the URL of a directory with a slash"));
+    }
+    let mut out = Vec::new();
+    if !summary.first.is_empty() {
+        let first = futures::stream::iter(summary.first.clone()).map(Ok).boxed();
+        shell::render(&rows.schema, first, &Options::default(), &mut out).await?;
+    }
+    summary.print(&mut out)?;
+    // A closed pipe must not change the exit code.
+    let _ = std::io::stdout().write_all(&out);
+    match summary.discrepancies {
+        0 => Ok(()),
+        files => Err(Error::bad_data(format!("found a discrepancy in {}", counted(files, "file")))),
+    }
+}
+
+#[derive(Default)]
+struct Summary {
+    /// The number of files with each status.
+    statuses: BTreeMap<String, u64>,
+    rows_loaded: u64,
+    rows_rejected: u64,
+    /// Files whose rows in the table could not be counted.
+    uncounted: u64,
+    discrepancies: u64,
+    /// The first discrepancies, one row each.
+    first: Vec<RecordBatch>,
+}
+
+impl Summary {
+    fn add(&mut self, batch: &RecordBatch) -> Result<()> {
+        for (index, row) in rows_of(std::slice::from_ref(batch))?.iter().enumerate() {
+            let [_, status, loaded, rejected, in_table, ..] = row.as_slice() else {
+                return Err(Error::internal("the result of VERIFY lacks columns"));
+            };
+            *self.statuses.entry(status.clone()).or_default() += 1;
+            self.rows_loaded += loaded.parse().unwrap_or(0);
+            self.rows_rejected += rejected.parse().unwrap_or(0);
+            self.uncounted += u64::from(in_table == "NULL");
+            if !matches!(status.as_str(), "ok" | "reverted") {
+                self.discrepancies += 1;
+                self.first.extend((self.first.len() < MAX_SHOWN).then(|| batch.slice(index, 1)));
+            }
+        }
+        Ok(())
+    }
+
+    fn print(&self, out: &mut impl Write) -> Result<()> {
+        if let others @ 1.. = self.discrepancies - self.first.len() as u64 {
+            writeln!(out, "… and {} more (the statement VERIFY lists all files)", HumanCount(others))?;
+        }
+        if self.uncounted > 0 {
+            writeln!(
+                out,
+                "the rows of {} were not counted, because the table has rows of unknown source",
+                counted(self.uncounted, "file")
+            )?;
+        }
+        let statuses: Vec<String> =
+            self.statuses.iter().map(|(status, files)| format!("{} {status}", HumanCount(*files))).collect();
+        Ok(writeln!(
+            out,
+            "checked {}: {}; {} loaded, {} rejected",
+            counted(self.statuses.values().sum(), "file"),
+            statuses.join(", "),
+            counted(self.rows_loaded, "row"),
+            HumanCount(self.rows_rejected)
+        )?)
+    }
+}

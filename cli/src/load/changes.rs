@@ -1,0 +1,55 @@
+//! `--on-change` and `--force`.
+//!
+//! The server applies them to the files that it reads in place. Each version of an uploaded file has its own path, so the client
+//! decides which versions to upload, and the server only replaces rows.
+
+use stevedore_proto::v1::LocalFileStatus;
+use stevedore_types::Error;
+use stevedore_types::file_identity::OnChange;
+
+use super::Load;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct ChangeRule {
+    pub(super) on_change: Option<OnChange>,
+    pub(super) force: bool,
+}
+
+impl ChangeRule {
+    pub(super) fn of(load: &Load) -> Self {
+        Self { on_change: load.on_change, force: load.force }
+    }
+
+    /// The options of COPY INTO, each after a space.
+    pub(super) fn in_sql(self) -> String {
+        let on_change = self.on_change.map(|mode| format!(" ON_CHANGE = {}", mode.as_str()));
+        on_change.unwrap_or_default() + if self.force { " FORCE = TRUE" } else { "" }
+    }
+
+    /// Whether to upload and load a file with this status.
+    pub(super) fn loads(self, status: LocalFileStatus) -> bool {
+        match status {
+            LocalFileStatus::Unspecified | LocalFileStatus::New => true,
+            LocalFileStatus::NewContent => self.on_change.is_none_or(OnChange::loads),
+            LocalFileStatus::Changed => self.force || self.on_change.is_some_and(OnChange::loads),
+            LocalFileStatus::Loaded | LocalFileStatus::PartiallyLoaded => self.force,
+            LocalFileStatus::Reverted => self.force && self.on_change != Some(OnChange::Replace),
+        }
+    }
+}
+
+pub(super) fn changed_error(name: &str) -> Error {
+    Error::invalid(format!("file '{name}' has changed since it was loaded, and --on-change is error"))
+        .hint("nothing was loaded; --on-change replace replaces its rows, append adds them, and skip ignores the file")
+}
+
+/// Converts the server's error for ON_CHANGE = ERROR to [`changed_error`].
+pub(super) fn error_with_flag(error: Error) -> Error {
+    let start = error.message().strip_suffix("' has changed since it was loaded, and ON_CHANGE is ERROR");
+    start.and_then(|start| start.strip_prefix("file '")).map(changed_error).unwrap_or(error)
+}
+
+/// Makes a note name the flag instead of the SQL option.
+pub(super) fn note_with_flag(note: &str) -> String {
+    note.replace("ON_CHANGE = REPLACE", "--on-change replace")
+}

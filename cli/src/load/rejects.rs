@@ -1,0 +1,148 @@
+//! `--rejects`: fetches the rows that a committed load has rejected.
+//!
+//! The server reads the files that had errors once more, with VALIDATION_MODE. Unlike a rejects table, this needs no further
+//! privilege and stores nothing on the server.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::compute::{filter_record_batch, is_not_null};
+use arrow::datatypes::{Schema, SchemaRef};
+use futures::{StreamExt, TryStreamExt};
+use stevedore_proto::v1;
+use stevedore_types::rejects::COLUMNS;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::files::{Choice, Files};
+use super::interrupt::Interrupt;
+use super::plan::Plan;
+use super::upload::Ready;
+use super::{Load, blocking, counted, job, print_message, rejects_file, without_position};
+use crate::client::Client;
+use crate::shell::{self, Format, Options};
+
+const MODE: &str = "RETURN_REJECTS";
+
+pub(super) struct Rejects<'a> {
+    pub(super) client: &'a Client,
+    pub(super) load: &'a Load,
+    /// The table, as a SQL name.
+    pub(super) table: &'a str,
+    pub(super) plan: &'a Plan,
+    pub(super) ready: &'a Ready,
+    pub(super) path: &'a Path,
+}
+
+impl Rejects<'_> {
+    /// Fails if the server could not return the rejected rows after the load. Reads no file.
+    pub(super) async fn check_server(&self) -> Result<()> {
+        match self.client.prepare(&self.statement(&self.plan.files)).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.message().contains(MODE) => {
+                Err(Error::not_supported("--rejects with a server older than 0.3.0"))
+            }
+            Err(error) => Err(without_position(error)),
+        }
+    }
+
+    /// # Errors
+    /// Always of the kind storage, after which a load is not retried.
+    pub(super) async fn save(&self, job: &v1::Job, interrupt: &Interrupt) -> Result<()> {
+        let saved = tokio::select! {
+            saved = self.fetch_and_append(job) => saved,
+            () = interrupt.asked() => Err(Error::cancelled("interrupted")),
+        };
+        saved.map_err(|error| {
+            let (path, cause) = (self.path.display(), error.message_with_context());
+            Error::new(
+                ErrorKind::Storage,
+                format!(
+                    "the load has committed, but its rejected rows were not written to '{path}': {cause}"
+                ),
+            )
+            .hint("--dry-run --force shows the first ones; --on-change replace --force reloads the files")
+        })
+    }
+
+    async fn fetch_and_append(&self, job: &v1::Job) -> Result<()> {
+        let files = job::files(self.client, &job.job_id, |file| file.errors_seen > 0, usize::MAX).await?;
+        let names = files.iter().map(|file| (&*file.path, self.ready.shown(&file.path))).collect();
+        let schema = Arc::new(Schema::new(COLUMNS.map(|(name, ty)| ty.to_field(name, true)).to_vec()));
+        let batches = futures::stream::iter(self.selections(&files))
+            .then(|files| async move { self.client.stream(&self.statement(&files)).await })
+            .map_ok(|rows| rows.batches)
+            .try_flatten()
+            .map(|batch| completed(&batch?, &schema, &names, job));
+        let (mut csv, options) =
+            (tempfile::tempfile()?, Options { format: Format::Csv, ..Options::default() });
+        let rows = shell::render(&schema, batches.boxed(), &options, &mut csv).await?;
+        let path = self.path.to_owned();
+        blocking(move || rejects_file::append(&path, csv)).await?;
+        if rows > 0 {
+            print_message(&format!(
+                "note: added {} to '{}'",
+                counted(rows, "rejected row"),
+                self.path.display()
+            ));
+        }
+        // A load stops counting the errors of a file when it skips the file.
+        let errors: u64 = files.iter().map(|file| file.errors_seen).sum();
+        if rows < errors || (rows > errors && files.iter().all(|file| file.status != "failed")) {
+            print_message(&format!(
+                "note: the load rejected {}, but reading the files again found {rows}; a file or the table may have changed",
+                counted(errors, "row")
+            ));
+        }
+        Ok(())
+    }
+
+    fn statement(&self, files: &Files) -> String {
+        let (table, files, options) = (self.table, files.in_copy(), &self.plan.read_options);
+        format!("COPY INTO {table} FROM {files} {options} FORCE = TRUE VALIDATION_MODE = {MODE}")
+    }
+
+    /// Selections that cover these files of the job, each small enough for one statement.
+    fn selections(&self, files: &[v1::JobFile]) -> Vec<Files> {
+        let all = &self.plan.files;
+        // A single HTTP URL is itself the stage, so there is no directory to select from.
+        let is_http = |source: &String| {
+            matches!(StorageType::of_uri(source), Ok(StorageType::Http | StorageType::Https))
+        };
+        if !files.is_empty() && all.choice == Choice::All && self.load.sources.iter().any(is_http) {
+            return vec![all.clone()];
+        }
+        let location = all.location.trim_end_matches(|c| c != '/');
+        let folder = location.split_once('/').map_or("", |(_, folder)| folder);
+        let names = files.iter().map(|file| file.path.strip_prefix(folder).unwrap_or(&file.path).to_owned());
+        Files {
+            shown: all.shown.clone(),
+            location: location.to_owned(),
+            choice: Choice::Named(names.collect()),
+        }
+        .groups()
+    }
+}
+
+/// Keeps the rows of the files in `names`, gives them the names that the user knows, and adds the columns `job` and `time`.
+fn completed(
+    batch: &RecordBatch,
+    schema: &SchemaRef,
+    names: &BTreeMap<&str, String>,
+    job: &v1::Job,
+) -> Result<RecordBatch> {
+    let files = batch.columns().first().and_then(|files| files.as_string_opt::<i32>());
+    let files = files.ok_or_else(|| Error::internal("the server returned no file names"))?;
+    let files: StringArray = files.iter().map(|file| names.get(file?)).collect();
+    let is_wanted = is_not_null(&files)?;
+    let time =
+        TimestampMicrosecondArray::from_value(job.created_at_ms.saturating_mul(1000), batch.num_rows());
+    let mut columns: Vec<ArrayRef> = vec![Arc::new(files)];
+    columns.extend(batch.columns().iter().skip(1).cloned());
+    columns.push(Arc::new(StringArray::new_repeated(&job.job_id, batch.num_rows())));
+    columns.push(Arc::new(time.with_data_type(SqlType::Timestamp.to_arrow())));
+    Ok(filter_record_batch(&RecordBatch::try_new(Arc::clone(schema), columns)?, &is_wanted)?)
+}
