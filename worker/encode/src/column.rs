@@ -1,6 +1,7 @@
 //! The column layout of a file, and the writer for one column of one row group.
 
 use std::fmt;
+use std::ops::Range;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
@@ -13,10 +14,11 @@ use stevedore_decode::parquet::EncodedChunk;
 use stevedore_types::{Error, Result};
 
 use crate::compress::ZSTD_LEVEL;
+use crate::consecutive;
 use crate::flat::FlatWriter;
 use crate::library::leaf_writers;
 use crate::pages::Pages;
-use crate::sample::Choices;
+use crate::sample::{Choices, LeafEncoding};
 
 /// The total size of the open pages of all columns, subject to the minimum and maximum page size.
 const OPEN_PAGES_BYTES: usize = 8 << 20;
@@ -57,6 +59,8 @@ pub struct FileLayout {
     /// The leaves of each column.
     leaves: Vec<Vec<ColumnDescPtr>>,
     choices: Vec<Choices>,
+    /// The column that is always delta-encoded.
+    counter: Option<usize>,
     compatible: bool,
     compression: Compression,
 }
@@ -90,7 +94,31 @@ impl FileLayout {
             false => Compression::UNCOMPRESSED,
         };
         let choices = leaves.iter().map(|_| Choices::default()).collect();
-        Ok(Self { schema, parquet_schema, leaves, choices, compatible: options.compatible, compression })
+        Ok(Self {
+            schema,
+            parquet_schema,
+            leaves,
+            choices,
+            counter: None,
+            compatible: options.compatible,
+            compression,
+        })
+    }
+
+    /// Declares an INT64 column of mostly consecutive values. It is delta-encoded regardless of samples and options.
+    #[must_use]
+    pub fn with_counter(self, column: usize) -> Self {
+        Self { counter: Some(column), ..self }
+    }
+
+    /// Encodes consecutive values as a whole chunk of the [counter](Self::with_counter) column, at no cost per value.
+    ///
+    /// # Errors
+    /// Returns an internal error if the file has no such column.
+    pub fn counter_chunk(&self, values: Range<i64>) -> Result<EncodedChunk> {
+        let column = self.counter.ok_or_else(|| Error::internal("the file has no counter column"))?;
+        consecutive::chunk(&self.leaves[column][0], values, Pages::new(self.compression))
+            .map_err(|e| failed(&self.schema.fields()[column], &e))
     }
 
     /// The Arrow schema that writers accept.
@@ -110,8 +138,11 @@ impl FileLayout {
     pub fn begin(&self, column: usize, sample: &[ArrayRef]) -> Result<ColumnWriter> {
         let missing = || Error::internal(format!("the file has no column {column}"));
         let field = self.schema.fields().get(column).ok_or_else(missing)?.clone();
-        let (leaves, encodings) =
-            (&self.leaves[column], self.choices[column].choose(sample, self.compatible));
+        let leaves = &self.leaves[column];
+        let encodings = match self.counter == Some(column) {
+            true => vec![LeafEncoding::Delta],
+            false => self.choices[column].choose(sample, self.compatible),
+        };
         let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(MIN_PAGE_BYTES);
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
             let pages = Pages::new(self.compression);

@@ -68,6 +68,16 @@ pub(crate) fn each_valid(array: &dyn Array, rows: Range<usize>, mut visit: impl 
     }
 }
 
+/// Starts an empty page with its definition levels and their length, if the column has levels.
+pub(crate) fn write_levels(column: &ColumnDescPtr, page: &mut Vec<u8>, levels: impl FnOnce(&mut Vec<u8>)) {
+    if column.max_def_level() > 0 {
+        page.extend_from_slice(&[0; 4]);
+        levels(page);
+        let length = page.len() as u32 - 4;
+        page[..4].copy_from_slice(&length.to_le_bytes());
+    }
+}
+
 pub(crate) struct FlatWriter {
     column: ColumnDescPtr,
     page_bytes: usize,
@@ -140,16 +150,11 @@ impl FlatWriter {
 
     fn end_page(&mut self) -> Result<()> {
         let (valid, mut page) = (self.valid.finish(), lend_buffer());
-        if self.column.max_def_level() > 0 {
-            page.extend_from_slice(&[0; 4]);
-            match valid.count_set_bits() {
-                0 => write_run(0, valid.len(), 1, &mut page),
-                all if all == valid.len() => write_run(1, all, 1, &mut page),
-                _ => write_bitmap(valid.values(), &mut page),
-            }
-            let length = page.len() as u32 - 4;
-            page[..4].copy_from_slice(&length.to_le_bytes());
-        }
+        write_levels(&self.column, &mut page, |page| match valid.count_set_bits() {
+            0 => write_run(0, valid.len(), 1, page),
+            all if all == valid.len() => write_run(1, all, 1, page),
+            _ => write_bitmap(valid.values(), page),
+        });
         let encoded = self.values.end_page(&mut page, &mut self.facts);
         let added = self.pages.add_data(&page, valid.len(), encoded);
         return_buffer(page);

@@ -13,6 +13,7 @@ mod byte_arrays;
 mod column;
 mod compat;
 mod compress;
+mod consecutive;
 mod delta;
 mod flat;
 mod library;

@@ -206,3 +206,35 @@ fn a_value_may_be_larger_than_a_page_and_a_dictionary() {
         round_trip(&batch_of([Arc::new(StringArray::from_iter_values(texts)) as ArrayRef]), 2, OPTIMIZED);
     }
 }
+
+#[test]
+fn runs_of_consecutive_integers_keep_their_exceptions() {
+    let mut values: Vec<i64> = (0..1000).chain(1 << 39..(1 << 39) + 1000).collect();
+    // The block's first and last values still suggest a run.
+    values.swap(300, 301);
+    let batch = RecordBatch::try_from_iter([("n", Arc::new(Int64Array::from(values)) as ArrayRef)]).unwrap();
+    let group = round_trip(&batch, 700, OPTIMIZED);
+    assert!(group.column(0).encodings().any(|encoding| encoding == Encoding::DELTA_BINARY_PACKED));
+}
+
+#[test]
+fn a_counter_chunk_holds_its_range_in_a_few_bytes() {
+    for rows in [1, 2, 128, 129, 130, 600_000] {
+        let values = 5 << 39..(5 << 39) + rows;
+        let column: ArrayRef = Arc::new(Int64Array::from_iter_values(values.clone()));
+        let batch = RecordBatch::try_from_iter_with_nullable([("n", column, true)]).unwrap();
+        let layout = FileLayout::new(batch.schema(), OPTIMIZED).unwrap().with_counter(0);
+        let chunk = layout.counter_chunk(values).unwrap();
+        let writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+        let (mut file, _) = writer.into_serialized_writer().unwrap();
+        let mut group = file.next_row_group().unwrap();
+        chunk.append_to(&mut group).unwrap();
+        group.close().unwrap();
+        let reader =
+            ParquetRecordBatchReaderBuilder::try_new(Bytes::from(file.into_inner().unwrap())).unwrap();
+        let stored = reader.metadata().row_group(0).column(0);
+        assert!(stored.compressed_size() < 256);
+        assert_eq!(stored.statistics(), round_trip(&batch, 8192, OPTIMIZED).column(0).statistics());
+        assert_eq!(reader.with_batch_size(1 << 20).build().unwrap().next().unwrap().unwrap(), batch);
+    }
+}
