@@ -17,7 +17,8 @@ def data_files(server, database):
 def chunks(paths):
     footers = [pq.read_metadata(path) for path in paths]
     groups = [footer.row_group(n) for footer in footers for n in range(footer.num_row_groups)]
-    return [group.column(n) for group in groups for n in range(group.num_columns)]
+    found = [group.column(n) for group in groups for n in range(group.num_columns)]
+    return [chunk for chunk in found if chunk.path_in_schema != "_row_source"]
 
 
 def codecs(paths):
@@ -41,7 +42,7 @@ def test_split_floats_are_not_copied_into_a_table(connection, files, data_files)
     run(connection, "CREATE TABLE t (x DOUBLE) RECOMPRESS = FALSE")
     run(connection, f"COPY INTO t FROM @{files.stage} FILE_FORMAT = (TYPE = PARQUET)")
     assert {chunk.encodings for chunk in chunks(data_files("t"))} == {("PLAIN", "RLE")}
-    assert pq.read_table(data_files("t")).to_pydict() == rows.to_pydict()
+    assert pq.read_table(data_files("t")).to_pydict() == {**rows.to_pydict(), "_row_source": list(range(1, ROWS + 1))}
 
 
 @pytest.fixture
@@ -82,6 +83,7 @@ def test_columns_that_a_query_passes_on_are_copied_by_their_ids(connection, load
         return "SNAPPY" in {codec for _, codec in codecs(data_files(table))}
 
     assert is_copied("whole", "(a BIGINT, b BIGINT, c VARCHAR)", "SELECT * FROM source")
+    assert run(connection, "SELECT count(source$file) AS n FROM whole") == [{"n": 0}]
     told = "SELECT min(a) AS least, max(a) AS greatest, count(c) AS names FROM whole"
     assert run(connection, told) == [{"least": -1, "greatest": ROWS - 1, "names": ROWS * 4 // 5 + 1}]
     assert is_copied("turned", "(c VARCHAR, a BIGINT, b BIGINT)", "SELECT name, id, s.id AS again FROM source AS s")
@@ -124,4 +126,4 @@ def test_a_year_of_days_in_any_order_makes_a_file_a_day_with_little_memory(tmp_p
         run(connection, f"COPY INTO t FROM 'fs://{folder}/' FILE_FORMAT = (TYPE = CSV)")
     paths = list(server.data_dir.glob("warehouse/*/t-*/data/*.parquet"))
     assert len(paths) == 365
-    assert pq.read_table(paths).sort_by("n").to_pydict() == expected
+    assert pq.read_table(paths).sort_by("n").to_pydict() == {**expected, "_row_source": [n + 1 for n in expected["n"]]}

@@ -92,7 +92,13 @@ impl<'a> Oracle<'a> {
         for path in self.data_files(table).await {
             let file = File::open(&path).unwrap_or_else(|e| panic!("data file {}: {e}", path.display()));
             let reader = ParquetRecordBatchReaderBuilder::try_new(file).unwrap().build().unwrap();
-            batches.extend(reader.map(Result::unwrap));
+            for mut batch in reader.map(Result::unwrap) {
+                // It is not in the table's schema, so other engines do not see it.
+                if let Ok(source) = batch.schema().index_of("_row_source") {
+                    batch.remove_column(source);
+                }
+                batches.push(batch);
+            }
         }
         batches
     }

@@ -48,6 +48,10 @@ const TABLE: &str = "CREATE TABLE t (file INT, row INT, payload STRING)";
 const PARTITIONED: &str =
     "CREATE TABLE t (file INT, row INT, payload STRING) PARTITION BY (truncate(25, row))";
 
+/// Counts the rows whose source matches their values.
+const EXACT_SOURCES: &str = "SELECT count(*) FROM t WHERE source$row = \"row\" + 1 \
+    AND source$file = 'in/' || lpad(file::VARCHAR, 4, '0') || '.csv'";
+
 /// Starts the load and returns midway: some files are done, and both workers are blocked reading others. Returns the load, the
 /// writing worker and its helper.
 async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, usize, usize) {
@@ -65,13 +69,14 @@ async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, u
     (load, writer, helper)
 }
 
-/// Asserts that every row is loaded once, into `data_files` files, and that repeating the load adds nothing.
+/// Asserts that every row is loaded once with its source, into `data_files` files, and that repeating the load adds nothing.
 async fn assert_loaded(cluster: &Cluster, load: JoinHandle<usize>, data_files: usize) {
     assert_eq!(timeout(TIMEOUT, load).await.expect("the load ends").unwrap(), FILES);
     let oracle = Oracle::new(cluster.url(0));
     oracle.assert_exactly_once("t", FILES, ROWS).await;
     assert_eq!(oracle.data_files("t").await.len(), data_files);
     let client = cluster.client(0).await;
+    assert_eq!(run(&client, EXACT_SOURCES).await, [[(FILES * ROWS).to_string()]]);
     assert!(run(&client, "COPY INTO t FROM @s/in/").await.is_empty(), "a repeated COPY loads nothing");
 }
 
@@ -178,7 +183,9 @@ async fn a_bad_row_that_a_helper_reads_is_an_error_of_its_file() {
         error.contains("invalid value 'x' for column 1 (file INT)") && error.contains("line 101"),
         "{error}"
     );
-    let rows = run(&client, "COPY INTO t FROM @s/bad/ ON_ERROR = continue").await;
+    let rows = run(&client, "COPY INTO t FROM @s/bad/ ON_ERROR = continue REJECTS = r").await;
+    let rejected = "SELECT count(*), count(DISTINCT file) FROM r WHERE line = 101 AND source$file = file";
+    assert_eq!(run(&client, rejected).await, [[FILES.to_string(), FILES.to_string()]]);
     assert_eq!(rows.len(), FILES);
     assert!(rows.iter().all(|row| row[1..3] == ["100", "1"] && row[4] == "101"), "{:?}", rows[0]);
     Oracle::new(cluster.url(0)).assert_exactly_once("t", FILES, ROWS).await;

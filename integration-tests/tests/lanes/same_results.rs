@@ -1,4 +1,5 @@
-//! A load that three workers share has the same rows, in the same order, and the same report as a sequential one.
+//! A load that three workers share has the same rows, in the same order, and the same sources, rejected rows and report as a
+//! sequential one.
 
 use std::sync::Arc;
 
@@ -39,12 +40,16 @@ impl Loads {
         (1..4).map(|worker| self.cluster.worker_log(worker).matches(HELPS).count()).sum()
     }
 
-    /// Loads a file into the tables `alone` and `shared`. Returns the report or the error, which must be the same.
+    /// Loads a file into the tables `alone` and `shared`. Returns the report or the error, which must be the same. The `id` of a
+    /// record must be its number, from 0. `{rejects}` in `rest` stands for a rejects table.
     async fn compare(&self, name: &str, content: impl AsRef<[u8]>, table: &str, rest: &str) -> String {
         files::write(&self.cluster.files().join(name), content);
         let (helped, mut results) = (self.helped(), Vec::new());
         for (target, warehouse) in [("alone", "alone"), ("shared", "default")] {
             run(&self.client, &format!("CREATE OR REPLACE TABLE {target} {table}")).await;
+            let rejects = format!("{target}_rejects");
+            run(&self.client, &format!("DROP TABLE IF EXISTS {rejects}")).await;
+            let rest = rest.replace("{rejects}", &rejects);
             let copy =
                 format!("SETTINGS (warehouse = '{warehouse}') COPY INTO {target} FROM @s/{name} {rest}");
             let report = match timeout(TIMEOUT, self.client.query(&copy)).await.expect("the load ends") {
@@ -55,6 +60,13 @@ impl Loads {
             let mut rows = show::rows(&oracle.batches(target).await);
             if table.contains("PARTITION BY") {
                 rows.sort();
+            }
+            let exact =
+                format!("SELECT count(*) FROM {target} WHERE source$file = '{name}' AND source$row = id + 1");
+            assert_eq!(run(&self.client, &exact).await, [[rows.len().to_string()]], "{name} {rest}");
+            if rest.contains(&rejects) {
+                let columns = r#"file, line, "row", "column", error_code, message, raw_record, source$row"#;
+                rows.extend(run(&self.client, &format!("SELECT {columns} FROM {rejects} ORDER BY 3")).await);
             }
             results.push((report, oracle.data_files(target).await.len(), rows));
         }
@@ -128,6 +140,27 @@ async fn errors() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn rejected_rows() {
+    let loads = Loads::start().await;
+    let options = "FILE_FORMAT = (TYPE = CSV) ON_ERROR = CONTINUE REJECTS = {rejects}";
+    let kept = r#"SELECT count(*), max("row"), max(line) FROM shared_rejects"#;
+    // Helpers that guess a record's start wrongly reject rows that do not exist.
+    let bad = text(|n| if n % 1000 == 999 { format!("x{n},bad\n") } else { quoted_record(n) });
+    let partitioned = format!("{COLUMNS} PARTITION BY (bucket(8, id))");
+    for (table, limit) in [(COLUMNS, 150), (&partitioned, 100)] {
+        loads.compare("bad.csv", &bad, table, &format!("{options} REJECTS_LIMIT = {limit}")).await;
+        let last = format!("x{},bad", limit * 1000 - 1);
+        let line = bad.lines().position(|line| line == last).unwrap() + 1;
+        assert_eq!(run(&loads.client, kept).await, [[limit, limit * 1000, line].map(|n| n.to_string())]);
+    }
+    // The last message contains a line number, and is not the file's first error.
+    let unclosed = text(|n| if n == 5 { "x,bad\n".into() } else { format!("{n},some text\n") }) + "0,\"open";
+    loads.compare("unclosed.csv", unclosed, COLUMNS, options).await;
+    assert_eq!(run(&loads.client, kept).await, [["2", "150001", "150001"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn row_groups_keep_their_values_and_statistics() {
     let loads = Loads::start().await;
     let ids = || 0..2 * LINES as i64;
@@ -174,7 +207,7 @@ async fn partitioned_tables_get_one_file_per_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn a_file_that_spans_slices_has_the_line_numbers_of_a_sequential_read() {
+async fn a_large_text_file_stays_in_one_slice_and_has_the_numbers_of_a_sequential_read() {
     let loads = Loads::start().await;
     // Above 512 MiB.
     let padding = " ".repeat(100_000);
@@ -184,11 +217,12 @@ async fn a_file_that_spans_slices_has_the_line_numbers_of_a_sequential_read() {
     run(&loads.client, "CREATE TABLE t (id INT)").await;
     let copy = "COPY INTO t FROM @s FILE_FORMAT = (TYPE = NDJSON)";
     let plan = run(&loads.client, &format!("EXPLAIN {copy}")).await;
-    assert!(plan.iter().any(|row| row[1] == "slices" && row[3] != "1"), "{plan:?}");
+    assert!(plan.iter().any(|row| row[1] == "slices" && row[3] == "1"), "{plan:?}");
     let error = loads.client.query(copy).await.unwrap_err().message_with_context();
     assert!(error.contains("line 5000:"), "{error}");
     let report = run(&loads.client, &format!("{copy} ON_ERROR = CONTINUE")).await;
     assert_eq!([&report[0][1], &report[0][2], &report[0][4]], ["5399", "1", "5000"]);
+    assert_eq!(run(&loads.client, "SELECT count(*) FROM t WHERE source$row = id").await, [["5399"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,18 +25,19 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::advice::FormatAdvisor;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
+use super::load_sink::LoadSink;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
 use crate::infer::first_record_fields;
 use crate::query::scans::hive_partitions::columns_of;
 use crate::query::scans::stage_scan::StageFile;
 use crate::query::session::QueryEngine;
 use crate::read::{
-    FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
+    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
     read_files_for,
 };
 use crate::storage_access::storage_spec;
-use crate::transform::{HivePartitions, LoadRules, LoadedBatch, Transform, TransformRequest, target_columns};
-use crate::write::{BatchSink, foreign_types};
+use crate::transform::{HivePartitions, LoadRules, TableRows, Transform, TransformRequest, target_columns};
+use crate::write::foreign_types;
 
 /// The approximate number of rows transformed per job.
 const CHUNK_ROWS: usize = 4096;
@@ -46,7 +47,7 @@ const MAX_TRIED: usize = 16;
 
 /// A file event whose rows have been transformed for the table.
 pub(super) enum Ready {
-    Rows(LoadedBatch),
+    Rows(TableRows),
     Other(FileEvent),
 }
 
@@ -59,6 +60,7 @@ pub(super) struct Input {
     transform: Arc<Transform>,
     /// Compiles transforms for files whose columns differ from those that `transform` expects.
     transforms: Option<Arc<Transforms>>,
+    checksums: Checksums,
     pub(super) resources: WorkerResources,
 }
 
@@ -111,6 +113,9 @@ impl Transforms {
         let mut transform = transform.with_foreign_types(self.foreign_types.clone());
         if let Some(rows) = self.batch_rows {
             transform = transform.with_batch_rows(rows);
+        }
+        if self.source.rejects.is_some() {
+            transform = transform.with_raw_records();
         }
         let transform = Arc::new(transform);
         self.compiled.lock().insert(columns.clone(), Arc::clone(&transform));
@@ -235,7 +240,8 @@ impl Input {
         let (cpu, transform, names) = (self.resources.cpu.clone(), Arc::clone(transform), self.names.clone());
         let by_element = spec.format.kind == FormatKind::Json;
         let at_a_time = cpu.threads() + 1;
-        let consumer = ReadOptions { filter: transform.row_filter().cloned(), ..consumer };
+        let consumer =
+            ReadOptions { filter: transform.row_filter().cloned(), checksums: self.checksums, ..consumer };
         let passing = Arc::clone(&transform);
         let pass = move |FileRead { index, event }: FileRead| {
             let rows =
@@ -245,7 +251,7 @@ impl Input {
         let make_ready = move |(index, event): (usize, Result<Ready>)| {
             let ready = match (event, names.get(index)) {
                 (Ok(Ready::Other(FileEvent::Batch(decoded))), Some(file)) => {
-                    transform.apply(decoded, file).map(|mut loaded| {
+                    transform.table_rows(decoded, file).map(|mut loaded| {
                         if by_element {
                             loaded.errors.iter_mut().for_each(RowError::name_element);
                         }
@@ -337,15 +343,21 @@ impl SliceRunner {
         target: &TableTarget,
         table: &TableSchema,
         settings: &HashMap<String, String>,
-        sink: &mut dyn BatchSink,
+        sink: &mut LoadSink<'_>,
         counters: &SliceCounters,
     ) -> Result<TaskEnd, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (_, format) = self.source_of(scan)?;
         let mut policy = ErrorPolicy::new(source.on_error.as_ref(), format.kind);
         let mut states: Vec<FileState> = scan.files.iter().map(FileState::new).collect();
+        let checksums = match (sink.has_sources(), source.needs_checksums) {
+            // Both belong to the same feature level.
+            (false, _) => Checksums::Never,
+            (true, false) => Checksums::WithoutExtraReads,
+            (true, true) => Checksums::Always,
+        };
         let input = match self.prepare(source, target, table, settings, None).await? {
-            Prepared::Input(input) => *input,
+            Prepared::Input(input) => Input { checksums, ..*input },
             Prepared::Unreadable(errors) => {
                 states.iter_mut().for_each(|file| file.whole = true);
                 for (index, error) in errors {
@@ -353,8 +365,10 @@ impl SliceRunner {
                     file.whole = false;
                     SliceCounters::add(&counters.errors, 1);
                     policy.file(file, &error)?;
+                    sink.reject_file(index, &error).await?;
                 }
                 SliceCounters::add(&counters.files_done, states.len() as u64);
+                sink.flush().await?;
                 return Ok(end_of(&states, &scan.files));
             }
         };
@@ -362,6 +376,7 @@ impl SliceRunner {
             Some(rule) => whole_files::load(&input, rule, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
+        sink.flush().await?;
         let mut end = end_of(&states, &scan.files);
         add_notes(&mut end.files, input.transforms.iter().flat_map(|transforms| transforms.rules.notes()));
         Ok(end)
@@ -425,6 +440,7 @@ impl SliceRunner {
             store,
             transform,
             transforms: None,
+            checksums: Checksums::Never,
             resources: self.resources.clone(),
         }
     }
@@ -526,7 +542,7 @@ async fn load_rows(
     input: &Input,
     policy: &mut ErrorPolicy,
     states: &mut [FileState],
-    sink: &mut dyn BatchSink,
+    sink: &mut LoadSink<'_>,
     counters: &SliceCounters,
 ) -> Result<(), SliceFailure> {
     let stored = sink.stored_layout().and_then(|layout| Transform::stored_target(&input.transform, layout));
@@ -546,20 +562,20 @@ async fn load_rows(
                 }
                 let rows = loaded.batch.num_rows() as u64;
                 file.rows += rows;
-                sink.write(loaded.batch).await?;
+                sink.reject_rows(index, &loaded).await?;
+                let batch = sink.with_sources(index, loaded)?;
+                sink.write(batch).await?;
                 SliceCounters::add(&counters.rows, rows);
             }
-            Ready::Other(FileEvent::Stored(group, _held)) => {
+            Ready::Other(FileEvent::Stored(group, held)) => {
                 let rows = group.rows;
                 SliceCounters::add(&counters.bytes, group.input_bytes);
                 file.rows += rows;
-                sink.write_stored(*group).await?;
+                sink.write_group(index, *group, held.row_numbers()).await?;
                 SliceCounters::add(&counters.rows, rows);
             }
             Ready::Other(FileEvent::Joined(files)) => {
-                for batch in files.batches {
-                    sink.write(batch).await?;
-                }
+                sink.write_joined(index, files.batches, &files.totals).await?;
                 for (index, totals) in (index..).zip(files.totals) {
                     SliceCounters::add(&counters.bytes, totals.bytes);
                     SliceCounters::add(&counters.rows, totals.rows);
@@ -579,6 +595,7 @@ async fn load_rows(
                 }
                 SliceCounters::add(&counters.errors, 1);
                 policy.file(file, &error)?;
+                sink.reject_file(index, &error).await?;
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Started | FileEvent::Batch(_)) => {}

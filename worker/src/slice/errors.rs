@@ -18,6 +18,7 @@ pub(super) struct ErrorPolicy {
     unit: &'static str,
 }
 
+#[expect(clippy::result_large_err, reason = "the fields of `SliceFailure` are public, so none can be boxed")]
 impl ErrorPolicy {
     pub(super) fn new(on_error: Option<&OnError>, kind: FormatKind) -> Self {
         let (mode, limit) = on_error.map_or((ErrorMode::Abort, 0), |on| (on.mode(), on.limit));
@@ -126,11 +127,12 @@ pub(super) struct FileState {
     pub(super) whole: bool,
     /// The file is skipped: none of its rows is loaded.
     left_out: bool,
-    errors: u64,
+    pub(super) errors: u64,
     first_error: Option<(u64, String)>,
     /// Why the file could not be read completely.
     read_error: Option<String>,
     note: String,
+    checksum: Option<u64>,
 }
 
 impl FileState {
@@ -149,6 +151,7 @@ impl FileState {
             first_error: None,
             read_error: None,
             note: String::new(),
+            checksum: None,
         }
     }
 
@@ -175,12 +178,17 @@ impl FileState {
     /// Records that the file was read completely.
     pub(super) fn finished(&mut self, totals: FileTotals) {
         (self.lines, self.records, self.whole) = (totals.lines, totals.rows, true);
-        (self.bytes, self.note) = (totals.bytes, totals.note);
+        (self.bytes, self.note, self.checksum) = (totals.bytes, totals.note, totals.checksum);
     }
 
     /// How the read ended, if it began at offset `start`.
     pub(super) fn part_end(&self, start: u64) -> PartEnd {
-        PartEnd { start, end: start + self.bytes, read_error: self.read_error.clone().unwrap_or_default() }
+        PartEnd {
+            start,
+            end: start + self.bytes,
+            read_error: self.read_error.clone().unwrap_or_default(),
+            records: self.records,
+        }
     }
 
     /// Counts an error and keeps the first one. Line 0 means that the error has no line.
@@ -229,6 +237,8 @@ impl FileState {
             lines: self.lines,
             part: self.part,
             note,
+            checksum: self.checksum,
+            is_incomplete: outcome == FileOutcome::Loaded && self.read_error.is_some(),
         }
     }
 }
@@ -307,6 +317,7 @@ mod tests {
         broken.rows = 10;
         assert_eq!(broken.report().outcome(), FileOutcome::Loaded);
         assert!(broken.report().note.contains("could not be read to the end"));
+        assert!(broken.report().is_incomplete);
         let mut rejected = file();
         policy(ErrorMode::Continue, 0).row(&mut rejected, &bad(1)).unwrap();
         rejected.whole = true;

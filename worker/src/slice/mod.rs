@@ -17,14 +17,18 @@ mod ingest;
 mod insert;
 mod lane;
 mod lineage;
+mod load_sink;
 mod mutate;
 mod pass_through;
+mod rejects;
 mod report;
 mod sort_order;
+mod sources;
 mod stage_files;
 #[cfg(test)]
 mod tests;
 mod whole_files;
+mod writers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +43,6 @@ pub(crate) use lane::{LaneLink, LaneServer};
 use mutate::Mutated;
 pub use report::SliceReport;
 pub use stage_files::StageFiles;
-use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
 use stevedore_status::Dialer;
@@ -48,6 +51,7 @@ use stevedore_types::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
+use writers::Written;
 
 use crate::flight_token::FlightToken;
 use crate::health::{WorkFolder, WorkerHealth};
@@ -55,9 +59,8 @@ use crate::inbox::Inbox;
 use crate::query::scans::stage_scan::StageReader;
 use crate::query::{QueryEngine, ScanProgress};
 use crate::read::WorkerResources;
-use crate::storage_access::storage_spec;
 use crate::unload;
-use crate::write::{BatchSink, Encoders, TableWriter, WriteTarget, WrittenFile};
+use crate::write::Encoders;
 
 /// The progress of an attempt, as totals since it started.
 #[derive(Debug, Default)]
@@ -193,36 +196,34 @@ impl SliceRunner {
         }
         let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let parsed = parse_target(target)?;
-        let mut sink = self.sink(&spec, target, &parsed)?;
+        let mut writers = self.writers(&spec, target, &parsed)?;
         let filled = {
             let fill = async {
-                let mut mutated = Mutated::default();
+                let (mut mutated, sink) = (Mutated::default(), &mut writers.target);
                 let files = match &spec.source {
                     Some(Source::Mutation(source)) => {
-                        mutated = self.mutate(source, target, &parsed.table, &mut sink, counters).await?;
+                        mutated = self.mutate(source, target, &parsed.table, sink, counters).await?;
                         Vec::new()
                     }
                     Some(Source::Copy(source)) => {
-                        self.load_lane(&spec, source, target, &parsed.table, &mut sink, counters).await?
+                        self.load_lane(&spec, source, target, &parsed.table, &mut writers, counters).await?
                     }
                     Some(Source::Query(query)) => {
                         let mut query = query.clone();
                         for (name, value) in &spec.settings {
                             query.settings.entry(name.clone()).or_insert_with(|| value.clone());
                         }
-                        self.insert(&query, target, &parsed.table, &mut sink, counters).await?;
+                        self.insert(&query, target, &parsed.table, sink, counters).await?;
                         Vec::new()
                     }
                     Some(Source::Ingest(_)) => {
-                        let slice = spec.slice.as_ref().ok_or_else(|| missing("its number"))?;
-                        let attempt = attempt_key(slice)?;
-                        self.ingest(attempt, &spec.settings, target, &parsed.table, &mut sink, counters)
-                            .await?;
+                        let attempt = attempt_of(&spec)?;
+                        self.ingest(attempt, &spec.settings, target, &parsed.table, sink, counters).await?;
                         Vec::new()
                     }
                     Some(Source::Unload(_)) | None => return Err(missing("its source").into()),
                 };
-                Ok::<_, SliceFailure>((files, sink.finish().await?, mutated))
+                Ok::<_, SliceFailure>((files, writers.finish().await?, mutated))
             };
             tokio::select! {
                 biased;
@@ -241,7 +242,7 @@ impl SliceRunner {
                 Ok(if is_mutation { with_changes(report, mutated) } else { report })
             }
             Err(failure) => {
-                sink.abort().await;
+                writers.abort().await;
                 Err(failure)
             }
         }
@@ -255,7 +256,7 @@ impl SliceRunner {
         counters: &SliceCounters,
         cancel: &CancellationToken,
     ) -> Result<SliceReport, SliceFailure> {
-        let attempt = attempt_key(spec.slice.as_ref().ok_or_else(|| missing("its number"))?)?;
+        let attempt = attempt_of(spec)?;
         let progress = |rows, bytes| {
             SliceCounters::add(&counters.rows, rows);
             SliceCounters::add(&counters.bytes, bytes);
@@ -288,42 +289,15 @@ impl SliceRunner {
         Ok(SliceReport { files: Vec::new(), data_files, removed_files: Vec::new(), totals })
     }
 
-    fn sink(&self, spec: &SliceSpec, target: &TableTarget, parsed: &TargetTable) -> Result<TableWriter> {
-        let access = target.warehouse.as_ref().ok_or_else(|| missing("the warehouse"))?;
-        let store = self.stores.get(&storage_spec(access)?)?;
-        let path = store.path_of_uri(&target.data_location)?;
-        let objects = store
-            .object_store()
-            .ok_or_else(|| Error::not_supported(format!("writing tables to '{}'", store.root_uri())))?;
-        // Rows carried over from other files keep their lineage columns.
-        let schema = match &spec.source {
-            Some(Source::Mutation(_)) => row_lineage::with_lineage(&parsed.schema)?,
-            _ => parsed.schema.clone(),
-        };
-        let write = WriteTarget {
-            schema,
-            spec: parsed.spec.clone(),
-            data_location: target.data_location.clone(),
-            folder: store.object_path(&path)?,
-            store: objects,
-            target_file_bytes: spec.target_file_bytes,
-            compatible_encodings: spec.compatible_encodings,
-            recompress: spec.recompress,
-            spill_folder: self.folder.path().to_owned(),
-        };
-        let slice = spec.slice.as_ref().ok_or_else(|| missing("its number"))?;
-        TableWriter::new(write, attempt_key(slice)?, self.encoders.clone())
-    }
-
     fn report(
         &self,
         files: Vec<FileReport>,
-        written: Vec<WrittenFile>,
+        Written { files: written, target_rows }: Written,
         counters: &SliceCounters,
     ) -> SliceReport {
         let totals = SliceTotals {
             files: files.len() as u64,
-            rows: written.iter().map(|file| file.rows).sum(),
+            rows: target_rows,
             data_files: written.len() as u64,
             input_bytes: counters.bytes.load(Ordering::Relaxed),
             output_bytes: written.iter().map(|file| file.bytes).sum(),
@@ -378,6 +352,10 @@ pub fn attempt_key(slice: &SliceRef) -> Result<AttemptKey> {
         slice: SliceKey { job: slice.job_id.parse()?, slice: SliceIndex(slice.slice) },
         attempt: Attempt(slice.attempt),
     })
+}
+
+fn attempt_of(spec: &SliceSpec) -> Result<AttemptKey> {
+    attempt_key(spec.slice.as_ref().ok_or_else(|| missing("its number"))?)
 }
 
 fn schema_of(target: &TableTarget) -> Result<Schema> {

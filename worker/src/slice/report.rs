@@ -8,6 +8,8 @@ const CHUNK_BYTES: usize = 44 << 10;
 const FILE_BYTES: usize = 256;
 /// The JSON size for a whole file without errors or a note, whose other fields are omitted.
 const GOOD_FILE_BYTES: usize = 88;
+/// The additional JSON size of a checksum.
+const CHECKSUM_BYTES: usize = 32;
 /// The maximum number of characters kept of an error message.
 const ERROR_LENGTH: usize = 2000;
 /// The maximum number of characters kept of a note.
@@ -56,7 +58,8 @@ impl SliceReport {
             let texts = json_bytes(&file.first_error) + json_bytes(&file.note);
             let is_good =
                 file.part == 0 && file.errors == 0 && file.first_error.is_empty() && file.note.is_empty();
-            make_room(&mut chunk, &mut bytes, if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts });
+            let size = if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts };
+            make_room(&mut chunk, &mut bytes, size + file.checksum.map_or(0, |_| CHECKSUM_BYTES));
             chunk.files.push(file);
         }
         for data_file in report.data_files {
@@ -143,19 +146,31 @@ mod tests {
             lines: u64::MAX,
             part: u32::MAX,
             note: "column \"y\" is not in the table".into(),
+            checksum: Some(u64::MAX),
+            is_incomplete: true,
         };
         let text = serde_json::to_string(&file.first_error).unwrap();
         assert_eq!(json_bytes(&file.first_error), text.len() + 1);
         let note = serde_json::to_string(&file.note).unwrap();
-        let names =
-            ["file", "part", "outcome", "rows", "errors", "first_error", "first_error_line", "lines", "note"];
-        let numbers = 2 * 10 + 4 * 20 + "partially_loaded".len();
+        let names = [
+            "file",
+            "part",
+            "outcome",
+            "rows",
+            "errors",
+            "first_error",
+            "first_error_line",
+            "lines",
+            "note",
+            "is_incomplete",
+        ];
+        let numbers = 2 * 10 + 4 * 20 + "partially_loaded".len() + "true".len();
         let most = names.iter().map(|name| name.len() + 4).sum::<usize>() + numbers + 2;
         assert!(most <= FILE_BYTES, "{most}");
         let totals = SliceTotals::default();
         let report = SliceReport { files: vec![file; 1000], ..empty(totals) };
         for chunk in report.chunks(&SliceRef::default(), KNOWN_LEVEL) {
-            assert!(chunk.files.len() * (FILE_BYTES + text.len() + note.len()) < 48 << 10);
+            assert!(chunk.files.len() * (FILE_BYTES + CHECKSUM_BYTES + text.len() + note.len()) < 48 << 10);
         }
     }
 

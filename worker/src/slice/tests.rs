@@ -2,7 +2,10 @@
 //! End-to-end slice tests on a local directory, from files and queries to Parquet files and reports.
 
 mod epoch_units;
+mod rejects;
 mod skip_file;
+mod source_queries;
+mod sources;
 mod streams;
 
 use std::collections::HashMap;
@@ -12,6 +15,8 @@ use arrow::array::{ArrayRef, RecordBatch};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::StreamExt;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::file::metadata::ParquetMetaData;
+use stevedore_iceberg::row_source::{self, SegmentMap};
 use stevedore_proto::v1::{
     CopyCheck, CopyCheckKind, CopySource, ErrorMode, FileOutcome, FileTask, OnError, QuerySpec, StageScan,
     StorageAccess,
@@ -149,12 +154,35 @@ impl Fixture {
             transform: transform.to_owned(),
             relation: "s1".into(),
             on_error: Some(OnError { mode: mode.into(), limit: 0 }),
-            disable_variant_check: false,
-            lossless: false,
-            evolves: false,
-            takes_all: false,
+            ..CopySource::default()
         };
         self.spec(Source::Copy(source), &[1, 2])
+    }
+
+    /// A COPY under ON_ERROR = CONTINUE at the current feature level, adjusted by `change`.
+    fn load(
+        &self,
+        files: Vec<FileTask>,
+        kind: FormatKind,
+        change: impl FnOnce(&mut CopySource),
+    ) -> SliceSpec {
+        let mut spec = self.copy(files, "", ErrorMode::Continue);
+        let Some(Source::Copy(copy)) = &mut spec.source else { unreachable!() };
+        copy.scan.as_mut().unwrap().file_format = serde_json::to_string(&FileFormat::defaults(kind)).unwrap();
+        change(copy);
+        SliceSpec { feature_level: stevedore_types::feature_level::KNOWN_LEVEL, ..spec }
+    }
+
+    /// Makes a COPY a lane without helpers, whose holder reads its files in small parts.
+    async fn in_parts(&self, mut spec: SliceSpec) -> SliceSpec {
+        let Some(Source::Copy(CopySource { scan: Some(scan), .. })) = &mut spec.source else {
+            unreachable!()
+        };
+        let (store, _) = self.runner.source_of(scan).unwrap();
+        for task in &mut scan.files {
+            task.etag = store.head(&task.path).await.unwrap().version.etag.unwrap();
+        }
+        SliceSpec { lane: Some(Default::default()), portion_bytes: 16 << 10, ..spec }
     }
 
     fn insert(&self, sql: &str, field_ids: &[i32]) -> SliceSpec {
@@ -181,21 +209,24 @@ impl Fixture {
         entries.map(|entry| entry.unwrap().path()).collect()
     }
 
-    /// All rows of all data files, each as `a|b|c`, sorted.
     fn rows(&self) -> Vec<String> {
+        self.rows_in("table/data")
+    }
+
+    /// All rows of the data files in a directory, each as `a|b|c`, sorted. A source is shown as `file:row`.
+    fn rows_in(&self, directory: &str) -> Vec<String> {
         let mut rows = Vec::new();
-        for path in self.data_files() {
-            let file = std::fs::File::open(path).unwrap();
-            let batches: Vec<RecordBatch> = ParquetRecordBatchReaderBuilder::try_new(file)
-                .unwrap()
-                .build()
-                .unwrap()
-                .map(|b| b.unwrap())
-                .collect();
-            for batch in batches {
+        for entry in std::fs::read_dir(self.path().join(directory)).unwrap() {
+            let reader = open(&entry.unwrap().path());
+            let segments = segments_in(reader.metadata());
+            for batch in reader.build().unwrap().map(Result::unwrap) {
                 for row in 0..batch.num_rows() {
-                    let texts: Vec<String> =
-                        batch.columns().iter().map(|c: &ArrayRef| text(c, row)).collect();
+                    let mut texts: Vec<String> = batch.columns().iter().map(|c| text(c, row)).collect();
+                    if let Some(segments) = &segments {
+                        let (source, mut index) = (texts.pop().unwrap().parse().unwrap(), 0);
+                        let record = segments.index().locate(source, &mut index).unwrap();
+                        texts.push(format!("{}:{record}", segments.segments().nth(index).unwrap().name));
+                    }
                     rows.push(texts.join("|"));
                 }
             }
@@ -203,6 +234,16 @@ impl Fixture {
         rows.sort();
         rows
     }
+}
+
+fn open(path: &Path) -> ParquetRecordBatchReaderBuilder<std::fs::File> {
+    ParquetRecordBatchReaderBuilder::try_new(std::fs::File::open(path).unwrap()).unwrap()
+}
+
+fn segments_in(footer: &ParquetMetaData) -> Option<SegmentMap> {
+    let mut entries = footer.file_metadata().key_value_metadata()?.iter();
+    let entry = entries.find(|entry| entry.key == row_source::FOOTER_KEY)?;
+    Some(SegmentMap::decode(entry.value.as_ref()?).unwrap())
 }
 
 fn text(array: &ArrayRef, row: usize) -> String {

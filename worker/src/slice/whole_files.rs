@@ -6,6 +6,8 @@
 //! is validated again. If the result differs (the file was replaced in a store that cannot pin versions, or the transform is
 //! non-deterministic), the attempt fails, its data files are discarded, and a new attempt validates the file again.
 //!
+//! Rejected rows come from the first read. With REJECTS, it continues in a skipped file until the limit is exceeded.
+//!
 //! Never loads part of a file, or waits for memory while holding some.
 
 use arrow::array::RecordBatch;
@@ -14,11 +16,11 @@ use stevedore_types::Error;
 
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{FileState, SkipRule};
+use super::load_sink::LoadSink;
 use super::{SliceCounters, SliceFailure};
 use crate::read::{
     FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file, unrequested_rows,
 };
-use crate::write::BatchSink;
 
 /// A slice may buffer this much regardless of the budget, so that read-ahead by other slices does not force small files to be
 /// read twice.
@@ -29,13 +31,16 @@ pub(super) async fn load(
     input: &Input,
     rule: SkipRule,
     states: &mut [FileState],
-    sink: &mut dyn BatchSink,
+    sink: &mut LoadSink<'_>,
     counters: &SliceCounters,
 ) -> Result<(), SliceFailure> {
     let given_up = SkipSignal::default();
     let mut ready =
         input.read(0..states.len(), ReadOptions { given_up: given_up.clone(), ..ReadOptions::default() });
     let mut held = Held::default();
+    let rejects_limit = sink.rejects_limit();
+    let can_stop =
+        |file: &FileState| rule.is_out_already(file) && rejects_limit.is_none_or(|limit| file.errors > limit);
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
         if file.is_skipped() {
@@ -45,21 +50,24 @@ pub(super) async fn load(
         match event? {
             Ready::Rows(loaded) => {
                 SliceCounters::add(&counters.bytes, loaded.input_bytes);
+                sink.reject_rows(index, &loaded).await?;
                 for error in &loaded.errors {
                     SliceCounters::add(&counters.errors, 1);
                     file.count(error.line, &error.message);
-                    if rule.is_out_already(file) {
+                    if can_stop(file) {
                         break;
                     }
                 }
-                if rule.is_out_already(file) {
+                if can_stop(file) {
                     file.mark_skipped();
                     held = Held::default();
                     given_up.give_up(index);
                     SliceCounters::add(&counters.files_done, 1);
+                } else if rule.is_out_already(file) {
+                    held = Held::default();
                 } else {
                     file.rows += loaded.batch.num_rows() as u64;
-                    held.hold(loaded.batch, &input.resources);
+                    held.hold(sink.with_sources(index, loaded)?, &input.resources);
                 }
             }
             Ready::Other(FileEvent::Finished(totals)) => {
@@ -67,7 +75,7 @@ pub(super) async fn load(
                 match std::mem::take(&mut held) {
                     _ if rule.is_out(file) => file.mark_skipped(),
                     Held { too_much: true, .. } => {
-                        *file = load_again(input, index, rule, file.fresh_state(), sink, counters).await?;
+                        *file = load_again(input, index, rule, file, sink, counters).await?;
                     }
                     Held { batches, .. } => {
                         for (batch, _memory) in batches {
@@ -85,6 +93,7 @@ pub(super) async fn load(
                 }
                 SliceCounters::add(&counters.errors, 1);
                 file.count(0, &error.to_string());
+                sink.reject_file(index, &error).await?;
                 file.mark_skipped();
                 held = Held::default();
                 SliceCounters::add(&counters.files_done, 1);
@@ -106,14 +115,15 @@ pub(super) async fn load_again(
     input: &Input,
     index: usize,
     rule: SkipRule,
-    mut file: FileState,
-    sink: &mut dyn BatchSink,
+    validated: &FileState,
+    sink: &mut LoadSink<'_>,
     counters: &SliceCounters,
 ) -> Result<FileState, SliceFailure> {
     let otherwise = || {
         Error::conflict("the file passed validation, but failed when it was read again for loading")
             .hint("the file changed in between, or the transform has a non-deterministic expression")
     };
+    let mut file = validated.fresh_state();
     let mut ready = input.read(index..index + 1, ReadOptions::default());
     while let Some((_, event)) = ready.next().await {
         match event? {
@@ -126,7 +136,8 @@ pub(super) async fn load_again(
                 }
                 let rows = loaded.batch.num_rows() as u64;
                 file.rows += rows;
-                sink.write(loaded.batch).await?;
+                let batch = sink.with_sources(index, loaded)?;
+                sink.write(batch).await?;
                 SliceCounters::add(&counters.rows, rows);
             }
             Ready::Other(FileEvent::Finished(totals)) => file.finished(totals),
@@ -137,7 +148,8 @@ pub(super) async fn load_again(
             Ready::Other(FileEvent::Started) => {}
         }
     }
-    if rule.is_out(&file) {
+    let has_other_rejects = sink.rejects_limit().is_some() && file.errors != validated.errors;
+    if rule.is_out(&file) || has_other_rejects {
         return Err(try_again(&file, otherwise()));
     }
     Ok(file)

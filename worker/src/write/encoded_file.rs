@@ -38,6 +38,10 @@ impl EncodedFile {
         self.pieces.len()
     }
 
+    pub(super) fn segments(&self) -> &[u32] {
+        &self.end.segments
+    }
+
     pub(super) fn nans(&self) -> NanCounts {
         let mut nans = NanCounts::default();
         nans.add_counts(&self.end.nans);

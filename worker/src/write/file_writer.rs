@@ -4,6 +4,7 @@
 //! previous one is written.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,16 +12,18 @@ use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use iceberg::spec::Struct;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetMetaData;
+use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
+use stevedore_iceberg::row_source::{FOOTER_KEY, SegmentMap};
 use stevedore_proto::v1::{EncodedEnd, lane_output};
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::encode::{Encoders, Encoding, RowGroup, encode_inline};
 use super::memory::{Account, bytes_of};
+use super::source_column::{UsedSegments, encode_runs};
 use super::stats::{Finished, NanCounts, data_file_json};
 use super::table_writer::{ChunkSize, WriteContext};
 use super::upload::{self, Output, PartSink, Upload};
@@ -46,6 +49,7 @@ pub(super) struct FileWriter {
     chunk_bytes: usize,
     open: Option<OpenFile>,
     rows: u64,
+    segments: UsedSegments,
     account: Account,
 }
 
@@ -97,6 +101,7 @@ impl FileWriter {
             chunk_bytes: 0,
             open: None,
             rows: 0,
+            segments: UsedSegments::default(),
             account,
         }
     }
@@ -152,10 +157,18 @@ impl FileWriter {
         self.account.set(self.chunk_bytes + self.open.as_ref().map_or(0, |open| open.held(&self.context)));
     }
 
+    /// Takes the buffered rows for encoding.
+    fn take_chunk(&mut self) -> Result<Vec<RecordBatch>> {
+        if self.context.table.has_sources {
+            self.chunk.iter().try_for_each(|rows| self.segments.add_rows(rows))?;
+        }
+        Ok(std::mem::take(&mut self.chunk))
+    }
+
     /// Submits the chunk to the encoders, which may still be busy with the previous one. A full file still accepts it, which is
     /// better than a final row group of one chunk.
     async fn encode_chunk(&mut self) -> Result<bool> {
-        let chunk = std::mem::take(&mut self.chunk);
+        let chunk = self.take_chunk()?;
         if chunk.is_empty() {
             return Ok(false);
         }
@@ -186,15 +199,29 @@ impl FileWriter {
 
     /// Appends an encoded row group. Any earlier rows become a separate row group. Returns whether the file has reached its
     /// target size.
-    pub(super) async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<bool> {
-        let (rows, columns) = (group.rows, group.columns);
-        let bytes = columns.iter().map(RowGroupColumn::bytes).sum();
-        self.append_with(rows, bytes, |writer| write_row_group(writer, columns, rows)).await
+    pub(super) async fn write_stored(
+        &mut self,
+        group: EncodedRowGroup,
+        sources: Vec<Range<i64>>,
+    ) -> Result<bool> {
+        let (rows, mut columns, table) = (group.rows, group.columns, self.context.table.clone());
+        let (bytes, nans) = (columns.iter().map(RowGroupColumn::bytes).sum(), nans_of(&columns));
+        if let Some(run) = sources.first() {
+            self.segments.add_source(run.start);
+        }
+        let write = move |parquet: &mut ParquetFile| {
+            if table.has_sources {
+                columns.push(encode_runs(sources, &table.file_layout)?);
+            }
+            append_row_group(parquet, columns, rows)
+        };
+        self.append_with(rows, bytes, |writer| write_blocking(writer, nans, write)).await
     }
 
     /// Like [`FileWriter::write_stored`], for all row groups of a file.
     pub(super) async fn append(&mut self, file: EncodedFile) -> Result<bool> {
         let (rows, bytes, nans) = (file.rows(), file.bytes(), file.nans());
+        file.segments().iter().for_each(|segment| self.segments.insert(*segment));
         let append = |writer| write_blocking(writer, nans, move |parquet| file.append_to(parquet));
         self.append_with(rows, bytes, append).await
     }
@@ -253,7 +280,7 @@ impl FileWriter {
         let context = self.context.clone();
         let mut only_group = None;
         if self.open.is_none() && !self.chunk.is_empty() && self.chunk_bytes <= SMALL_BYTES {
-            let (chunk, layout) = (std::mem::take(&mut self.chunk), context.table.file_layout.clone());
+            let (chunk, layout) = (self.take_chunk()?, context.table.file_layout.clone());
             only_group = Some(context.encoders.run(move || encode_inline(&chunk, &layout)).await?);
             self.open = Some(self.start()?);
         }
@@ -265,15 +292,18 @@ impl FileWriter {
         let mut parquet = open.idle_writer().await?;
         let (OpenFile { upload, mut nans, .. }, rows) = (open, self.rows);
         nans.add(&nans_of(only_group.as_deref().unwrap_or_default()));
+        let segments = self.segments.numbers();
+        let registry = context.sources.as_ref().filter(|_| !segments.is_empty());
+        let sources = registry.map(|registry| registry.select(&segments)).transpose()?;
         let finish = move || {
             only_group.map_or(Ok(()), |columns| append_row_group(&mut parquet, columns, rows))?;
-            finish_parquet(parquet)
+            finish_parquet(parquet, sources.as_ref()).map(|(metadata, bytes)| (metadata, bytes, sources))
         };
         // This waits for the upload, so it must not run on an encoder thread.
         let finished = tokio::task::spawn_blocking(finish)
             .await
             .map_err(|e| Error::internal(format!("writing a footer failed: {e}")))?;
-        let (metadata, bytes) = match finished {
+        let (metadata, bytes, sources) = match finished {
             Ok(finished) => finished,
             // The upload has the more precise reason why its end of the pipe is closed.
             Err(error) => return Err(upload.finished().await.err().unwrap_or(error)),
@@ -285,12 +315,19 @@ impl FileWriter {
             bytes,
             metadata: &metadata,
             nans: &nans,
+            sources: sources.as_ref(),
             partition: self.partition,
             spec_id: context.table.spec.spec_id(),
         };
         let json = data_file_json(&file, &context.table.schema, &context.table.partition_type)?;
         if let Output::Lane(out) = &context.output {
-            let end = EncodedEnd { file: self.name, data_file: json.clone(), rows, nans: nans.into_counts() };
+            let end = EncodedEnd {
+                file: self.name,
+                data_file: json.clone(),
+                rows,
+                nans: nans.into_counts(),
+                segments: segments.into_iter().collect(),
+            };
             upload::send_to_holder(out, lane_output::Output::File(end)).await?;
         }
         Ok(Some(WrittenFile { json, rows, bytes, location }))
@@ -426,7 +463,10 @@ fn append_row_group(parquet: &mut ParquetFile, columns: Vec<RowGroupColumn>, row
     appended.map(drop).map_err(|e| parquet_failed(&e))
 }
 
-fn finish_parquet(mut parquet: ParquetFile) -> Result<(ParquetMetaData, u64)> {
+fn finish_parquet(mut parquet: ParquetFile, sources: Option<&SegmentMap>) -> Result<(ParquetMetaData, u64)> {
+    if let Some(sources) = sources {
+        parquet.append_key_value_metadata(KeyValue::new(FOOTER_KEY.to_owned(), sources.encode()?));
+    }
     let metadata = parquet.finish().map_err(|e| parquet_failed(&e))?;
     let bytes = parquet.bytes_written() as u64;
     parquet.inner_mut().complete()?;

@@ -20,6 +20,7 @@ mod parquet_schema;
 mod partition;
 mod partition_key;
 mod partition_values;
+mod source_column;
 mod spill;
 mod split;
 mod stats;
@@ -39,6 +40,7 @@ pub(crate) use file_names::is_written_by_worker;
 pub(crate) use partition_values::TransformedField;
 pub(crate) use split::{Partitions, Splitter};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_iceberg::row_source::SegmentRegistry;
 use stevedore_types::{Error, Result};
 pub(crate) use storage_arrays::{foreign_types, to_storage};
 pub(crate) use table_layout::TableLayout;
@@ -56,7 +58,7 @@ pub struct WrittenFile {
     pub bytes: u64,
 }
 
-/// A destination for rows: data files, or the holder of a lane.
+/// A destination for the rows of a table.
 #[async_trait]
 pub trait BatchSink: Send {
     /// Accepts the next rows, and returns when the sink can accept more.
@@ -64,6 +66,11 @@ pub trait BatchSink: Send {
     /// # Errors
     /// Storage errors or bad data. After an error, the sink can only be aborted.
     async fn write(&mut self, batch: RecordBatch) -> Result<()>;
+
+    /// Set if rows must end with the source column. Their segments must be defined here before they are written.
+    fn sources(&self) -> Option<&Arc<SegmentRegistry>> {
+        None
+    }
 
     /// The sink's Parquet layout, if it accepts encoded row groups.
     fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {

@@ -21,6 +21,12 @@ pub(super) fn parquet_schema(schema: &Schema, arrow_schema: &ArrowSchema) -> Res
         .map_err(|e| Error::not_supported(format!("these columns in Parquet: {e}")))
 }
 
+pub(super) fn first_columns(schema: &SchemaDescriptor, count: usize) -> SchemaDescriptor {
+    let root = schema.root_schema();
+    let (basic_info, fields) = (root.get_basic_info().clone(), root.get_fields()[..count].to_vec());
+    SchemaDescriptor::new(Arc::new(Type::GroupType { basic_info, fields }))
+}
+
 fn with_iceberg_types(node: &TypePtr, schema: &Schema) -> Result<TypePtr, ParquetError> {
     let info = node.get_basic_info();
     if let Type::GroupType { fields, .. } = node.as_ref() {

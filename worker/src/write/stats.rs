@@ -14,8 +14,9 @@ use parquet::basic::Type as PhysicalType;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::ColumnDescriptor;
-use stevedore_iceberg::data_file_json;
 use stevedore_iceberg::row_lineage::is_reserved;
+use stevedore_iceberg::row_source::SegmentMap;
+use stevedore_iceberg::{data_file_json, source_bounds};
 use stevedore_types::schema::FIELD_ID;
 use stevedore_types::{Error, Result};
 
@@ -110,6 +111,7 @@ pub(super) struct Finished<'a> {
     pub(super) bytes: u64,
     pub(super) metadata: &'a ParquetMetaData,
     pub(super) nans: &'a NanCounts,
+    pub(super) sources: Option<&'a SegmentMap>,
     pub(super) partition: Struct,
     pub(super) spec_id: i32,
 }
@@ -158,6 +160,10 @@ fn data_file(file: &Finished<'_>, schema: &Schema, columns: usize) -> Result<Dat
                 bounds.include(id, ty, chunk);
             }
         }
+    }
+    for (id, lower, upper) in file.sources.into_iter().flat_map(source_bounds::of) {
+        bounds.lower.insert(id, lower);
+        bounds.upper.insert(id, upper);
     }
     let nans =
         file.nans.0.iter().filter(|(id, _)| values.contains_key(id)).map(|(id, n)| (*id, *n)).collect();

@@ -7,10 +7,11 @@ use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{PartitionSpec, Schema, StructType};
 use stevedore_decode::parquet::ParquetLayout;
 use stevedore_encode::{FileLayout, PageOptions};
+use stevedore_iceberg::row_source;
 use stevedore_types::Result;
 
 use super::column::TableEncoders;
-use super::parquet_schema::parquet_schema;
+use super::parquet_schema::{first_columns, parquet_schema};
 
 #[derive(Debug)]
 pub(crate) struct TableLayout {
@@ -18,12 +19,14 @@ pub(crate) struct TableLayout {
     pub(super) spec: PartitionSpec,
     pub(super) partition_type: StructType,
     pub(super) file_layout: Arc<FileLayout>,
-    /// Set if row groups of source files can be copied.
+    /// Whether the last column is the source column.
+    pub(super) has_sources: bool,
+    /// Set if row groups of source files can be copied. It does not list the source column.
     pub(crate) passthrough: Option<Arc<ParquetLayout>>,
 }
 
 impl TableLayout {
-    /// The options are those of [`super::WriteTarget`].
+    /// The options are those of [`super::WriteTarget`]. The schema may end with the source column.
     ///
     /// # Errors
     /// Unsupported for a table that cannot be written.
@@ -36,12 +39,17 @@ impl TableLayout {
         let options = PageOptions { compatible: compatible_encodings, compressed: true };
         let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
         let parquet_schema = parquet_schema(&schema, &arrow_schema)?;
-        let file_layout = Arc::new(FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?);
+        let has_sources = schema.field_by_id(row_source::FIELD_ID).is_some();
+        let columns = arrow_schema.fields().len() - usize::from(has_sources);
+        let copied = first_columns(&parquet_schema, columns);
+        let file_layout = FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?;
+        let file_layout = Arc::new(if has_sources { file_layout.with_counter(columns) } else { file_layout });
         let passthrough = spec.is_unpartitioned().then(|| {
             let encoders = TableEncoders { layout: file_layout.clone(), recompress, compatible_encodings };
-            Arc::new(ParquetLayout::new(file_layout.parquet_schema(), Arc::new(encoders)))
+            Arc::new(ParquetLayout::new(&copied, Arc::new(encoders)))
         });
-        Ok(Self { partition_type: spec.partition_type(&schema)?, schema, spec, file_layout, passthrough })
+        let partition_type = spec.partition_type(&schema)?;
+        Ok(Self { partition_type, schema, spec, file_layout, has_sources, passthrough })
     }
 
     pub(crate) fn is_partitioned(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Opens, fills and finishes the data files that one slice writes for one table.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use iceberg::spec::{PartitionSpec, Schema, Struct};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_iceberg::row_source::SegmentRegistry;
 use stevedore_proto::v1::LaneOutput;
 use stevedore_storage::buffers::BufferPool;
 use stevedore_types::ids::AttemptKey;
@@ -69,6 +71,8 @@ pub(super) struct ChunkSize {
 pub(super) struct WriteContext {
     pub(super) table: Arc<TableLayout>,
     pub(super) data_location: String,
+    /// Set if the footers describe row sources. A lane's helper leaves that to the holder.
+    pub(super) sources: Option<Arc<SegmentRegistry>>,
     pub(super) output: Output,
     pub(super) part_buffers: BufferPool,
     pub(super) spill_folder: PathBuf,
@@ -97,6 +101,7 @@ impl WriteContext {
         Self {
             table,
             data_location: String::new(),
+            sources: None,
             part_buffers: output.part_buffers(),
             output,
             spill_folder,
@@ -181,6 +186,7 @@ impl TableWriter {
         };
         let context = WriteContext {
             data_location: target.data_location.trim_end_matches('/').to_owned(),
+            sources: table.has_sources.then(Arc::default),
             ..WriteContext::new(
                 Arc::new(table),
                 output,
@@ -215,6 +221,21 @@ impl TableWriter {
 
     pub(crate) fn layout(&self) -> &Arc<TableLayout> {
         &self.context.table
+    }
+
+    /// Like [`BatchSink::write_stored`]. If the table has a source column, `sources` has its values, all of one segment.
+    pub(crate) async fn write_group(
+        &mut self,
+        group: EncodedRowGroup,
+        sources: Vec<Range<i64>>,
+    ) -> Result<()> {
+        let Files::One(file) = &mut self.files else {
+            return Err(Error::internal("a partitioned table does not accept encoded row groups"));
+        };
+        if file.open(&self.context, &mut self.names).write_stored(group, sources).await? {
+            file.finish_open(&mut self.written).await?;
+        }
+        Ok(())
     }
 
     /// Appends the row groups of a file that was encoded for this table, without decoding them.
@@ -266,18 +287,12 @@ impl BatchSink for TableWriter {
         self.context.table.passthrough.clone()
     }
 
+    fn sources(&self) -> Option<&Arc<SegmentRegistry>> {
+        self.context.sources.as_ref()
+    }
+
     async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<()> {
-        match &mut self.files {
-            Files::One(file) => {
-                if file.open(&self.context, &mut self.names).write_stored(group).await? {
-                    file.finish_open(&mut self.written).await?;
-                }
-                Ok(())
-            }
-            Files::Partitioned(_) => {
-                Err(Error::internal("a partitioned table does not accept encoded row groups"))
-            }
-        }
+        self.write_group(group, Vec::new()).await
     }
 
     async fn finish(&mut self) -> Result<Vec<WrittenFile>> {

@@ -5,11 +5,12 @@ use std::sync::atomic::Ordering;
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use prost::Message;
 use stevedore_decode::blocks::has_quoted_line_breaks;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
-    CopySource, ErrorMode, FileReport, FileTask, LaneTask, OnError, ReadPortion, SliceSpec, StageScan,
-    TableTarget, TaskEnd, lane_task,
+    CopySource, ErrorMode, FileReport, FileTask, LaneTask, OnError, ReadPortion, RejectedRows, Rejects,
+    SliceSpec, StageScan, TableTarget, TaskEnd, lane_task,
 };
 use stevedore_status::error_of;
 use stevedore_types::file_format::FileFormat;
@@ -23,10 +24,15 @@ use super::queue::{Step, Work, WorkQueue};
 use super::readers::tasks_at_a_time;
 use super::reports::{Reports, part_task};
 use super::rounds::{Merge, Place, RetainedPortion, Round};
+use super::segments::SegmentNumbers;
 use crate::read::{count_lines, version_of};
 use crate::slice::errors::SkipRule;
-use crate::slice::{SliceCounters, SliceFailure, SliceRunner, missing};
-use crate::write::TableWriter;
+use crate::slice::load_sink::{LoadOutput, LoadSink};
+use crate::slice::rejects::Offsets;
+use crate::slice::sources::segment_of;
+use crate::slice::writers::Writers;
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing};
+use crate::write::BatchSink;
 
 /// Retained rows are distributed into this many buckets per reader.
 const BUCKETS_A_READER: usize = 3;
@@ -48,6 +54,8 @@ pub(super) struct Lane<'a> {
     source: CopySource,
     /// Fixed by the first task.
     buckets: OnceLock<u32>,
+    has_sources: bool,
+    segments: SegmentNumbers,
 }
 
 impl SliceRunner {
@@ -58,7 +66,7 @@ impl SliceRunner {
         source: &CopySource,
         target: &TableTarget,
         table: &TableSchema,
-        writer: &mut TableWriter,
+        writers: &mut Writers,
         counters: &SliceCounters,
     ) -> Result<Vec<FileReport>, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
@@ -87,13 +95,18 @@ impl SliceRunner {
                 scan: Some(without_files),
                 transform: source.transform.clone(),
                 relation: source.relation.clone(),
+                // Helpers get no credentials for the warehouse.
+                rejects: source.rejects.as_ref().map(|rejects| Rejects { target: None, ..*rejects }),
+                needs_checksums: source.needs_checksums && scan.files.iter().any(|task| task.parts <= 1),
                 ..*source
             },
+            has_sources: writers.target.sources().is_some(),
+            segments: SegmentNumbers::new(scan.files.len(), format.kind.is_text()),
             format,
             buckets: OnceLock::new(),
         };
         let reports = Reports::new(lane.tasks, &lane.format);
-        let holder = Holder { lane: &lane, writer, reports, round: Round::default() };
+        let holder = Holder { lane: &lane, writers, reports, round: Round::default() };
         if !is_shared {
             *counters.lane.wanted.lock() = Some(0);
             return holder.load_all().await;
@@ -156,13 +169,17 @@ impl Lane<'_> {
 
     pub(super) fn task(&self, work: &Work) -> LaneTask {
         match work {
-            Work::Read(Portion::Files(files)) => {
-                self.read_task(self.tasks[files.clone()].to_vec(), false, false)
-            }
-            Work::Read(Portion::Part { file, range }) => {
+            Work::Read(portion @ Portion::Files(files)) => self.read_task(
+                self.tasks[files.clone()].to_vec(),
+                self.segments.first_of(portion),
+                false,
+                false,
+            ),
+            Work::Read(portion @ Portion::Part { file, range }) => {
                 let guess =
                     range.start > 0 && self.format.kind.is_text() && has_quoted_line_breaks(&self.format);
-                self.read_task(vec![part_task(&self.tasks[*file], range)], guess, false)
+                let part = part_task(&self.tasks[*file], range);
+                self.read_task(vec![part], self.segments.first_of(portion), guess, false)
             }
             Work::Merge(merge) => {
                 let named = self.counters.lane.helpers.borrow();
@@ -172,8 +189,14 @@ impl Lane<'_> {
         }
     }
 
-    fn read_task(&self, files: Vec<FileTask>, guess_start: bool, must_retain: bool) -> LaneTask {
-        let read = ReadPortion { guess_start, buckets: self.buckets(), must_retain };
+    fn read_task(
+        &self,
+        files: Vec<FileTask>,
+        first_segment: u32,
+        guess_start: bool,
+        must_retain: bool,
+    ) -> LaneTask {
+        let read = ReadPortion { guess_start, buckets: self.buckets(), must_retain, first_segment };
         self.task_with(Some(Source::Copy(self.source(files, 0))), lane_task::Work::Read(read))
     }
 
@@ -190,13 +213,13 @@ impl Lane<'_> {
             recompress: spec.recompress,
             ..SliceSpec::default()
         };
-        LaneTask { slice: Some(slice), work: Some(work) }
+        LaneTask { slice: Some(slice), work: Some(work), has_sources: self.has_sources }
     }
 }
 
 struct Holder<'a> {
     lane: &'a Lane<'a>,
-    writer: &'a mut TableWriter,
+    writers: &'a mut Writers,
     reports: Reports<'a>,
     round: Round,
 }
@@ -205,7 +228,7 @@ impl Holder<'_> {
     /// Loads a slice that is not shared.
     async fn load_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
         self.read(Portion::Files(0..self.lane.tasks.len()), None).await?;
-        Ok(self.reports.finish())
+        Ok(self.finish())
     }
 
     async fn accept_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
@@ -220,7 +243,7 @@ impl Holder<'_> {
                 Step::Run(Work::Read(portion)) => self.read(portion, None).await?,
                 Step::Accept(Work::Merge(merge), output) => self.merge(merge, Some(*output)).await?,
                 Step::Run(Work::Merge(merge)) => self.merge(merge, None).await?,
-                Step::Drained if self.round.is_empty() => return Ok(self.reports.finish()),
+                Step::Drained if self.round.is_empty() => return Ok(self.finish()),
                 Step::Drained => {}
             }
             if is_drained || self.round.is_full() {
@@ -229,21 +252,48 @@ impl Holder<'_> {
         }
     }
 
+    fn finish(self) -> Vec<FileReport> {
+        let mut files = self.reports.finish();
+        if let Some(rejects) = &self.writers.rejects {
+            rejects.note_limit(&mut files);
+        }
+        files
+    }
+
+    /// Defines the segments of the next portion, now that the records before it are counted.
+    fn define_segments(&self, portion: &Portion, files: &[FileTask]) -> Result<()> {
+        let Some(registry) = self.writers.target.sources() else { return Ok(()) };
+        let (job, records_before) = (attempt_of(self.lane.spec)?.slice.job, self.reports.records_before());
+        let mut segments = (self.lane.segments.first_of(portion)..).zip(files);
+        segments.try_for_each(|(number, task)| registry.insert(number, segment_of(job, task, records_before)))
+    }
+
+    /// The offsets of the next portion, whose reader did not count `lines` earlier lines.
+    fn offsets(&self, portion: &Portion, lines: u64) -> Offsets {
+        Offsets { files: portion.first_file(), lines, records: self.reports.records_before() }
+    }
+
     /// Accepts a portion's output if a sequential read would give the same. Otherwise reads the portion directly.
     async fn read(&mut self, portion: Portion, output: Option<TaskOutput>) -> Result<(), SliceFailure> {
         let exact = self.reports.exact_tasks(&portion);
+        self.define_segments(&portion, &exact)?;
+        let lines_before = exact.first().map_or(0, |task| task.lines_before);
+        let output = output.filter(|output| lines_before == 0 || !output.rejects_name_lines);
         let verified = output.and_then(|mut output| {
             output.end = self.reports.verified(&exact, std::mem::take(&mut output.end))?;
             Some(output).filter(|output| !self.reaches_error_limit(&output.end))
         });
         let end = match verified {
-            Some(output) => self.accept(exact, output).await?,
+            Some(mut output) => {
+                self.accept_rejects(&mut output, self.offsets(&portion, lines_before)).await?;
+                self.accept(&portion, exact, output).await?
+            }
             None if exact.is_empty() => TaskEnd::default(),
-            None => self.read_directly(exact).await?,
+            None => self.read_directly(&portion, exact).await?,
         };
         self.reports.add(&portion, end);
         if let Some(whole) = self.reports.take_back_empty(&portion) {
-            let end = self.read_directly(self.reports.exact_tasks(&whole)).await?;
+            let end = self.read_directly(&whole, self.reports.exact_tasks(&whole)).await?;
             self.reports.add(&whole, end);
         }
         self.lane.counters.files_done.store(self.reports.files_done() as u64, Ordering::Relaxed);
@@ -256,11 +306,31 @@ impl Holder<'_> {
         self.lane.source.on_error.is_some_and(is_reached)
     }
 
-    async fn accept(&mut self, files: Vec<FileTask>, mut output: TaskOutput) -> Result<TaskEnd> {
+    async fn accept_rejects(&mut self, output: &mut TaskOutput, offsets: Offsets) -> Result<()> {
+        let runner = self.lane.runner;
+        let mut messages = runner.read_spooled(std::mem::take(&mut output.rejects));
+        while let Some(message) = messages.try_next().await? {
+            let decode = move || {
+                RejectedRows::decode(message)
+                    .map_err(|e| Error::internal(format!("decoding rejected rows: {e}")))
+            };
+            let rejects = runner.resources.cpu.run_writing(decode).await?;
+            self.writers.at(offsets).reject(rejects.rows).await?;
+        }
+        Ok(())
+    }
+
+    async fn accept(
+        &mut self,
+        portion: &Portion,
+        files: Vec<FileTask>,
+        mut output: TaskOutput,
+    ) -> Result<TaskEnd> {
         let (counters, mut end) = (self.lane.counters, std::mem::take(&mut output.end));
         if let Some(rows) = end.retained.take() {
             let place = Place { worker: output.worker.take(), rows, _retention: output.retention.take() };
-            self.round.add(RetainedPortion { files, place: Mutex::new(place) });
+            let first_segment = self.lane.segments.first_of(portion);
+            self.round.add(RetainedPortion { files, first_segment, place: Mutex::new(place) });
         }
         self.append(output).await?;
         SliceCounters::add(&counters.bytes, end.bytes);
@@ -272,30 +342,38 @@ impl Holder<'_> {
     async fn append(&mut self, output: TaskOutput) -> Result<()> {
         let (runner, TaskOutput { files, rows, .. }) = (self.lane.runner, output);
         if !rows.is_empty() {
-            runner.write_streams(runner.read_spooled(rows).try_collect().await?, self.writer).await?;
+            let streams = runner.read_spooled(rows).try_collect().await?;
+            runner.write_streams(streams, &mut self.writers.target).await?;
         }
         for file in files {
-            self.writer.append(file).await?;
+            self.writers.target.append(file).await?;
         }
         Ok(())
     }
 
-    async fn copy(&mut self, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
+    async fn copy(&mut self, portion: &Portion, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
         let Lane { runner, target, table, spec, counters, .. } = self.lane;
         let source = self.lane.source(files, self.reports.errors());
-        runner.copy(&source, target, table, &spec.settings, self.writer, counters).boxed().await
+        let first_segment = self.lane.has_sources.then(|| self.lane.segments.first_of(portion));
+        let mut output = self.writers.at(self.offsets(portion, 0));
+        let mut sink = LoadSink::new(&mut output, &source, first_segment);
+        runner.copy(&source, target, table, &spec.settings, &mut sink, counters).boxed().await
     }
 
     /// Reads files straight into the writer.
-    async fn read_directly(&mut self, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
+    async fn read_directly(
+        &mut self,
+        portion: &Portion,
+        files: Vec<FileTask>,
+    ) -> Result<TaskEnd, SliceFailure> {
         let later_part =
             files.first().filter(|task| task.part > 0 && self.lane.format.kind.is_text()).cloned();
-        let mut failure = match self.copy(files).await {
+        let mut failure = match self.copy(portion, files).await {
             Ok(end) => return Ok(end),
             Err(failure) => failure,
         };
         if let Some(part) = later_part.filter(|_| failure.file.is_some()) {
-            failure = self.with_lines_of_file(part).await.unwrap_or(failure);
+            failure = self.with_lines_of_file(portion, part).await.unwrap_or(failure);
         }
         if let Some(file) = &mut failure.file {
             file.errors += self.reports.errors_of_file();
@@ -304,12 +382,13 @@ impl Holder<'_> {
     }
 
     /// Repeats a failed read with line numbers that count from the start of the file, although other slices have that start.
-    async fn with_lines_of_file(&mut self, part: FileTask) -> Option<SliceFailure> {
+    /// Only version 0.2 plans such slices.
+    async fn with_lines_of_file(&mut self, portion: &Portion, part: FileTask) -> Option<SliceFailure> {
         let Lane { runner, source, .. } = self.lane;
         let (store, format) = runner.source_of(source.scan.as_ref()?).ok()?;
         let before = FileTask { lines_before: 0, ..part_task(&part, &(0..part.range_start)) };
         let lines_before = count_lines(before, store, format, runner.resources.clone()).await.ok()?;
-        let mut failure = self.copy(vec![FileTask { lines_before, ..part }]).await.err()?;
+        let mut failure = self.copy(portion, vec![FileTask { lines_before, ..part }]).await.err()?;
         // The coordinator would add the lines of the parts that it knows.
         let file = failure.file.as_mut()?;
         if let line @ 1.. = std::mem::take(&mut file.first_error_line) {
@@ -345,8 +424,8 @@ impl Holder<'_> {
 
     /// Some buckets of the portion may be written already, so every row must go to the same bucket as before.
     async fn read_again(&self, portion: &RetainedPortion) -> Result<()> {
-        let output =
-            self.lane.runner.run_here(self.lane.read_task(portion.files.clone(), false, true)).await?;
+        let task = self.lane.read_task(portion.files.clone(), portion.first_segment, false, true);
+        let output = self.lane.runner.run_here(task).await?;
         let mut place = portion.place.lock();
         let rows =
             output.end.retained.filter(|rows| rows.checksum == place.rows.checksum).ok_or_else(|| {

@@ -19,6 +19,7 @@ mod readers;
 mod reports;
 mod retained;
 mod rounds;
+mod segments;
 mod service;
 mod shuffle;
 mod task;

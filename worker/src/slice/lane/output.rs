@@ -10,6 +10,7 @@ use arrow::ipc::reader::StreamDecoder;
 use arrow::ipc::writer::StreamWriter;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
+use prost::Message;
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::{LaneOutput, TaskEnd, WorkerPeer};
 use stevedore_types::{Error, Result};
@@ -23,6 +24,10 @@ pub(super) struct TaskOutput {
     pub(super) files: Vec<EncodedFile>,
     /// Arrow IPC streams.
     pub(super) rows: Vec<Spooled>,
+    /// Encoded `RejectedRows` messages.
+    pub(super) rejects: Vec<Spooled>,
+    /// Whether the message of a rejected row contains a line number, which cannot be corrected.
+    pub(super) rejects_name_lines: bool,
     pub(super) end: TaskEnd,
     /// The helper that ran the task; `None` for the holder.
     pub(super) worker: Option<WorkerPeer>,
@@ -50,6 +55,11 @@ impl TaskOutput {
                     output.files.push(EncodedFile::new(open.remove(&end.file).unwrap_or_default(), end));
                 }
                 Some(Output::Rows(rows)) => output.rows.push(spool.push(rows.stream).await?),
+                Some(Output::Rejects(rejects)) => {
+                    output.rejects_name_lines |=
+                        rejects.rows.iter().any(|row| row.message.contains("on line "));
+                    output.rejects.push(spool.push(rejects.encode_to_vec().into()).await?);
+                }
                 Some(Output::End(end)) if end.error.is_some() => return Ok(Self { end, ..Self::default() }),
                 Some(Output::End(end)) if open.is_empty() => return Ok(Self { end, ..output }),
                 Some(Output::End(_)) | None => break,

@@ -1,6 +1,7 @@
 //! Takes the rows of a portion and decides, from the first of them, how they reach the holder: encoded, retained for a merge,
 //! or as they are, if they are too few for a row group.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -8,7 +9,7 @@ use arrow::compute::concat_batches;
 use async_trait::async_trait;
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_proto::v1::lane_output::Output;
-use stevedore_proto::v1::{ArrowRows, LaneOutput, ReadPortion, Retention};
+use stevedore_proto::v1::{ArrowRows, LaneOutput, ReadPortion, RejectedRow, RejectedRows, Retention};
 use stevedore_types::Result;
 use tokio::sync::mpsc;
 
@@ -16,8 +17,9 @@ use super::output::to_stream;
 use super::retained::{Buckets, Retained};
 use super::shuffle::{are_in_few_partitions, distribute};
 use crate::slice::SliceRunner;
+use crate::slice::load_sink::LoadOutput;
 use crate::spool::Spool;
-use crate::write::{BatchSink, Splitter, TableWriter, WrittenFile, send_to_holder};
+use crate::write::{BatchSink, Splitter, TableWriter, send_to_holder};
 
 /// Rows are worth a row group once they reach either size.
 const GROUP_ROWS: usize = 16 << 10;
@@ -60,13 +62,15 @@ impl<'a> PortionSink<'a> {
         Ok(Self { runner, writer, splitter, out, read, route, spool, batches: Vec::new(), rows: 0, bytes: 0 })
     }
 
-    /// After [`BatchSink::finish`], makes the retained rows available, if there are any.
-    pub(super) fn retain(self) -> Option<(Retention, Retained)> {
-        let Route::Retain { buckets, checksum } = self.route else { return None };
+    /// Sends the remaining rows, and makes the retained ones available, if there are any.
+    pub(super) async fn finish(mut self) -> Result<Option<(Retention, Retained)>> {
+        self.flush().await?;
+        self.writer.finish().await?;
+        let Route::Retain { buckets, checksum } = self.route else { return Ok(None) };
         let bucket_bytes =
             buckets.iter().map(|pieces| pieces.iter().map(|piece| piece.bytes()).sum()).collect();
         let retained = self.runner.lanes.retained.insert(buckets);
-        Some((Retention { id: retained.id.clone(), bucket_bytes, checksum }, retained))
+        Ok(Some((Retention { id: retained.id.clone(), bucket_bytes, checksum }, retained)))
     }
 
     fn has_enough(&self) -> bool {
@@ -121,7 +125,7 @@ impl<'a> PortionSink<'a> {
 }
 
 #[async_trait]
-impl BatchSink for PortionSink<'_> {
+impl LoadOutput for PortionSink<'_> {
     async fn write(&mut self, batch: RecordBatch) -> Result<()> {
         if matches!(self.route, Route::Encode) || batch.num_rows() == 0 {
             return self.writer.write(batch).await;
@@ -136,17 +140,13 @@ impl BatchSink for PortionSink<'_> {
         self.writer.stored_layout()
     }
 
-    async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<()> {
+    async fn write_group(&mut self, group: EncodedRowGroup, sources: Vec<Range<i64>>) -> Result<()> {
         let batches = std::mem::take(&mut self.batches);
         self.encode(batches).await?;
-        self.writer.write_stored(group).await
+        self.writer.write_group(group, sources).await
     }
 
-    async fn finish(&mut self) -> Result<Vec<WrittenFile>> {
-        self.flush().await?;
-        self.writer.finish().await
+    async fn reject(&mut self, rows: Vec<RejectedRow>) -> Result<()> {
+        send_to_holder(self.out, Output::Rejects(RejectedRows { rows })).await
     }
-
-    /// Nothing was stored.
-    async fn abort(&mut self) {}
 }

@@ -38,6 +38,15 @@ pub(super) enum Portion {
     Part { file: usize, range: Range<u64> },
 }
 
+impl Portion {
+    pub(super) fn first_file(&self) -> usize {
+        match self {
+            Self::Files(files) => files.start,
+            Self::Part { file, .. } => *file,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Portions {
     files: Vec<LaneFile>,

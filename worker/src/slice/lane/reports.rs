@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use stevedore_decode::blocks::has_quoted_line_breaks;
 use stevedore_proto::v1::{FileOutcome, FileReport, FileTask, TaskEnd};
+use stevedore_types::checksum::Checksum;
 use stevedore_types::file_format::FileFormat;
 
 use super::portions::{Portion, range_of};
@@ -20,6 +21,11 @@ pub(super) struct Reports<'a> {
     open: FileReport,
     /// The offset after the last record of those parts.
     end: u64,
+    /// The records in those parts.
+    records: u64,
+    /// The checksum of the file up to `checksum_end`.
+    checksum: u64,
+    checksum_end: u64,
     /// Why the rest of that file cannot be read.
     read_error: String,
     errors: u64,
@@ -40,6 +46,9 @@ impl<'a> Reports<'a> {
             done: Vec::with_capacity(tasks.len()),
             open: FileReport::default(),
             end: 0,
+            records: 0,
+            checksum: 0,
+            checksum_end: 0,
             read_error: String::new(),
             errors: 0,
         }
@@ -57,6 +66,11 @@ impl<'a> Reports<'a> {
     /// The errors in the accepted parts of the current file.
     pub(super) fn errors_of_file(&self) -> u64 {
         self.open.errors
+    }
+
+    /// What to add to the record numbers of the next portion. Parts of binary files count from the file's start already.
+    pub(super) fn records_before(&self) -> u64 {
+        if self.is_text { self.records } else { 0 }
     }
 
     /// The tasks that read the next portion as a sequential read would. Empty if earlier parts have left nothing of it.
@@ -104,6 +118,11 @@ impl<'a> Reports<'a> {
         let (task, open) = (&self.tasks[*file], &mut self.open);
         if let (Some(part), Some(report)) = (end.part, end.files.into_iter().next()) {
             (self.end, self.read_error) = (part.end, part.read_error);
+            self.records += part.records;
+            if let Some(checksum) = report.checksum.filter(|_| part.start == self.checksum_end) {
+                self.checksum = Checksum::combine(self.checksum, checksum, part.end - part.start);
+                self.checksum_end = part.end;
+            }
             (open.rows, open.errors) = (open.rows + report.rows, open.errors + report.errors);
             open.lines += report.lines;
             if report.outcome() == FileOutcome::Loaded {
@@ -128,8 +147,10 @@ impl<'a> Reports<'a> {
         });
         if !read_error.is_empty() && report.rows > 0 {
             report.note = partial_load_note(&task.name, &read_error);
+            report.is_incomplete = true;
         }
-        self.end = 0;
+        report.checksum = (self.checksum_end == task.size).then_some(self.checksum);
+        (self.end, self.records, self.checksum, self.checksum_end) = (0, 0, 0, 0);
         self.done.push(report);
     }
 
@@ -142,9 +163,14 @@ impl<'a> Reports<'a> {
     }
 
     pub(super) fn finish(mut self) -> Vec<FileReport> {
-        // The coordinator adds the lines of earlier parts to an error's line, but row numbers already count from the file's start.
-        let parts = self.done.iter_mut().zip(self.tasks).filter(|(_, task)| task.parts > 1 && !self.is_text);
-        parts.for_each(|(report, _)| report.lines = 0);
+        for (report, _) in self.done.iter_mut().zip(self.tasks).filter(|(_, task)| task.parts > 1) {
+            report.checksum = None;
+            // The coordinator adds the lines of earlier parts to an error's line, but row numbers already count from the file's
+            // start.
+            if !self.is_text {
+                report.lines = 0;
+            }
+        }
         self.done
     }
 }

@@ -18,6 +18,7 @@ const MIN_MERGE_BYTES: u64 = 16 << 20;
 pub(super) struct RetainedPortion {
     /// Reading these returns the same rows again.
     pub(super) files: Vec<FileTask>,
+    pub(super) first_segment: u32,
     pub(super) place: Mutex<Place>,
 }
 
@@ -121,7 +122,7 @@ mod tests {
             let rows =
                 Retention { id: id.to_string(), bucket_bytes: vec![1, 0, MIN_MERGE_BYTES], checksum: 0 };
             let place = Mutex::new(Place { worker: None, rows, _retention: None });
-            round.add(RetainedPortion { files: Vec::new(), place });
+            round.add(RetainedPortion { files: Vec::new(), first_segment: id, place });
         }
         let shown = |(merge, _): (Merge, u64)| {
             format!("{}:{}", merge.bucket, merge.request(None).sources[0].ids.concat())

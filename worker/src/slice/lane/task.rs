@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use stevedore_iceberg::row_source;
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::lane_task::Work;
 use stevedore_proto::v1::slice_spec::Source;
@@ -21,7 +22,8 @@ use super::output::{TaskOutput, from_streams};
 use super::portion_sink::PortionSink;
 use super::retained::Retained;
 use crate::read::guess_start;
-use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_key, missing, parse_target};
+use crate::slice::load_sink::LoadSink;
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing, parse_target};
 use crate::spool::{Spool, Spooled};
 use crate::write::{BatchSink, TableLayout, TableWriter, send_to_holder};
 
@@ -48,10 +50,11 @@ impl SliceRunner {
         out: &mpsc::Sender<LaneOutput>,
     ) -> Result<Option<Retained>> {
         let spec = task.slice.ok_or_else(|| missing("its spec"))?;
-        let writer = self.sending_writer(&spec, out)?;
+        let writer = self.sending_writer(&spec, task.has_sources, out)?;
         let ended = match task.work.ok_or_else(|| missing("its work"))? {
             Work::Read(read) => {
-                self.read_portion(spec, read, PortionSink::new(self, writer, out, read)?).await
+                self.read_portion(spec, read, task.has_sources, PortionSink::new(self, writer, out, read)?)
+                    .await
             }
             Work::Merge(merge) => {
                 self.merge(&spec, merge, writer).await.map(|end| (end, None)).map_err(Into::into)
@@ -78,15 +81,21 @@ impl SliceRunner {
         Ok(TaskOutput { retention: retained.map(|retained| Box::new(retained) as _), ..output })
     }
 
-    fn sending_writer(&self, spec: &SliceSpec, out: &mpsc::Sender<LaneOutput>) -> Result<TableWriter> {
-        let attempt = attempt_key(spec.slice.as_ref().ok_or_else(|| missing("its number"))?)?;
+    fn sending_writer(
+        &self,
+        spec: &SliceSpec,
+        has_sources: bool,
+        out: &mpsc::Sender<LaneOutput>,
+    ) -> Result<TableWriter> {
+        let attempt = attempt_of(spec)?;
         let known = self.lanes.layouts.lock().iter().find(|(of, _)| *of == attempt).cloned();
         let layout = match known {
             Some((_, layout)) => layout,
             None => {
                 let table = parse_target(spec.target.as_ref().ok_or_else(|| missing("the target table"))?)?;
+                let schema = if has_sources { row_source::with_source(&table.schema)? } else { table.schema };
                 let layout =
-                    TableLayout::new(table.schema, table.spec, spec.compatible_encodings, spec.recompress)?;
+                    TableLayout::new(schema, table.spec, spec.compatible_encodings, spec.recompress)?;
                 let (layout, mut layouts) = (Arc::new(layout), self.lanes.layouts.lock());
                 layouts.push_front((attempt, layout.clone()));
                 layouts.truncate(LAYOUTS_KEPT);
@@ -106,7 +115,8 @@ impl SliceRunner {
         &self,
         spec: SliceSpec,
         read: ReadPortion,
-        mut sink: PortionSink<'_>,
+        has_sources: bool,
+        mut output: PortionSink<'_>,
     ) -> Result<(TaskEnd, Option<Retained>), SliceFailure> {
         let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let Some(Source::Copy(mut source)) = spec.source else { return Err(missing("its files").into()) };
@@ -116,9 +126,9 @@ impl SliceRunner {
             part.range_start = guess_start(part, &store, format, &self.resources).await?;
         }
         let (table, counters) = (parse_target(target)?.table, SliceCounters::default());
+        let mut sink = LoadSink::new(&mut output, &source, has_sources.then_some(read.first_segment));
         let end = self.copy(&source, target, &table, &spec.settings, &mut sink, &counters).await?;
-        sink.finish().await?;
-        let (retained, guard) = sink.retain().unzip();
+        let (retained, guard) = output.finish().await?.unzip();
         Ok((TaskEnd { bytes: counters.bytes.load(Ordering::Relaxed), retained, ..end }, guard))
     }
 

@@ -4,8 +4,10 @@ use stevedore_storage::Store;
 
 use super::super::copy::Input;
 use super::super::errors::{FileState, SkipRule};
+use super::super::load_sink::LoadSink;
 use super::super::whole_files::load_again;
 use super::*;
+use crate::storage_access::storage_spec;
 use crate::transform::{HivePartitions, Transform, TransformRequest};
 
 const MANY: usize = 30_000;
@@ -285,12 +287,14 @@ async fn a_file_that_is_judged_otherwise_when_it_is_loaded_ends_the_attempt_for_
     };
     let transform = Transform::compile(&fixture.runner.engine, request).await.unwrap();
     let input = input(&fixture, &spec, transform);
-    let mut sink = fixture.runner.sink(&spec, target, &parsed).unwrap();
+    let mut writers = fixture.runner.writers(&spec, target, &parsed).unwrap();
+    let mut output = writers.at(Default::default());
+    let mut sink = LoadSink::new(&mut output, &CopySource::default(), None);
     let counters = SliceCounters::default();
     let rules = [SkipRule::Errors(1), SkipRule::Percent(50)];
     for rule in rules {
         let mut again = async |index: usize| {
-            load_again(&input, index, rule, FileState::new(&files[index]), &mut sink, &counters).await
+            load_again(&input, index, rule, &FileState::new(&files[index]), &mut sink, &counters).await
         };
         let report = again(0).await.unwrap().report();
         assert_eq!((report.outcome(), report.rows), (FileOutcome::Loaded, 1));
@@ -304,5 +308,6 @@ async fn a_file_that_is_judged_otherwise_when_it_is_loaded_ends_the_attempt_for_
         let gone = again(2).await.unwrap_err();
         assert!(!gone.permanent && gone.error.to_string().contains("gone.csv"), "{}", gone.error);
     }
-    sink.abort().await;
+    drop(output);
+    writers.abort().await;
 }
