@@ -226,7 +226,7 @@ def test_parquet_columns_go_their_own_ways_into_a_row_group(server, connection, 
     chunks = [group.column(n) for n in range(group.num_columns)]
     copied = {chunk.path_in_schema.split(".")[0] for chunk in chunks if chunk.compression == "SNAPPY"}
     encoded = {chunk.path_in_schema.split(".")[0] for chunk in chunks if chunk.compression == "ZSTD"}
-    assert encoded == {"at", "text", "doc", "origin"}
+    assert encoded == {"at", "text", "doc", "origin", "_row_source"}
     assert copied == {"id", "kind", "small", "ratio", "tags", "place"}
 
     seen = table.scan().to_arrow().sort_by("id")
