@@ -4,13 +4,16 @@ import contextlib
 import os
 import shutil
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Any, TypeVar
 
 import adbc_driver_flightsql.dbapi
 import adbc_driver_manager
+import pytest
 
 from stevedore_server import CLIENT_OPTIONS, binary, free_port, run
 
@@ -29,6 +32,24 @@ def wait_for(find: Callable[[], T | None]) -> T:
         assert time.monotonic() < deadline, "timed out"
         time.sleep(0.1)
     return found
+
+
+def fails(message: str | None = None) -> contextlib.AbstractContextManager[Any]:
+    return pytest.raises(adbc_driver_manager.Error, match=message)
+
+
+def in_background(function: Callable[..., T], *arguments: object) -> Callable[[], T]:
+    """Returns a function that waits for the result."""
+    future: Future[T] = Future()
+
+    def call() -> None:
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=call, daemon=True).start()
+    return lambda: future.result(TIMEOUT_SECONDS)
 
 
 class Process:
@@ -52,13 +73,17 @@ class Process:
 
 class Coordinator(Process):
     def __init__(self, folder: Path, cluster_port: int, options: list[str]) -> None:
-        port = free_port()
+        port, self.http_port = free_port(), free_port()
         self.address = f"grpc://127.0.0.1:{port}"
         listen = [f"--listen=127.0.0.1:{port}", f"--cluster-listen=127.0.0.1:{cluster_port}"]
+        listen.append(f"--http=127.0.0.1:{self.http_port}")
         super().__init__(folder, ["coordinator", f"--name={folder.name}", *listen, *options])
 
+    def connect(self) -> adbc_driver_flightsql.dbapi.Connection:
+        return adbc_driver_flightsql.dbapi.connect(self.address, db_kwargs=CLIENT_OPTIONS, autocommit=True)
+
     def sql(self, text: str) -> list[dict[str, Any]]:
-        with adbc_driver_flightsql.dbapi.connect(self.address, db_kwargs=CLIENT_OPTIONS, autocommit=True) as connection:
+        with self.connect() as connection:
             rows: list[dict[str, Any]] = run(connection, text)
             return rows
 
@@ -142,6 +167,15 @@ class Cluster:
 
     def wait_until_ready(self) -> None:
         wait_for(lambda: all(coordinator.voters() == len(self.coordinators) for coordinator in self.coordinators))
+
+    def restore(self) -> None:
+        """Restarts a cluster whose only coordinator was killed, from the newest backup."""
+        [coordinator] = self.coordinators
+        coordinator.restore()
+        self.worker.kill()
+        coordinator.start()
+        self.worker.start()
+        self.wait_until_ready()
 
     def leader(self) -> Coordinator:
         def only_leader() -> Coordinator | None:

@@ -706,6 +706,10 @@ def test_an_unsupported_table_is_rejected_by_name(lake, java, version, kind, nam
         ("MERGE INTO {t} a USING (SELECT 1 AS id) b ON a.id = b.id WHEN MATCHED THEN DELETE", "MERGE"),
         ("INSERT OVERWRITE {t} VALUES (2)", "OVERWRITE"),
         ("TRUNCATE TABLE {t}", "TRUNCATE"),
+        ("REVERT FILE 'a.csv' IN {t}", "REVERT"),
+        ("REVERT FILE 'a.csv' IN {t} DRY RUN", "REVERT"),
+        ("COPY INTO {t} FROM @landing ON_CHANGE = REPLACE", "ON_CHANGE = REPLACE"),
+        ("COPY INTO {t} FROM @landing ON_ERROR = CONTINUE REJECTS = r", "REJECTS"),
         ("OPTIMIZE TABLE {t}", "OPTIMIZE"),
         ("ALTER TABLE {t} SET OPTIONS (AUTO_OPTIMIZE = TRUE)", "AUTO_OPTIMIZE"),
         ("CREATE TABLE {db}.n (id INT) DATA_RETENTION_PERIOD_IN_HOURS = 1", "DATA_RETENTION"),
@@ -743,6 +747,30 @@ def test_transactions_and_bulk_ingestion_are_rejected(lake):
         with lake.connection.cursor() as cursor, pytest.raises(adbc_driver_manager.NotSupportedError, match="ingest"):
             cursor.adbc_ingest("t", pa.table({"id": [1]}), mode="create_append", **target)
     assert ids(table) == [] and lake.copy() == ["a.csv"]
+
+
+def test_rows_have_sources_and_can_be_verified(lake):
+    def verify():
+        rows = lake.sql(f"VERIFY {lake.t} FROM {lake.stage}")
+        return [(row["status"], row["rows_loaded"], row["rows_in_table"]) for row in rows]
+
+    table = lake.create()
+    lake.put("a.csv", 1, "bad", 2)
+    assert verify() == [("not_loaded", 0, 0)]
+    lake.copy("ON_ERROR = CONTINUE")
+    table.refresh().append(pa.table({"id": [0]}))
+    name = f"{lake.files.name}/a.csv"
+    sources = lake.sql(f"SELECT source$file, source$row, * FROM {lake.t} ORDER BY id")
+    assert [tuple(row.values()) for row in sources] == [(None, None, 0), (name, 1, 1), (name, 3, 2)]
+    assert scan(table) == [{"id": 0}, {"id": 1}, {"id": 2}]
+    assert verify() == [("ok", 2, 2)]
+
+    lake.put("a.csv", 3)
+    assert verify() == [("changed", 2, 2)]
+    assert lake.copy("ON_CHANGE = APPEND") == ["a.csv"]
+    assert verify() == [("ok", 3, 3)]
+    table.refresh().delete("id < 3")
+    assert verify() == [("rows_differ", 3, 1)]
 
 
 def test_the_ledger_belongs_to_the_uuid(lake):

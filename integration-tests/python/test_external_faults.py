@@ -10,7 +10,6 @@ import gc
 import itertools
 import re
 import signal
-import threading
 from concurrent.futures import Future
 from pathlib import Path
 
@@ -22,7 +21,7 @@ from pyiceberg.transforms import BucketTransform
 from pyiceberg.types import LongType
 
 from catalog_proxy import DISCONNECT, CatalogProxy, Response, error_response, json_response
-from coordinator_cluster import TIMEOUT_SECONDS, Cluster, wait_for
+from coordinator_cluster import TIMEOUT_SECONDS, Cluster, fails, in_background, wait_for
 from java_catalog import JavaCatalog
 
 ROWS_PER_FILE = 3
@@ -52,24 +51,6 @@ def is_commit(request):
 
 def is_load(request):
     return request.is_load
-
-
-def fails(message=None):
-    return pytest.raises(adbc_driver_manager.Error, match=message)
-
-
-def in_background(function, *arguments):
-    """Returns a function that waits for the result."""
-    future = Future()
-
-    def call():
-        try:
-            future.set_result(function(*arguments))
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=call, daemon=True).start()
-    return lambda: future.result(TIMEOUT_SECONDS)
 
 
 def local_path(location):
@@ -1165,15 +1146,6 @@ class TestRestore:
             wait_for((cluster.warehouse / "_stevedore/checkpoints").exists)
             yield cluster
 
-    @staticmethod
-    def restore(cluster):
-        [coordinator] = cluster.coordinators
-        coordinator.restore()
-        cluster.worker.kill()
-        coordinator.start()
-        cluster.worker.start()
-        cluster.wait_until_ready()
-
     def test_the_ledger_includes_loads_after_the_backup(self, cluster, new_target):
         leader = cluster.leader()
         before, both, after, fenced, cleared = targets = [new_target(leader) for _ in range(5)]
@@ -1191,7 +1163,7 @@ class TestRestore:
             target.preload()
         both.compact_and_expire()
         leader.kill()
-        self.restore(cluster)
+        cluster.restore()
         for target in targets:
             target.check(missing=[load.file] if target is fenced else [])
 
@@ -1210,7 +1182,7 @@ class TestRestore:
         for target in (first_load, applied, resolved):
             assert attempts[target].deliver().status == 200
         leader.kill()
-        self.restore(cluster)
+        cluster.restore()
         gc.collect()
 
         resolved.sql(f"RESOLVE TABLE {resolved.full_name}")

@@ -289,13 +289,17 @@ async fn workers_first_and_the_leader_last() {
     end(&cluster, work).await;
 }
 
+async fn small_released_cluster() -> Cluster {
+    let config =
+        ClusterConfig { binary: Some(released()), coordinators: 1, workers: 1, ..ClusterConfig::default() };
+    Cluster::start(config).await
+}
+
 /// The release records a file under its URL with the signature, which this version keeps out of the ledger.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn a_signed_url_is_not_loaded_again() {
-    let config =
-        ClusterConfig { binary: Some(released()), coordinators: 1, workers: 1, ..ClusterConfig::default() };
-    let mut cluster = Cluster::start(config).await;
+    let mut cluster = small_released_cluster().await;
     files::write(&cluster.files().join("a.csv"), "1\n");
     let web = WebServer::start(cluster.files().to_owned()).await;
     let url = format!("'{}/a.csv?sig=hush'", web.url());
@@ -314,4 +318,49 @@ async fn a_signed_url_is_not_loaded_again() {
         assert_eq!(run(&client, &format!("SELECT count(*) FROM {table}")).await, [["1"]]);
     }
     assert!(!format!("{:?}", run(&client, "SHOW STAGES").await).contains("hush"));
+}
+
+/// Rows without a source must not be taken for deleted rows, or a correction would be added to them.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
+async fn rows_that_the_release_wrote_have_unknown_sources() {
+    const TABLES: [&str; 3] = ["old_cluster", "old_worker", "old_rewrite"];
+    let mut cluster = small_released_cluster().await;
+    let (file, client) = (cluster.files().join("a.csv"), cluster.client(0).await);
+    files::write(&file, "1\n2\n");
+    let url = format!("fs://{}/", cluster.files().display());
+    run(&client, &format!("CREATE STAGE s URL = '{url}' FILE_FORMAT = (TYPE = CSV)")).await;
+    for table in TABLES {
+        run(&client, &format!("CREATE TABLE {table} (a INT)")).await;
+    }
+    run(&client, "COPY INTO old_cluster FROM @s").await;
+    cluster.change_coordinator(0, None).await;
+    cluster.raised().await;
+    let client = cluster.client(0).await;
+    run(&client, "COPY INTO old_worker FROM @s").await;
+    cluster.change_worker(0, None).await;
+    run(&client, "COPY INTO old_rewrite FROM @s").await;
+    cluster.change_worker(0, Some(&released())).await;
+    cluster.ready().await;
+    run(&client, "UPDATE old_rewrite SET a = 0 WHERE a = 1").await;
+    cluster.change_worker(0, None).await;
+    cluster.ready().await;
+
+    files::write(&file, "3\n");
+    for table in TABLES {
+        let sources = format!("SELECT count(*), count(source$file) FROM {table}");
+        let replace = format!("COPY INTO {table} FROM @s ON_CHANGE = REPLACE");
+        let revert = format!("REVERT FILE 'a.csv' IN {table}");
+        for sql in [&replace, &revert] {
+            let error = client.query(sql).await.expect_err(sql).to_string();
+            assert!(error.contains("2 rows of 'a.csv': the source is unknown"), "{sql}: {error}");
+        }
+        assert_eq!(run(&client, &sources).await, [["2", "0"]], "{table}");
+        let verified = run(&client, &format!("VERIFY {table} FROM @s")).await;
+        assert_eq!(verified, [["a.csv", "changed", "2", "0", "NULL"]], "{table}");
+
+        run(&client, &format!("DELETE FROM {table} WHERE source$file IS NULL")).await;
+        run(&client, &replace).await;
+        assert_eq!(run(&client, &sources).await, [["1", "1"]], "{table}");
+    }
 }
