@@ -31,7 +31,7 @@ use crate::cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use crate::config::Scheduling;
 use crate::jobs::progress::ProgressBoard;
 use crate::jobs::scheduler::job_driver::Driver;
-use crate::jobs::scheduler::removal::incomplete_replacement;
+use crate::jobs::scheduler::removal;
 use crate::security::flight_tokens::FlightTokens;
 
 /// The maximum number of messages queued for a worker.
@@ -251,10 +251,16 @@ impl WorkerSessions {
         send(&outbox, coordinator_message::Message::ReportAnswer(answer)).await;
     }
 
-    async fn stage(&self, chunk: v1::ReportChunk) -> Result<()> {
+    async fn stage(&self, mut chunk: v1::ReportChunk) -> Result<()> {
         let attempt = attempt_of(
             chunk.slice.as_ref().ok_or_else(|| Error::invalid("a report does not specify a slice"))?,
         )?;
+        let job = attempt.slice.job;
+        if let Some(error) = removal::check_reports(&self.replica, job, &mut chunk.files).await? {
+            let refusal = Error::conflict(error.message());
+            self.replica.propose(Command::FailSlice { attempt, error, permanent: true, file: None }).await?;
+            return Err(refusal);
+        }
         let files = chunk.files.iter().map(file_report).collect::<Result<_>>()?;
         chunk.data_files.iter().try_for_each(|file| check_data_file(file))?;
         let totals = chunk.totals.as_ref().map(|totals| SliceTotals {
@@ -268,15 +274,6 @@ impl WorkerSessions {
             rows_deleted: totals.rows_deleted,
             removed_files: totals.removed_files,
         });
-        let job = attempt.slice.job;
-        let incomplete =
-            chunk.files.iter().filter(|file| file.is_incomplete).map(|file| FileIndex(file.file)).collect();
-        if let Some(error) = incomplete_replacement(&self.replica, job, incomplete).await? {
-            self.replica
-                .propose(Command::FailSlice { attempt, error: error.clone(), permanent: true, file: None })
-                .await?;
-            return Err(Error::conflict(error.message()));
-        }
         let command = Command::StageReport {
             attempt,
             sequence: chunk.sequence,

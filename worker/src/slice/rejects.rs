@@ -116,11 +116,13 @@ impl RejectsWriter {
     /// Adds a note to the first file that has more rejected rows than were kept.
     pub(super) fn note_limit(&self, files: &mut [FileReport]) {
         let limit = self.quota.limit;
-        if let Some(FileReport { note, .. }) = files.iter_mut().find(|file| file.errors > limit) {
+        let mut cut = files.iter_mut().zip(&self.format.files).filter(|(report, _)| report.errors > limit);
+        if let Some((FileReport { note, .. }, Segment { name, .. })) = cut.next() {
+            let others = if cut.next().is_some() { " and other files" } else { "" };
             // It comes first, because long notes are truncated.
             let separator = if note.is_empty() { "" } else { "; " };
             *note = format!(
-                "some rejected rows were not kept: REJECTS_LIMIT is {limit} for each file{separator}{note}"
+                "some rejected rows were not kept: REJECTS_LIMIT is {limit} for each file, too few for '{name}'{others}{separator}{note}"
             );
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! In formats with an embedded schema it stands for the file's columns in order, and the planner expands it. Text files declare
 //! no columns, so there it stands for the fields that a COPY without a SELECT would load into those target columns.
+//! Beside other expressions, it also matches by name if those target columns include all columns of the file.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use stevedore_types::{Error, Result};
 use super::TransformRequest;
 use crate::query::planning::names::mentioned;
 
-/// Returns the number of target columns that the `*` supplies, if there is one. For text formats, replaces it with their fields.
+/// Returns the number of target columns that the `*` supplies, if there is one. Replaces it unless the planner is to.
 ///
 /// # Errors
 /// Invalid input if the other expressions leave no column.
@@ -35,14 +36,19 @@ pub(super) fn expand(
         )
         .hint("the target needs a column for each field of the files and for each expression"));
     }
-    if request.format.kind.is_text() {
+    let is_same = |name: &str, column: &Column| {
+        name == column.name || (!request.case_sensitive && name.to_lowercase() == column.name.to_lowercase())
+    };
+    let is_target =
+        |(name, _): &(String, _)| targets.iter().skip(start).take(width).any(|column| is_same(name, column));
+    if request.format.kind.is_text()
+        || (select.projection.len() > 1 && request.source_columns.iter().all(is_target))
+    {
         let field = |(number, column): (usize, &&Column)| {
             // A JSON field is decoded under only one spelling of its name.
-            let is_same =
-                |name: &&String| !request.case_sensitive && name.to_lowercase() == column.name.to_lowercase();
             let name = match request.format.is_positional() {
                 true => format!("${number}"),
-                false => mentioned.iter().find(is_same).unwrap_or(&column.name).clone(),
+                false => mentioned.iter().find(|name| is_same(name, column)).unwrap_or(&column.name).clone(),
             };
             let alias = Ident::with_quote('"', format!("__star_{number}"));
             SelectItem::ExprWithAlias { expr: Expr::Identifier(Ident::with_quote('"', name)), alias }

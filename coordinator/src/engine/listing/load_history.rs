@@ -63,7 +63,7 @@ fn file_details(file: HistoryFile) -> FileDetails {
                 (SkipReason::Reverted, _) => "not loaded: this version was reverted".to_owned(),
                 (SkipReason::Empty, _) => "not loaded: it is empty".to_owned(),
                 (SkipReason::OverMaxFiles, _) => "not loaded: MAX_FILES was reached".to_owned(),
-                (SkipReason::Rejected, _) => "not loaded: an earlier COPY rejected every row".to_owned(),
+                (SkipReason::Rejected, _) => "not loaded: an earlier COPY rejected it".to_owned(),
             }),
             first_error_line: None,
         },

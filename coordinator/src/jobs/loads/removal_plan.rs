@@ -12,12 +12,12 @@ use stevedore_state::view::ReadView;
 use stevedore_storage::FileTally;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use super::row_counts::RowCounter;
 use super::selection::{Selected, Selection};
+use super::versions::display_name;
 use crate::cluster::supervisor::blocking;
 use crate::context::Context;
 use crate::tables::committer::check_rewritable;
@@ -137,9 +137,7 @@ impl RemovalPlan {
         let names: BTreeSet<&str> =
             self.loads.iter().filter(|load| count(load) > 0).map(|load| &*load.name).collect();
         let mut files = FileTally::default();
-        names
-            .into_iter()
-            .for_each(|name| files.add(split_upload_path(name).map_or(name, |(_, local)| local)));
+        names.into_iter().for_each(|name| files.add(display_name(name)));
         let noun = if rows == 1 { "row" } else { "rows" };
         (rows > 0).then(|| format!("{rows} {noun} of {}", files.examples(str::to_owned)))
     }

@@ -33,7 +33,7 @@ pub(crate) struct Selection<'a> {
 enum Match {
     /// The name in the load history.
     Exact,
-    /// The local name of an upload, or the end of a path whose name is no longer known.
+    /// The local name of an upload, a name with more of its directories, or the end of a path whose name is no longer known.
     Inferred,
 }
 
@@ -142,7 +142,7 @@ impl<'a> Selection<'a> {
                     "table '{}' has not loaded a file named '{name}'",
                     self.table.name
                 ))
-                .hint("use the name that source$file or copy_history shows, or '@stage/path'"));
+                .hint("use the name that source$file or copy_history shows, '@stage/path', or the absolute path of a local file"));
             }
             selected.extend(loads.into_iter().map(|load| (load.by.id(), (name.clone(), load))));
         }
@@ -219,6 +219,7 @@ fn matching(name: &str, path: &str, known: Option<&str>) -> Option<Match> {
         |path: &str| path.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with('/'));
     let is_inferred = match known {
         Some(known) if known == name => return Some(Match::Exact),
+        Some(known) if name.ends_with(known) => ends_with_name(path),
         Some(_) => split_upload_path(path).is_some_and(|(_, local)| local == name),
         None => spellings(path).any(ends_with_name),
     };
@@ -232,12 +233,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_matches_the_end_of_a_path_only_if_the_real_name_is_unknown() {
+    fn a_name_matches_the_end_of_a_path_unless_the_real_name_is_longer() {
         assert_eq!(matching("day/a.csv", "in/day/a.csv", Some("day/a.csv")), Some(Match::Exact));
         assert_eq!(matching("a.csv", "in/day/a.csv", Some("day/a.csv")), None);
         assert_eq!(matching("a.csv", "in/day/a.csv", None), Some(Match::Inferred));
         assert_eq!(matching("a.csv", "in/a.csv?version=2", None), Some(Match::Inferred));
         assert_eq!(matching("a.csv", "in/data.csv", None), None);
+        assert_eq!(matching("day/a.csv", "in/day/a.csv", Some("a.csv")), Some(Match::Inferred));
+        assert_eq!(matching("night/a.csv", "in/day/a.csv", Some("a.csv")), None);
     }
 
     #[test]

@@ -18,6 +18,11 @@ pub(crate) fn local_store() -> Result<StoreIdentity> {
     Ok(Location::parse("fs:///")?.identity(&Default::default()))
 }
 
+/// A file's name in messages: for an upload, that of the local file.
+pub(crate) fn display_name(name: &str) -> &str {
+    split_upload_path(name).map_or(name, |(_, local)| local)
+}
+
 pub(crate) struct FileVersions<'a> {
     view: &'a dyn ReadView,
     in_place: StoreLedger,

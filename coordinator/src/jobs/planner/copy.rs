@@ -279,7 +279,9 @@ async fn claim(
     let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
     let of_links = (duplicates > 0 && linked.has_links(&*replica.local())?).then(|| {
         let files = if duplicates == 1 { "1 path".to_owned() } else { format!("{duplicates} paths") };
-        format!("{files} skipped because a symbolic link and its target are one file (FORCE = TRUE loads each path)")
+        let hint =
+            if options.on_change == Some(OnChange::Replace) { "" } else { " (FORCE = TRUE loads each path)" };
+        format!("{files} skipped because a symbolic link and its target are one file{hint}")
     });
     Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(source.notes(&listing)).collect())
 }

@@ -13,7 +13,7 @@ use stevedore_state::ledger::{
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
-use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::aliases::{is_same_store, kinds_like};
 use stevedore_types::location::signatures;
 use stevedore_types::schema::TableSchema;
@@ -26,6 +26,10 @@ use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
 use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
+
+/// The note for files whose new version has no records under ON_CHANGE = REPLACE.
+pub(crate) const NOW_EMPTY: &str =
+    "not replaced because the new version is empty (REVERT FILE removes the old rows)";
 
 /// A digest of everything, other than a file's content, that determines whether its rows are rejected.
 ///
@@ -100,6 +104,7 @@ pub(crate) struct Screening<'a> {
     changed: FileTally,
     rejected: FileTally,
     reverted: FileTally,
+    emptied: FileTally,
     /// New URLs whose file was loaded with a different query string.
     signed_again: FileTally,
 }
@@ -169,6 +174,7 @@ impl<'a> Screening<'a> {
             changed: FileTally::default(),
             rejected: FileTally::default(),
             reverted: FileTally::default(),
+            emptied: FileTally::default(),
             signed_again: FileTally::default(),
         })
     }
@@ -215,6 +221,12 @@ impl<'a> Screening<'a> {
             ClaimOutcome::Empty => Some(SkipReason::Empty),
             ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
         };
+        if outcome == ClaimOutcome::Empty
+            && status == VersionStatus::Changed
+            && self.options.on_change == Some(OnChange::Replace)
+        {
+            self.emptied.add(&file.path);
+        }
         let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
         if was_loaded && entry.loaded_by.is_some_and(|loaded| loaded.errors > 0) {
             self.partial.add(&file.path);
@@ -340,6 +352,12 @@ impl<'a> Screening<'a> {
         };
         let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
                         table changes)";
+        let rejected = match self.options.rejects {
+            Some(_) => {
+                "skipped after failing in an earlier COPY (see the rejects table; retried when the file, options or table change)"
+            }
+            None => rejected,
+        };
         let signed_again =
             "counted as new, although loaded before with another signature or query in the URL";
         let others = [
@@ -348,6 +366,7 @@ impl<'a> Screening<'a> {
             (&self.changed, SKIPPED_CHANGED),
             (&self.rejected, rejected),
             (&self.reverted, SKIPPED_REVERTED),
+            (&self.emptied, NOW_EMPTY),
         ];
         let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
         self.namesakes.iter().filter_map(of_namesake).chain(others).collect()

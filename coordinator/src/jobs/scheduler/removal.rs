@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use stevedore_proto::v1;
 use stevedore_sql::ast::OnUpdated;
 use stevedore_state::command::{CHUNK_BYTES, Command};
-use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep, RemovedLoad};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep};
 use stevedore_state::ledger::{FileLoad, Removal};
 use stevedore_state::result::CommandResult;
+use stevedore_storage::FileTally;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
@@ -21,14 +23,16 @@ use crate::cluster::supervisor::blocking;
 use crate::context::Context;
 use crate::jobs::loads::removal_plan::{RemovalPlan, Targets};
 use crate::jobs::loads::selection::Selection;
+use crate::jobs::loads::versions::display_name;
 use crate::jobs::planner::plan::{JobPlan, RevertPlan};
+use crate::jobs::planner::screening::NOW_EMPTY;
 use crate::jobs::planner::spec::{columns_changed, written_table};
 use crate::tables::locks;
 
 /// A conflict at the commit takes two rounds: one that discards the slices, and one that plans them again.
 const MAX_ROUNDS: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The size of a [`RemovedLoad`] in a command, without its name.
+/// The size of a removed load in a command, without its name.
 const LOAD_BYTES: usize = 200;
 
 /// For a job whose slices are accepted. Returns whether it can commit now; otherwise it has more slices, or must be called again.
@@ -106,7 +110,7 @@ async fn select(
 
 async fn run(context: &Context, job: JobId, round: u32, plan: RemovalPlan) -> Result<()> {
     let RemovalPlan { loads, tables, notes } = plan;
-    let longest = loads.iter().map(|load: &RemovedLoad| load.name.len()).max().unwrap_or_default();
+    let longest = loads.iter().map(|load| load.name.len()).max().unwrap_or_default();
     for chunk in loads.chunks((CHUNK_BYTES / (LOAD_BYTES + 2 * longest)).max(1)) {
         propose(context, job, round, RemovalStep::Add(chunk.to_vec())).await?;
     }
@@ -132,28 +136,52 @@ pub(super) async fn restart(context: &Context, job: JobId, conflict: &Error) -> 
     propose(context, job, current.round + 1, RemovalStep::Begin(current.removal)).await
 }
 
-/// Returns why a job must fail, if one of these files, which it could not read to the end, would replace an earlier version.
-pub(crate) async fn incomplete_replacement(
+/// Checks the reports of new versions that cannot replace an earlier one. Adds a note for empty files. Returns why the job must
+/// fail if a file could not be read to its end, because its first rows are already in the data files.
+pub(crate) async fn check_reports(
     replica: &Replica,
     job: JobId,
-    files: Vec<FileIndex>,
+    reports: &mut [v1::FileReport],
 ) -> Result<Option<Error>> {
+    let is_empty = |report: &v1::FileReport| report.outcome() == v1::FileOutcome::Empty;
+    let indexes = |is_wanted: fn(&v1::FileReport) -> bool| {
+        reports.iter().filter(|report| is_wanted(report)).map(|report| FileIndex(report.file)).collect()
+    };
+    let incomplete = with_rows_to_replace(replica, job, indexes(|report| report.is_incomplete)).await?;
+    let empty = with_rows_to_replace(replica, job, indexes(is_empty)).await?;
+    if let Some(note) = empty.note(NOW_EMPTY, str::to_owned)
+        && let Some(report) = reports.iter_mut().find(|report| is_empty(report))
+    {
+        report.note = note;
+    }
+    Ok((incomplete.count() > 0).then(|| {
+Error::bad_data(format!("the new version of {} cannot be read to the end, so it replaces nothing", incomplete.examples(str::to_owned)))
+.hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")
+}))
+}
+
+/// The names of those files of a job whose earlier rows it would replace.
+async fn with_rows_to_replace(replica: &Replica, job: JobId, files: Vec<FileIndex>) -> Result<FileTally> {
+    let mut names = FileTally::default();
     if files.is_empty() || !replaces(replica, job)? {
-        return Ok(None);
+        return Ok(names);
     }
     let view = replica.local();
     blocking(move || {
         let view = &*view;
-        let Some(JobSpec { table: Some(table), store: Some(store), .. }) = jobs::job_spec(view, job)? else { return Ok(None) };
+        let Some(JobSpec { table: Some(table), store: Some(store), .. }) = jobs::job_spec(view, job)? else {
+            return Ok(names);
+        };
         let table = written_table(view, table)?;
         let mut selection = Selection::open(view, &table)?;
         for index in files {
-            if let Some(file) = jobs::job_file(view, job, index)? && selection.at(&store, &file.path)?.iter().any(FileLoad::is_live) {
-                let error = format!("file '{}' cannot be read to the end, so it does not replace its earlier version", file.name);
-                return Ok(Some(Error::bad_data(error).hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")));
+            if let Some(file) = jobs::job_file(view, job, index)?
+                && selection.at(&store, &file.path)?.iter().any(FileLoad::is_live)
+            {
+                names.add(display_name(&file.name));
             }
         }
-        Ok(None)
+        Ok(names)
     })
     .await?
 }

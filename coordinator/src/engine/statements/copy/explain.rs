@@ -58,7 +58,7 @@ const STATUSES: &[(&str, &str)] = &[
     ("claimed", "another job is loading it: skipped"),
     ("empty", "empty: skipped"),
     ("over_max_files", "MAX_FILES was reached: left for the next COPY"),
-    ("rejected", "an earlier COPY rejected every row, and nothing has changed since: skipped"),
+    ("rejected", "an earlier COPY rejected it, and nothing has changed since: skipped"),
     ("reverted", "this version was reverted: skipped"),
 ];
 

@@ -22,6 +22,10 @@ pub(super) fn effective_options(copy: &CopyInto, mut stage: CopyOptions) -> Copy
     if copy.options.or(&stage).on_error() == OnError::Abort {
         stage.rejects = None;
     }
+    // The stage's table does not depend on the session's database.
+    if let Some(rejects) = stage.rejects.as_mut().filter(|name| name.database.is_none()) {
+        rejects.database.clone_from(&copy.table.database);
+    }
     copy.options.or(&stage)
 }
 
@@ -34,10 +38,12 @@ impl Engine {
         options: &CopyOptions,
     ) -> Result<()> {
         let replaces = options.on_change == Some(OnChange::Replace);
-        for (option, _) in [("ON_CHANGE = REPLACE", replaces), ("REJECTS", options.rejects.is_some())]
-            .into_iter()
-            .filter(|(_, is_set)| *is_set)
-        {
+        let restricted = [
+            replaces.then_some(("ON_CHANGE = REPLACE", copy.options.on_change.is_some())),
+            options.rejects.as_ref().map(|_| ("REJECTS", copy.options.rejects.is_some())),
+        ];
+        for (option, is_own) in restricted.into_iter().flatten() {
+            let option = if is_own { option.to_owned() } else { format!("the stage's option {option}") };
             if let Some(external) = &table.external {
                 return Err(Error::not_supported(format!(
                     "{option} for the external table '{}'",
