@@ -2,7 +2,7 @@
 //!
 //! In formats with an embedded schema it stands for the file's columns in order, and the planner expands it. Text files declare
 //! no columns, so there it stands for the fields that a COPY without a SELECT would load into those target columns.
-//! Beside other expressions, it also matches by name if those target columns include all columns of the file.
+//! Beside other expressions, it also matches by name if the file has exactly those target columns.
 
 use std::sync::Arc;
 
@@ -41,9 +41,9 @@ pub(super) fn expand(
     };
     let is_target =
         |(name, _): &(String, _)| targets.iter().skip(start).take(width).any(|column| is_same(name, column));
-    if request.format.kind.is_text()
-        || (select.projection.len() > 1 && request.source_columns.iter().all(is_target))
-    {
+    let has_targets = request.source_columns.len() + request.folders.names.len() >= width
+        && request.source_columns.iter().all(is_target);
+    if request.format.kind.is_text() || (select.projection.len() > 1 && has_targets) {
         let field = |(number, column): (usize, &&Column)| {
             // A JSON field is decoded under only one spelling of its name.
             let name = match request.format.is_positional() {
