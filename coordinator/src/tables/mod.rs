@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod commit;
 pub mod committer;
 pub(crate) mod external;
+pub(crate) mod file_versions;
 pub(crate) mod loaded_files;
 pub(crate) mod locks;
 pub mod maintenance;

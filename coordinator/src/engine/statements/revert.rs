@@ -18,9 +18,9 @@ use crate::engine::names::location_of;
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::loads::removal_plan::Targets;
-use crate::jobs::loads::versions::local_store;
 use crate::jobs::planner::plan::{FileToRevert, JobPlan, LoadsToRevert, RevertPlan};
 use crate::security::audit::Entry;
+use crate::tables::file_versions::local_store;
 
 impl Engine {
     pub(crate) async fn revert(&self, handle: &StatementHandle, revert: &Revert) -> Result<Execution> {

@@ -23,8 +23,8 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::loads::row_counts::{RowCounter, RowCounts};
-use crate::jobs::loads::versions::{FileVersions, local_store};
 use crate::jobs::planner::screening::{Screened, Screening};
+use crate::tables::file_versions::{FileVersions, local_store};
 use crate::tables::stores::ResolvedSource;
 
 /// Bounds the coordinator's memory: a file takes about 1 kB.

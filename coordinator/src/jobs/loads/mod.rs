@@ -5,4 +5,3 @@
 pub(crate) mod removal_plan;
 pub(crate) mod row_counts;
 pub(crate) mod selection;
-pub(crate) mod versions;

@@ -17,10 +17,10 @@ use stevedore_types::{Error, Result};
 
 use super::row_counts::RowCounter;
 use super::selection::{Selected, Selection};
-use super::versions::display_name;
 use crate::cluster::supervisor::blocking;
 use crate::context::Context;
 use crate::tables::committer::check_rewritable;
+use crate::tables::file_versions::display_name;
 
 /// Each worker rewrites a share of a table's affected data files, up to this many workers.
 const MAX_SLICES: usize = 32;

@@ -11,9 +11,9 @@ use stevedore_types::ids::JobId;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
-use super::versions::{FileVersions, local_store};
 use crate::jobs::planner::plan::{FileToRevert, LoadsToRevert};
 use crate::tables::committer::sweep::file_name;
+use crate::tables::file_versions::{FileVersions, local_store};
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;

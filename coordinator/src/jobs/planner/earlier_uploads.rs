@@ -12,7 +12,7 @@ use stevedore_types::{Error, Result};
 use super::content::hash;
 use crate::cluster::replica::Replica;
 use crate::cluster::supervisor::blocking;
-use crate::jobs::loads::versions::resolved_folder;
+use crate::tables::file_versions::resolved_folder;
 
 /// The uploads of one table.
 pub(super) struct EarlierUploads {

@@ -23,10 +23,10 @@ use crate::cluster::supervisor::blocking;
 use crate::context::Context;
 use crate::jobs::loads::removal_plan::{RemovalPlan, Targets};
 use crate::jobs::loads::selection::Selection;
-use crate::jobs::loads::versions::display_name;
 use crate::jobs::planner::plan::{JobPlan, RevertPlan};
 use crate::jobs::planner::screening::NOW_EMPTY;
 use crate::jobs::planner::spec::{columns_changed, written_table};
+use crate::tables::file_versions::display_name;
 use crate::tables::locks;
 
 /// A conflict at the commit takes two rounds: one that discards the slices, and one that plans them again.

@@ -11,8 +11,8 @@ use stevedore_types::{Error, Result};
 use crate::engine::access::Needs;
 use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;
-use crate::jobs::loads::versions::local_store;
 use crate::security::audit::Entry;
+use crate::tables::file_versions::local_store;
 
 impl Engine {
     /// The status of each file in the ledger of a table.
