@@ -39,7 +39,7 @@ const VERSION: &str = "1:";
 /// The limit on a decompressed footer value.
 const MAX_FOOTER_BYTES: u64 = 1 << 30;
 
-/// The value of the source column. `record` counts from 1 within the segment; 0 stands for the whole file.
+/// The value of the source column. `record` counts from 1 within the segment; 0 means the whole file.
 #[inline]
 pub const fn pack(segment: u32, record: u64) -> i64 {
     debug_assert!(segment <= MAX_SEGMENT && record <= MAX_RECORD);

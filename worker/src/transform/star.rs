@@ -1,7 +1,7 @@
 //! The `*` in the SELECT of a COPY. It supplies the target columns that the other expressions do not.
 //!
-//! In formats with an embedded schema it stands for the file's columns in order, and the planner expands it. Text files declare
-//! no columns, so there it stands for the fields that a COPY without a SELECT would load into those target columns.
+//! In formats with an embedded schema the planner expands it to the file's columns in order. Text files declare
+//! no columns, so there it expands to the fields that a COPY without a SELECT would load into those target columns.
 //! Beside other expressions, it also matches by name if the file has exactly those target columns.
 
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use stevedore_types::{Error, Result};
 use super::TransformRequest;
 use crate::query::planning::names::mentioned;
 
-/// Returns the number of target columns that the `*` supplies, if there is one. Replaces it unless the planner is to.
+/// Returns the number of target columns that the `*` supplies, if there is one. Expands it, except where it selects the
+/// columns of an embedded schema by position.
 ///
 /// # Errors
 /// Invalid input if the other expressions leave no column.
