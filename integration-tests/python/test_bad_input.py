@@ -12,10 +12,11 @@ import os
 import re
 
 import adbc_driver_manager
+import pyarrow as pa
 import pytest
 
 import bad_files
-from stevedore_server import Server, run
+from stevedore_server import Server
 
 pytestmark = pytest.mark.own_server
 
@@ -43,6 +44,8 @@ NOT_FOR_USERS = re.compile(
     re.IGNORECASE,
 )
 TOLD = 12
+# pyarrow raises the errors that occur after the first rows.
+ERRORS = (adbc_driver_manager.Error, pa.ArrowException, OSError)
 
 
 @pytest.fixture
@@ -70,11 +73,19 @@ def readable(text):
     assert len(text) < 3000, f"an error of {len(text)} characters: {text:.300}"
 
 
+def run(connection, sql):
+    """Does not prepare the statement as a cursor does, which would plan each of the thousands of statements again."""
+    with adbc_driver_manager.AdbcStatement(connection.adbc_connection) as statement:
+        statement.set_sql_query(sql)
+        stream, _ = statement.execute_query()
+        return pa.RecordBatchReader.from_stream(stream).read_all().to_pylist()
+
+
 def outcome(connection, sql):
     """Rows, or the text of the error."""
     try:
         return run(connection, sql), None
-    except adbc_driver_manager.Error as error:
+    except ERRORS as error:
         # The driver says INTERNAL where it has no word for the server's status.
         return None, re.sub(r"^[A-Z_]+: \[FlightSQL\] ", "", str(error))
 
@@ -87,7 +98,13 @@ def load_beside_a_good_file(server, connection, bad, beside):
     before = forget_peak(server)
     assert before < BUDGET + KEPT, f"{before // MIB} MiB of memory between files"
     files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format}"
-    run(connection, "TRUNCATE TABLE t")
+    new_table = f"CREATE OR REPLACE TABLE t ({bad_files.COLUMNS})"
+    run(connection, new_table)
+    _, aborted = outcome(connection, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
+    # After an aborted load, the next one uses the same table, and the final count shows any rows that were left.
+    if not aborted:
+        count_with_abort = count()
+        run(connection, new_table)
     rows, error = outcome(connection, f"COPY INTO t FROM @bad {files} ON_ERROR = CONTINUE")
     assert error is None, f"ON_ERROR = CONTINUE fails: {error:.600}"
     told = {row["File"]: row for row in rows}
@@ -103,23 +120,19 @@ def load_beside_a_good_file(server, connection, bad, beside):
         readable(row["First_error"])
     assert bad.expect != "error" or errors, f"no error, {loaded} rows"
     assert bad.expect != "rows" or (loaded, errors) == (bad_files.ROWS, 0), f"{row}"
-    assert count() == bad_files.ROWS + loaded, f"the table has {count()} rows"
     if "truncated" in bad.name or "without" in bad.name:
         seen = run(connection, "SELECT id, name, amount, note FROM t WHERE id < 1000000 ORDER BY id")
         # Of text, the last row may have lost its end.
         kept = seen[:-1] if bad.kind in bad_files.TEXT else seen
         assert all(row == bad_files.GOOD[row["id"]] for row in kept), "other rows than the file's"
 
-    run(connection, "TRUNCATE TABLE t")
-    rows, error = outcome(connection, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
     if errors:
-        assert error, f"ON_ERROR = ABORT answers {rows}"
-        readable(error)
-        assert bad.path.name in error, f"the error does not name the file: {error:.300}"
-        assert count() == 0, "an aborted load left rows"
+        assert aborted, "ON_ERROR = ABORT succeeds"
+        readable(aborted)
+        assert bad.path.name in aborted, f"the error does not name the file: {aborted:.300}"
     else:
-        assert error is None, f"ON_ERROR = ABORT fails: {error:.600}"
-        assert count() == bad_files.ROWS + loaded
+        assert aborted is None, f"ON_ERROR = ABORT fails: {aborted:.600}"
+        assert count_with_abort == bad_files.ROWS + loaded
 
     fields = "$1, $2" if bad.kind in ("csv", "tsv") else "*"
     kind = bad.kind
@@ -140,7 +153,7 @@ def load_beside_a_good_file(server, connection, bad, beside):
         if error:
             readable(error)
             assert bad.path.name in error, f"the error of {look} does not name the file: {error:.300}"
-    assert run(connection, "SELECT 1 AS one") == [{"one": 1}]
+    assert count() == bad_files.ROWS + loaded, f"the table has {count()} rows"
     return memory_taken(server, before, bad.path.name), before
 
 
@@ -160,7 +173,6 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
         run(connection, f"CREATE DATABASE bad_{kind}")
         run(connection, f"USE bad_{kind}")
         run(connection, f"CREATE OR REPLACE STAGE bad URL = 'fs://{path}/'")
-        run(connection, f"CREATE TABLE t ({bad_files.COLUMNS})")
         beside = path / f"good.{kind}"
         rows = [{**row, "id": row["id"] + 1_000_000} for row in bad_files.GOOD]
         beside.write_bytes(bad_files.good(kind, rows))
@@ -171,7 +183,7 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
             try:
                 taken, before = load_beside_a_good_file(budgeted, connection, bad, beside)
                 most, kept = max(most, taken), max(kept, before)
-            except (AssertionError, pytest.fail.Exception, adbc_driver_manager.Error) as error:
+            except (AssertionError, pytest.fail.Exception, *ERRORS) as error:
                 failures.append(f"{bad.path.name}: {str(error).partition(chr(10) + 'assert')[0]:.900}")
                 if budgeted.process.poll() is not None:
                     pytest.fail(f"{bad.path.name} ended the server:\n{budgeted.log_text()}")
