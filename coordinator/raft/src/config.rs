@@ -57,6 +57,7 @@ pub struct NodeConfig {
     /// The size of sled's cache for the log. The newest entries are cached separately.
     pub log_cache_bytes: u64,
     /// The size of sled's cache for the state, measured by on-disk page size. In memory the pages take up to four times as much.
+    /// Decompressed blocks take up to half of it in addition.
     pub state_cache_bytes: u64,
     /// How many events a subscriber may lag behind before it has to read the state again.
     pub event_buffer: usize,

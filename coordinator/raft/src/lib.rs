@@ -12,6 +12,7 @@
 //! Networking is left to a [`Transport`]. This crate knows nothing about specific commands or gRPC, and its only clock is its
 //! ticks.
 
+mod compression;
 pub mod config;
 mod driver;
 mod handle;

@@ -3,6 +3,8 @@
 //!
 //! A file is written under a temporary name, synced and renamed, and then its directory is synced. Its name and its manifest
 //! contain its checksum. The format is a magic line, the meta record, length-prefixed key-value pairs, and the number of pairs.
+//! From feature level 2 on, everything after the magic line is compressed.
+//!
 //! All operations block, so never call them on an async runtime thread.
 
 use std::fs::File;
@@ -18,10 +20,12 @@ use stevedore_types::error::ResultExt as _;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use crate::compression;
 use crate::log_store::sync_folder;
 use crate::state_store::{Installation, StateMeta, StateStore, StateView};
 
 const MAGIC: &[u8] = b"stevedore snapshot 1\n";
+const COMPRESSED_MAGIC: &[u8] = b"stevedore snapshot 2\n";
 const PAGE: usize = 1_000;
 const END: u32 = u32::MAX;
 /// Far larger than any key or value. A greater length indicates corruption.
@@ -237,7 +241,18 @@ impl SnapshotFolder {
 /// # Errors
 /// Storage, if reading the state or writing fails.
 pub fn write_snapshot(view: &StateView, out: &mut impl Write) -> Result<()> {
-    out.write_all(MAGIC)?;
+    if !compression::is_allowed(view)? {
+        out.write_all(MAGIC)?;
+        return write_state(view, out);
+    }
+    out.write_all(COMPRESSED_MAGIC)?;
+    let mut out = BufWriter::new(zstd::Encoder::new(out, compression::ZSTD_LEVEL)?);
+    write_state(view, &mut out)?;
+    out.into_inner().map_err(|e| e.into_error())?.finish()?;
+    Ok(())
+}
+
+fn write_state(view: &StateView, out: &mut impl Write) -> Result<()> {
     // Omit member-specific fields, so that the same state produces the same file on every member.
     let shared = StateMeta { generation: 0, incarnation: String::new(), installed: 0, ..view.meta().clone() };
     let meta = serde_json::to_vec(&shared)
@@ -269,13 +284,29 @@ pub fn write_snapshot(view: &StateView, out: &mut impl Write) -> Result<()> {
 pub(crate) fn read_snapshot(input: &mut impl Read, store: &StateStore) -> Result<(StateMeta, Installation)> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
-    if magic != MAGIC {
-        return Err(Error::bad_data("it is not a snapshot of this version"));
-    }
+    let mut installation = store.begin_install();
+    let meta = match &magic[..] {
+        MAGIC => read_state(input, &mut installation)?,
+        COMPRESSED_MAGIC => {
+            installation.pack()?;
+            let mut input = BufReader::new(zstd::Decoder::new(input)?);
+            let meta = read_state(&mut input, &mut installation)?;
+            // This also reads the end of the frame, which the checksum covers.
+            if input.read(&mut [0])? > 0 {
+                return Err(Error::bad_data("it has data after its end"));
+            }
+            meta
+        }
+        _ => return Err(Error::bad_data("it is not a snapshot of this version")),
+    };
+    Ok((meta, installation))
+}
+
+fn read_state(input: &mut impl Read, installation: &mut Installation) -> Result<StateMeta> {
     let meta_length = number(input)?;
     let meta: StateMeta = serde_json::from_slice(&take_exactly(input, meta_length)?)
         .map_err(|e| Error::bad_data(format!("its meta record cannot be read: {e}")))?;
-    let mut installation = store.begin_install();
+
     let mut count = 0_u64;
     loop {
         let key_length = number(input)?;
@@ -293,7 +324,7 @@ pub(crate) fn read_snapshot(input: &mut impl Read, store: &StateStore) -> Result
     if u64::from_be_bytes(expected) != count {
         return Err(Error::bad_data("its number of key-value pairs does not match the declared count"));
     }
-    Ok((meta, installation))
+    Ok(meta)
 }
 
 fn number(input: &mut impl Read) -> Result<u32> {
@@ -306,7 +337,7 @@ fn take_exactly(input: &mut impl Read, length: u32) -> Result<Vec<u8>> {
     if length >= MAX_LENGTH {
         return Err(Error::bad_data("it contains an invalid length"));
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(crate::MAX_VALUE_BYTES.min(length as usize));
     // Grow the buffer as data is read, so that a corrupt length cannot cause a huge allocation.
     input.take(u64::from(length)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 == u64::from(length) { Ok(bytes) } else { Err(Error::bad_data("it is truncated")) }

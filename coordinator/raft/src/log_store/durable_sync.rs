@@ -88,7 +88,9 @@ fn remove_unfinished_snapshots(folder: &Path) -> Result<bool> {
 
 /// Opens or creates a database. Blocks for a limited time if it is locked. If it is damaged, the error names the directory and
 /// explains how to recover.
-pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
+///
+/// With `reclaim_every_ms`, sled also frees sparse segments in the background, instead of only one page at a time during writes.
+pub(crate) fn open_sled(folder: &Path, cache_bytes: u64, reclaim_every_ms: Option<u64>) -> Result<DurableDb> {
     let fresh = !folder.join("db").exists();
     std::fs::create_dir_all(folder)
         .map_err(Error::from)
@@ -100,7 +102,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
         .path(folder)
         .segment_size(SEGMENT_BYTES)
         .cache_capacity(cache_bytes)
-        .flush_every_ms(None);
+        .flush_every_ms(reclaim_every_ms);
     // sled asserts on some kinds of damage instead of returning an error.
     let try_open = || catch_unwind(AssertUnwindSafe(|| config.open()));
     let open = || {
@@ -169,7 +171,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         {
-            let store = open_sled(&path, 1 << 20).unwrap();
+            let store = open_sled(&path, 1 << 20, None).unwrap();
             for i in 0..2_000_u32 {
                 store.db.insert(i.to_be_bytes(), vec![7_u8; 4_000]).unwrap();
             }
@@ -177,7 +179,7 @@ mod tests {
         }
         std::fs::remove_file(path.join("conf")).unwrap();
 
-        let error = open_sled(&path, 1 << 20).unwrap_err();
+        let error = open_sled(&path, 1 << 20, None).unwrap_err();
 
         assert!(error.to_string().contains(&path.display().to_string()), "{error}");
         assert!(error.hint_text().unwrap().contains("join the cluster again as a new member"));
@@ -186,13 +188,13 @@ mod tests {
     #[test]
     fn a_snapshot_that_a_full_disk_cut_short_does_not_damage_the_store() {
         let folder = tempfile::tempdir().unwrap();
-        let store = open_sled(folder.path(), 1 << 20).unwrap();
+        let store = open_sled(folder.path(), 1 << 20, None).unwrap();
         store.db.insert("key", "value").unwrap();
         store.sync().unwrap();
         drop(store);
         for length in [0, 100] {
             std::fs::write(folder.path().join("snap.00000000FFFFFFFF.generating"), vec![7; length]).unwrap();
-            let store = open_sled(folder.path(), 1 << 20).unwrap();
+            let store = open_sled(folder.path(), 1 << 20, None).unwrap();
             assert_eq!(store.db.get("key").unwrap().unwrap(), "value");
         }
     }
@@ -200,8 +202,8 @@ mod tests {
     #[test]
     fn a_store_in_use_is_not_opened_twice() {
         let folder = tempfile::tempdir().unwrap();
-        let _held = open_sled(folder.path(), 1 << 20).unwrap();
-        let error = open_sled(folder.path(), 1 << 20).unwrap_err();
+        let _held = open_sled(folder.path(), 1 << 20, None).unwrap();
+        let error = open_sled(folder.path(), 1 << 20, None).unwrap_err();
         assert!(error.to_string().contains("another process"), "{error}");
     }
 }

@@ -82,6 +82,9 @@ pub trait LogStore: Send + 'static {
     /// Internal, if the entries leave a gap or precede the start of the log; storage, if writing fails.
     fn write(&mut self, write: &LogWrite<'_>, sync: bool) -> Result<()>;
 
+    /// Lets the store compress entries from now on. Versions below feature level 2 cannot read their commands.
+    fn allow_compression(&mut self) {}
+
     /// Drops the whole log and starts it after `start`, atomically and durably.
     ///
     /// # Errors

@@ -3,6 +3,9 @@
 //! The keys are `i` (identity), `h` (hard state), `s` (start of the log), `p<id>` (a peer's incarnation) and `e<index>` (an
 //! entry). The bounds of the log are kept in memory. They are computed when the store is opened, which also detects gaps and
 //! lost entries.
+//!
+//! A compressed entry is still a valid `Entry`, marked by the otherwise unused field `sync_log`. An older version can therefore
+//! open the store far enough to report which version it needs.
 
 use std::path::Path;
 
@@ -12,12 +15,14 @@ use sled::Batch;
 use stevedore_types::{Error, Result};
 
 use super::{DurableDb, LogStart, LogStore, LogWrite, check_continuity, entry_size, open_sled, outside};
-use crate::MAX_VALUE_BYTES;
 use crate::identity::Identity;
+use crate::{MAX_VALUE_BYTES, compression};
 
 const IDENTITY: &[u8] = b"i";
 const HARD_STATE: &[u8] = b"h";
 const START: &[u8] = b"s";
+/// Smaller commands gain little from compression.
+const MIN_COMPRESSED_BYTES: usize = 4096;
 
 fn entry_key(index: u64) -> [u8; 9] {
     let mut key = [b'e'; 9];
@@ -36,6 +41,7 @@ pub struct SledLogStore {
     store: DurableDb,
     start: LogStart,
     last_index: u64,
+    compresses: bool,
 }
 
 impl SledLogStore {
@@ -44,12 +50,12 @@ impl SledLogStore {
     /// # Errors
     /// Bad data, if the store is damaged; conflict, if another process uses it; storage otherwise.
     pub fn open(folder: &Path, cache_bytes: u64) -> Result<Self> {
-        let store = open_sled(folder, cache_bytes)?;
+        let store = open_sled(folder, cache_bytes, None)?;
         let start = match get(&store, START)? {
             Some(bytes) => decode_start(&store, &bytes)?,
             None => LogStart::default(),
         };
-        let mut opened = Self { last_index: start.index, store, start };
+        let mut opened = Self { last_index: start.index, store, start, compresses: false };
         opened.find_end()?;
         Ok(opened)
     }
@@ -94,10 +100,20 @@ impl SledLogStore {
         if sync { self.store.sync() } else { Ok(()) }
     }
 
+    fn encode_entry(&self, entry: &Entry) -> Result<Vec<u8>> {
+        if self.compresses && entry.data.len() >= MIN_COMPRESSED_BYTES {
+            let data = compression::compress(&entry.data)?;
+            if data.len() < entry.data.len() {
+                return encode(&Entry { data: data.into(), sync_log: true, ..entry.clone() });
+            }
+        }
+        encode(entry)
+    }
+
     fn entry(&self, index: u64) -> Result<Entry> {
         let bytes = get(&self.store, &entry_key(index))?
             .ok_or_else(|| self.store.damaged(format!("log entry {index} is missing")))?;
-        let entry = Entry::parse_from_bytes(&bytes)
+        let entry = decode_entry(&bytes)
             .map_err(|e| self.store.damaged(format!("log entry {index} cannot be read: {e}")))?;
         if entry.index == index {
             Ok(entry)
@@ -113,6 +129,14 @@ fn get(store: &DurableDb, key: &[u8]) -> Result<Option<sled::IVec>> {
 
 fn encode(message: &impl protobuf::Message) -> Result<Vec<u8>> {
     message.write_to_bytes().map_err(|e| Error::internal(format!("encoding a raft record failed: {e}")))
+}
+
+fn decode_entry(bytes: &[u8]) -> std::io::Result<Entry> {
+    let mut entry = Entry::parse_from_bytes(bytes)?;
+    if std::mem::take(&mut entry.sync_log) {
+        entry.data = compression::decompress(&entry.data)?.into();
+    }
+    Ok(entry)
 }
 
 fn encode_start(start: LogStart) -> Vec<u8> {
@@ -197,7 +221,7 @@ impl LogStore for SledLogStore {
         let mut last_index = self.last_index;
         if let (Some(first), Some(last)) = (write.entries.first(), write.entries.last()) {
             for entry in write.entries {
-                let value = encode(entry)?;
+                let value = self.encode_entry(entry)?;
                 if value.len() > MAX_VALUE_BYTES {
                     return Err(Error::internal(format!(
                         "log entry {} has {} bytes, which exceeds the store's limit",
@@ -218,6 +242,10 @@ impl LogStore for SledLogStore {
         self.apply(batch, sync)?;
         self.last_index = last_index;
         Ok(())
+    }
+
+    fn allow_compression(&mut self) {
+        self.compresses = true;
     }
 
     fn restart_at(&mut self, start: LogStart, hard_state: &HardState) -> Result<()> {
@@ -260,5 +288,31 @@ impl LogStore for SledLogStore {
             None => batch.remove(&peer_key(node_id)),
         }
         self.apply(batch, true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn entries_are_compressed_only_once_allowed_and_read_back_unchanged() {
+        let folder = tempfile::tempdir().unwrap();
+        let entries =
+            [1, 2].map(|index| Entry { index, term: 1, data: vec![7; 50_000].into(), ..Entry::default() });
+        let mut log = SledLogStore::open(folder.path(), 1 << 20).unwrap();
+        for entries in entries.chunks(1) {
+            log.write(&LogWrite { entries, hard_state: None }, true).unwrap();
+            log.allow_compression();
+        }
+        drop(log);
+
+        let log = SledLogStore::open(folder.path(), 1 << 20).unwrap();
+        let stored =
+            |index| Entry::parse_from_bytes(&get(&log.store, &entry_key(index)).unwrap().unwrap()).unwrap();
+        assert_eq!(stored(1), entries[0]);
+        assert!(stored(2).data.len() < 100);
+        assert_eq!(log.entries(1, 3, u64::MAX).unwrap(), entries);
     }
 }

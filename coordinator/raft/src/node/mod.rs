@@ -461,10 +461,14 @@ impl<M: StateMachine> NodeCore<M> {
             }
             if self.leads() {
                 let me = self.config.id.0;
-                for (_, progress) in
-                    self.raw.raft.prs().iter().filter(|(id, pr)| **id != me && pr.recent_active)
-                {
-                    up_to = up_to.min(progress.matched.max(progress.pending_snapshot));
+                let snapshot = storage.available.borrow().as_ref().map(|available| available.manifest.index);
+                for (_, progress) in self.raw.raft.prs().iter().filter(|(id, _)| **id != me) {
+                    if progress.recent_active {
+                        up_to = up_to.min(progress.matched.max(progress.pending_snapshot));
+                    } else if let Some(snapshot) = snapshot.filter(|index| progress.matched <= *index) {
+                        // A follower is silent while it installs a snapshot, and then needs the entries that follow it.
+                        up_to = up_to.min(snapshot);
+                    }
                 }
             }
         }

@@ -31,6 +31,9 @@ impl<M: StateMachine> NodeCore<M> {
             let must_sync = ready.must_sync();
             let entries = ready.take_entries();
             if !entries.is_empty() || ready.hs().is_some() {
+                if self.state.is_packed() {
+                    self.raw.mut_store().log_mut().allow_compression();
+                }
                 let hard_state = ready.hs().cloned();
                 self.raw.mut_store().write(&entries, hard_state.as_ref(), must_sync)?;
             }

@@ -13,6 +13,9 @@ use stevedore_types::{Error, Result};
 
 use crate::log_store::{DurableDb, open_sled};
 
+/// Rewritten blocks leave unused space faster than writes alone reclaim it.
+const RECLAIM_EVERY_MS: u64 = 1_000;
+
 /// Keys to set or delete in one batch.
 pub(crate) type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
@@ -25,6 +28,14 @@ pub(crate) trait KeyValue: Send + Sync + 'static {
     fn sync(&self) -> Result<()>;
     /// Builds the error for corrupt data.
     fn damaged(&self, what: String) -> Error;
+    /// Tells a backend that can [pack](super::packed) whether to do so for a generation. If not, blocks appear as records.
+    fn set_packed(&self, _generation: u64, _is_packed: bool) -> Result<()> {
+        Ok(())
+    }
+    /// Packs some of the records that were written before packing began. Returns whether there may be more.
+    fn migrate(&self) -> Result<bool> {
+        Ok(false)
+    }
 }
 
 pub(crate) struct SledKeyValue {
@@ -33,7 +44,7 @@ pub(crate) struct SledKeyValue {
 
 impl SledKeyValue {
     pub(crate) fn open(folder: &Path, cache_bytes: u64) -> Result<Self> {
-        Ok(Self { store: open_sled(folder, cache_bytes)? })
+        Ok(Self { store: open_sled(folder, cache_bytes, Some(RECLAIM_EVERY_MS))? })
     }
 }
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -91,6 +91,7 @@ impl Versions {
 /// The state under one key prefix. When it is dropped with its last view, its number is queued for sweeping.
 pub(super) struct Generation {
     pub(super) number: u64,
+    pub(super) is_packed: AtomicBool,
     kv: Arc<dyn KeyValue>,
     versions: Mutex<Versions>,
     /// The index of the newest write that has started. Views at or after it need no previous values.
@@ -108,6 +109,7 @@ impl Generation {
     pub(super) fn new(kv: Arc<dyn KeyValue>, meta: StateMeta, retired: Arc<Mutex<Vec<u64>>>) -> Arc<Self> {
         Arc::new(Self {
             number: meta.generation,
+            is_packed: AtomicBool::new(false),
             kv,
             begun: AtomicU64::new(meta.applied),
             versions: Mutex::new(Versions {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -20,6 +21,7 @@ use stevedore_types::{Error, Result};
 
 mod backend;
 mod generation;
+mod packed;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -28,6 +30,9 @@ mod write_behind;
 use backend::{KeyValue, MemoryKeyValue, SledKeyValue, Writes};
 use generation::Generation;
 pub use generation::StateView;
+use packed::Packed;
+
+use crate::compression;
 
 /// How much of a snapshot is written in one batch.
 const INSTALL_BATCH_BYTES: usize = 1024 * 1024;
@@ -112,10 +117,9 @@ impl StateStore {
     /// # Errors
     /// Bad data, if the store is damaged; conflict, if another process uses it; storage otherwise.
     pub fn open(folder: &Path, cache_bytes: u64) -> Result<Self> {
-        Self::over(
-            Arc::new(write_behind::WriteBehind::start(SledKeyValue::open(folder, cache_bytes)?)?),
-            None,
-        )
+        let block_cache_bytes = usize::try_from(cache_bytes / 2).unwrap_or(usize::MAX);
+        let store = Packed::new(SledKeyValue::open(folder, cache_bytes)?, block_cache_bytes);
+        Self::over(Arc::new(write_behind::WriteBehind::start(store)?), None)
     }
 
     /// Creates a store that is not persisted.
@@ -181,7 +185,7 @@ impl StateStore {
         }
         let retired = Arc::new(Mutex::new(leftovers));
         let current = Generation::new(Arc::clone(&kv), meta, Arc::clone(&retired));
-        Ok(Self {
+        let store = Self {
             inner: Arc::new(Inner {
                 kv,
                 memory,
@@ -189,7 +193,26 @@ impl StateStore {
                 next_generation: Mutex::new(newest + 1),
                 retired,
             }),
-        })
+        };
+        store.pack_if_allowed()?;
+        Ok(store)
+    }
+
+    /// Starts packing the current generation once its feature level allows it.
+    fn pack_if_allowed(&self) -> Result<()> {
+        let current = self.current();
+        if !self.is_packed() && compression::is_allowed(&current.view())? {
+            // The level must reach the disk before anything that older versions cannot read.
+            self.sync()?;
+            self.inner.kv.set_packed(current.number, true)?;
+            current.is_packed.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Whether a feature level that allows compression is durable.
+    pub(crate) fn is_packed(&self) -> bool {
+        self.current().is_packed.load(Ordering::Relaxed)
     }
 
     fn current(&self) -> Arc<Generation> {
@@ -216,6 +239,7 @@ impl StateStore {
         meta.generation = current.number;
         let members_change = meta.membership != current.published().membership;
         current.write(batch, meta)?;
+        self.pack_if_allowed()?;
         // Sync membership changes: a node that restarts with the old membership might wait for the vote of a removed member.
         if members_change { self.sync() } else { Ok(()) }
     }
@@ -242,6 +266,8 @@ impl StateStore {
     /// Storage, if writing fails.
     pub fn sweep(&self, limit: usize) -> Result<bool> {
         let Some(number) = self.inner.retired.lock().last().copied() else { return Ok(false) };
+        // Delete whole blocks.
+        self.inner.kv.set_packed(number, false)?;
         let (low, high) = values::generation_bounds(number);
         let found = self.inner.kv.range(Bound::Included(&low), &high, limit)?;
         if found.len() < limit {
@@ -267,6 +293,11 @@ pub struct Installation {
 }
 
 impl Installation {
+    /// Packs pairs as they are added. Only for a state whose feature level allows it.
+    pub(crate) fn pack(&self) -> Result<()> {
+        self.store.inner.kv.set_packed(self.generation, true)
+    }
+
     /// Adds a key-value pair. Each key may be added only once.
     ///
     /// # Errors
@@ -297,7 +328,7 @@ impl Installation {
         let replaced = std::mem::replace(&mut *inner.current.write(), installed);
         drop(replaced);
         self.finished = true;
-        Ok(())
+        self.store.pack_if_allowed()
     }
 }
 

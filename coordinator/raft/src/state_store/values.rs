@@ -1,7 +1,8 @@
 //! The physical layout of the state's keys and values.
 //!
 //! `g<generation>d<key>` holds a value. A value that is too large for the store's pages is stored in chunks at
-//! `g<generation>c<key><piece>`. `m` holds the meta record.
+//! `g<generation>c<key><piece>`. `g<generation>p<range>` holds the progress of [packing](super::packed) a key range. `m` holds
+//! the meta record.
 
 use std::ops::Bound;
 
@@ -15,6 +16,8 @@ pub(super) const META: &[u8] = b"m";
 const PIECE_BYTES: usize = 32 * 1024;
 const WHOLE: u8 = 0;
 const IN_PIECES: u8 = 1;
+/// Contains several records of the other kinds.
+pub(super) const BLOCK: u8 = 2;
 
 fn physical(generation: u64, space: u8, key: &[u8], extra: usize) -> Vec<u8> {
     let mut physical = Vec::with_capacity(10 + key.len() + extra);
@@ -27,6 +30,10 @@ fn physical(generation: u64, space: u8, key: &[u8], extra: usize) -> Vec<u8> {
 
 pub(super) fn data_key(generation: u64, key: &[u8]) -> Vec<u8> {
     physical(generation, b'd', key, 0)
+}
+
+pub(super) fn progress_key(generation: u64, range: &[u8]) -> Vec<u8> {
+    physical(generation, b'p', range, 0)
 }
 
 fn piece_key(generation: u64, key: &[u8], piece: u32) -> Vec<u8> {

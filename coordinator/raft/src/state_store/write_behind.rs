@@ -2,7 +2,7 @@
 //!
 //! The log contains every command, so the state can be visible before it is on disk. Proposers do not wait for the store, and
 //! repeated writes to a key are coalesced. The whole buffer is flushed as one batch, so after a crash the store always holds
-//! the state at a single applied index.
+//! the state at a single applied index. Between flushes, the thread migrates old records.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,6 +18,8 @@ use stevedore_types::{Error, Result};
 use super::backend::{KeyValue, Writes};
 
 const WAIT: Duration = Duration::from_secs(1);
+/// The pause between steps of a migration, which leaves the store to its readers.
+const MIGRATION_WAIT: Duration = Duration::from_millis(50);
 /// The buffer cost at which the writer flushes synchronously. The background thread is woken at half of it.
 const MAX_COST: usize = 8 << 20;
 /// The cost of a key, added to the size of its value. The store's write time depends more on keys than on bytes.
@@ -52,11 +54,16 @@ impl<S: KeyValue> WriteBehind<S> {
         let (wake, woken) = mpsc::sync_channel(1);
         let of_thread = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("raft-state".to_owned()).spawn(move || {
+            let mut wait = WAIT;
             loop {
-                let is_last = woken.recv_timeout(WAIT) == Err(RecvTimeoutError::Disconnected);
+                let is_last = woken.recv_timeout(wait) == Err(RecvTimeoutError::Disconnected);
                 // A failure is reported by the next write.
                 if of_thread.flush_buffer(0).is_err() || is_last {
                     return;
+                }
+                match of_thread.store.migrate() {
+                    Ok(has_more) => wait = if has_more { MIGRATION_WAIT } else { WAIT },
+                    Err(error) => of_thread.waiting.write().failure = Some(error),
                 }
             }
         })?;
@@ -150,6 +157,10 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
 
     fn damaged(&self, what: String) -> Error {
         self.shared.store.damaged(what)
+    }
+
+    fn set_packed(&self, generation: u64, is_packed: bool) -> Result<()> {
+        self.shared.store.set_packed(generation, is_packed)
     }
 }
 

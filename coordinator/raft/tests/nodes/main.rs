@@ -4,4 +4,5 @@
 mod cluster;
 mod simulation;
 mod single_node;
+mod slow_snapshot;
 mod support;
