@@ -11,7 +11,8 @@
 
 use stevedore_types::Error;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
-use stevedore_types::schema::{Column, new_iceberg_field};
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 
 use crate::catalog::{self, Table, tables};
 use crate::changes::WantedColumn;
@@ -77,7 +78,7 @@ pub(crate) fn reserve(
                     last += 1;
                     let first = last;
                     // Nested fields get the following ids.
-                    new_iceberg_field(&column, first, &mut last);
+                    last += nested_fields(&column.ty);
                     first
                 }
             };
@@ -171,4 +172,15 @@ pub(crate) fn reopen(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcom
     job.reopening = (end < job.slices).then_some(SliceIndex(end));
     put(writes, &job)?;
     Ok(CommandResult::Progress { done: job.reopening.is_none() })
+}
+
+/// The number of ids that `new_iceberg_field` assigns within a column. This crate builds without Iceberg.
+fn nested_fields(ty: &SqlType) -> i32 {
+    match ty {
+        SqlType::Vector(_) => 1,
+        SqlType::Array(element) => 1 + nested_fields(element),
+        SqlType::Map(key, value) => 2 + nested_fields(key) + nested_fields(value),
+        SqlType::Tuple(fields) => fields.iter().map(|(_, ty)| 1 + nested_fields(ty)).sum(),
+        _ => 0,
+    }
 }
