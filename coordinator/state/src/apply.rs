@@ -11,8 +11,8 @@ use crate::result::CommandResult;
 use crate::view::{ReadView, WriteBatch};
 use crate::write_set::{Outcome, Stop, WriteSet};
 use crate::{
-    accounts, catalog, dedup, external_catalogs, jobs, ledger, level, members, sealing, statements, streams,
-    tasks as scheduled_tasks, transactions, worker_groups,
+    accounts, catalog, dedup, event_sources, external_catalogs, jobs, ledger, level, members, pipes, sealing,
+    statements, streams, tasks as scheduled_tasks, transactions, worker_groups,
 };
 
 /// The effects of applying a command.
@@ -125,11 +125,14 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::SettleLedger { job, limit } => ledger::finalize::finalize_entries(writes, *job, *limit),
         Command::SweepLedger { table, limit } => ledger::finalize::sweep(writes, *table, *limit),
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
+        Command::ForgetJobs { jobs } => jobs::trim::forget_finalized(writes, jobs),
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
         Command::CreateLoadJob { job, spec, options } => {
             jobs::load_options::create_load(writes, *job, spec, options)
         }
         Command::RemoveLoads { job, round, step } => jobs::removal::run(writes, *job, *round, step),
+        Command::Pipe(command) => pipes::run(writes, command),
+        Command::EventSource(command) => event_sources::run(writes, command),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),
         Command::Catalog(command) => external_catalogs::run(writes, command),

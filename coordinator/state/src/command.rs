@@ -45,10 +45,12 @@ pub use crate::changes::{
     FieldIds, GroupCommit, JobCommit, JobEnding, ListedFile, NewSlice, NewTable, StageChange, TableChange,
     TableChangeKind, TableCommit, TableContents, WantedColumn,
 };
+use crate::event_sources::EventSourceCommand;
 use crate::external_catalogs::CatalogCommand;
 use crate::jobs::{FileReport, JobSpec, LoadOptions, PurgeOutcome, RemovalStep, SkippedFiles, SliceTotals};
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
+use crate::pipes::PipeCommand;
 use crate::sealing::SealingCommand;
 use crate::statements::StatementCommand;
 use crate::streams::StreamCommand;
@@ -371,6 +373,10 @@ pub enum Command {
         /// Approximate maximum number of records to delete.
         limit: u32,
     },
+    /// Deletes those of these jobs that have ended and are finalized, whatever their age. `TrimJobs` deletes their details.
+    ForgetJobs {
+        jobs: Vec<JobId>,
+    },
     /// Adds to the ledger of a job's table.
     ChangeLedger {
         /// A COPY that is still loading.
@@ -383,6 +389,8 @@ pub enum Command {
         spec: JobSpec,
         options: Box<LoadOptions>,
     },
+    Pipe(PipeCommand),
+    EventSource(EventSourceCommand),
     /// A step of a round in which a job removes earlier loads.
     RemoveLoads {
         job: JobId,
@@ -469,9 +477,12 @@ impl Command {
             Self::SettleLedger { .. } => "settle_ledger",
             Self::SweepLedger { .. } => "sweep_ledger",
             Self::TrimJobs { .. } => "trim_jobs",
+            Self::ForgetJobs { .. } => "forget_jobs",
             Self::ChangeLedger { .. } => "change_ledger",
             Self::CreateLoadJob { .. } => "create_job",
             Self::RemoveLoads { .. } => "remove_loads",
+            Self::Pipe(command) => command.name(),
+            Self::EventSource(command) => command.name(),
             Self::View(command) => command.change.name(),
             Self::External(command) => command.name(),
             Self::Catalog(command) => command.name(),
@@ -505,6 +516,7 @@ impl Command {
                 | Self::View(ViewCommand { change: ViewChange::Create { .. }, .. })
                 | Self::Stream(StreamCommand::Create { .. })
                 | Self::Task(TaskCommand::Create { .. })
+                | Self::Pipe(PipeCommand::Create { .. })
         )
     }
 }

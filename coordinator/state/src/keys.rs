@@ -1,5 +1,7 @@
 //! The keys of all records. A key is a tag followed by big-endian numbers and names, so that a prefix scan returns records in
 //! the order in which they are needed.
+//!
+//! Records whose number grows with files or jobs belong under the tags `J`, `j`, `L` and `i`, which the state store compresses.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -285,6 +287,20 @@ pub(crate) fn ended_jobs() -> Key {
 }
 pub(crate) fn ended_job(ended_on_ms: i64, number: u64) -> Key {
     ended_jobs().u64(ended_on_ms.max(0).unsigned_abs()).u64(number)
+}
+/// The compactions of a table that have not expired, newest first.
+pub(crate) fn compactions(table: TableId) -> Key {
+    Key::new(b"Jc").u64(table.0)
+}
+pub(crate) fn compaction(table: TableId, number: u64) -> Key {
+    compactions(table).descending(number)
+}
+/// Jobs that are not retained once they are finalized.
+pub(crate) fn expired_jobs() -> Key {
+    Key::new(b"Jy")
+}
+pub(crate) fn expired_job(number: u64) -> Key {
+    expired_jobs().u64(number)
 }
 /// Jobs whose records are deleted and whose details are still being deleted.
 pub(crate) fn trimmed_jobs() -> Key {

@@ -39,11 +39,14 @@ const LEDGER_LIMIT: u32 = 500;
 /// Jobs finalized per batch, provided that they have at most `SETTLED_ENTRIES` entries in total.
 const SETTLED_JOBS: usize = 64;
 const SETTLED_ENTRIES: u32 = 4 * LEDGER_LIMIT;
-/// The maximum number of finalize and trim batches per round, enough to keep up with hundreds of jobs per second.
+/// The maximum number of finalize and trim batches per round, enough to keep up with hundreds of jobs and thousands of
+/// files per second.
 const STEPS: usize = 16;
 /// Jobs examined per trim batch, and records that one command trims.
 const TRIM_JOBS: usize = 32;
-const TRIM_RECORDS: u32 = 500;
+const TRIM_RECORDS: u32 = 2_000;
+/// Expired jobs examined per round.
+const EXPIRED_JOBS: usize = STEPS * TRIM_JOBS;
 /// Results of statements are kept this much longer than tickets are valid, since the clocks of coordinators differ.
 const CLOCK_SKEW_MS: i64 = 3600 * 1000;
 /// Slices read at a time.
@@ -67,12 +70,21 @@ pub(super) struct JobCleanup {
     waiting: VecDeque<(i64, JobId)>,
     /// Jobs whose end has been counted.
     counted: HashSet<JobId>,
+    /// The number of the last expired job examined, so that jobs that cannot be deleted yet do not block the others.
+    expired_cursor: Option<u64>,
 }
 
 impl JobCleanup {
     pub(super) fn new(context: Context, workers: Arc<Workers>) -> Self {
         let led_since_ms = context.replica.now_ms();
-        Self { context, workers, led_since_ms, waiting: VecDeque::new(), counted: HashSet::new() }
+        Self {
+            context,
+            workers,
+            led_since_ms,
+            waiting: VecDeque::new(),
+            counted: HashSet::new(),
+            expired_cursor: None,
+        }
     }
 
     /// Runs until the term ends.
@@ -122,7 +134,7 @@ impl JobCleanup {
         pause_point("housekeeping").await;
         self.measure()?;
         for _ in 0..STEPS {
-            if self.finalize_ledger().await? < SETTLED_JOBS {
+            if !self.finalize_ledger().await? {
                 break;
             }
         }
@@ -137,17 +149,20 @@ impl JobCleanup {
         transactions::clean_up(&self.context).await?;
         self.keep_groups().await?;
         self.trim_statements().await?;
+        self.forget_expired().await?;
         for _ in 0..STEPS {
-            if self.trim().await? < TRIM_JOBS {
+            if jobs::has_details_to_trim(&*self.context.replica.local())? {
+                self.context.replica.propose(Command::TrimJobs { before_ms: 0, limit: TRIM_RECORDS }).await?;
+            } else if self.trim().await? == 0 {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Finalizes ledger entries (makes them explicit) and clears those left by a TRUNCATE, in small batches. Returns the
-    /// number of jobs processed.
-    async fn finalize_ledger(&self) -> Result<usize> {
+    /// Finalizes ledger entries (makes them explicit) and clears those left by a TRUNCATE, in small batches. Returns
+    /// whether another batch should follow.
+    async fn finalize_ledger(&self) -> Result<bool> {
         let replica = &self.context.replica;
         let (mut commands, mut entries) = (Vec::new(), 0);
         for id in jobs::unsettled_jobs(&*replica.local(), SETTLED_JOBS)? {
@@ -158,12 +173,12 @@ impl JobCleanup {
             }
             commands.push(Command::SettleLedger { job: id, limit: LEDGER_LIMIT });
         }
-        let jobs = commands.len();
+        let is_full = commands.len() == SETTLED_JOBS || entries >= LEDGER_LIMIT;
         for table in ledger::sweepable_ledgers(&*replica.local(), 4)? {
             commands.push(Command::SweepLedger { table, limit: LEDGER_LIMIT });
         }
         try_join_all(commands.into_iter().map(|command| replica.propose(command))).await?;
-        Ok(jobs)
+        Ok(is_full || !ledger::sweepable_ledgers(&*replica.local(), 1)?.is_empty())
     }
 
     /// Records which groups have workers, and removes a group that has had none for a long time and that nothing refers to.
@@ -223,22 +238,55 @@ impl JobCleanup {
         let old = jobs::ended_before(&*self.context.replica.local(), before_ms, TRIM_JOBS)?;
         let Some(last) = old.last().and_then(|job| job.ended_on_ms) else { return Ok(0) };
         for job in &old {
-            match self.sweep(job.id).await {
-                // The warehouse no longer has the table at all.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                swept => swept?,
-            }
-            let spec = jobs::job_spec(&*self.context.replica.local(), job.id)?;
-            if spec.is_none_or(|spec| JobPlan::inline(&spec.plan).is_none()) {
-                let plan = format!("jobs/{}/plan.json", job.id);
-                self.context.stores.warehouse().store().delete(&plan).await?;
-            }
+            self.delete_files(job.id).await?;
         }
         // Trim only the jobs that were just swept, and at least one of them.
         let first = old.first().and_then(|job| job.ended_on_ms).unwrap_or(last);
         let before_ms = if old.len() < TRIM_JOBS { before_ms } else { last.max(first + 1) };
         self.context.replica.propose(Command::TrimJobs { before_ms, limit: TRIM_RECORDS }).await?;
         Ok(old.len())
+    }
+
+    /// Sweeps and deletes one page of the jobs that have expired early.
+    async fn forget_expired(&mut self) -> Result<()> {
+        let replica = &self.context.replica;
+        let expired = jobs::expired_jobs(&*replica.local(), self.expired_cursor, EXPIRED_JOBS)?;
+        self.expired_cursor = expired.get(EXPIRED_JOBS - 1).map(|job| job.number);
+        let stopped_before_ms = replica.now_ms() - self.context.scheduling.lease_ms;
+        let mut jobs = Vec::new();
+        for job in expired.into_iter().filter(Job::is_finalized) {
+            // This is the last sweep, so no worker may still be writing.
+            if job.ended_on_ms < Some(stopped_before_ms) || committed_all_it_wrote(&*replica.local(), job.id)?
+            {
+                match self.delete_files(job.id).await {
+                    Ok(()) => jobs.push(job.id),
+                    Err(error) => {
+                        tracing::debug!(job = %job.id, %error, "could not delete an expired job's files yet");
+                        self.expired_cursor = Some(job.number);
+                        break;
+                    }
+                }
+            }
+        }
+        if !jobs.is_empty() {
+            replica.propose(Command::ForgetJobs { jobs }).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a job's leftover files and its plan, which only its records lead to.
+    async fn delete_files(&self, id: JobId) -> Result<()> {
+        match self.sweep(id).await {
+            // The warehouse no longer has the table at all.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            swept => swept?,
+        }
+        let spec = jobs::job_spec(&*self.context.replica.local(), id)?;
+        if spec.is_none_or(|spec| JobPlan::inline(&spec.plan).is_none()) {
+            let plan = format!("jobs/{id}/plan.json");
+            self.context.stores.warehouse().store().delete(&plan).await?;
+        }
+        Ok(())
     }
 
     /// Deletes the data files of an ended job that its commit did not add.

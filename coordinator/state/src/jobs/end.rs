@@ -59,6 +59,8 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
         // Even a load that claimed nothing has listed files, and can report why it skipped them.
         if job.kind == JobKind::Copy {
             jobs::history_index::add(writes, table, job)?;
+        } else if job.kind == JobKind::Compact && writes.level()? >= 2 {
+            jobs::trim::add_compaction(writes, table, job)?;
         }
     }
     if job.files == 0 {

@@ -45,6 +45,7 @@ use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
 use stevedore_types::schema::Column;
 use stevedore_types::worker_group::WorkerGroup;
+pub use trim::{expired_jobs, has_details_to_trim};
 
 use crate::accounts::Requester;
 use crate::result::CommitSummary;
@@ -384,6 +385,11 @@ impl Job {
     /// Whether every slice is accepted.
     pub fn all_accepted(&self) -> bool {
         self.reopening.is_none() && self.accepted_slices + self.cut_slices == self.slices
+    }
+
+    /// Whether it has ended, and the ledger no longer depends on its records.
+    pub fn is_finalized(&self) -> bool {
+        self.settled && self.phase.is_ended()
     }
 
     /// Whether only its commit remains.

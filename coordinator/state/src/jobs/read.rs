@@ -91,9 +91,17 @@ pub fn ended_before(view: &dyn ReadView, before_ms: UnixMillis, limit: usize) ->
 
 /// All jobs, newest first. `before` is the number of the last job on the previous page.
 pub fn jobs(view: &dyn ReadView, before: Option<u64>, limit: usize) -> Result<Vec<Job>> {
-    let after = before.map(keys::job_by_number);
+    jobs_in_index(view, &keys::jobs_by_number(), before.map(keys::job_by_number), limit)
+}
+
+pub(super) fn jobs_in_index(
+    view: &dyn ReadView,
+    index: &[u8],
+    after: Option<keys::Key>,
+    limit: usize,
+) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
-    for (key, value) in view.scan(&keys::jobs_by_number(), after.as_deref(), limit)? {
+    for (key, value) in view.scan(index, after.as_deref(), limit)? {
         jobs.extend(job(view, keys::decode(&key, &value)?)?);
     }
     Ok(jobs)

@@ -111,6 +111,44 @@ fn settling_changes_no_answer_and_lets_the_job_be_trimmed() {
     assert_eq!(world.claim(three, &["a", "d"]), [ClaimOutcome::AlreadyLoaded, claimed(0)]);
 }
 
+#[test]
+fn an_expired_job_is_deleted_once_it_is_finalized_and_its_files_stay_loaded() {
+    let mut world = World::new();
+    let table = world.table("t");
+    let job = world.ready(1, table, |_| {});
+    world.commit(job);
+    let mut writes = crate::write_set::WriteSet::new(&world.state, 0);
+    for id in [job, job_id(99)] {
+        crate::jobs::trim::expire(&mut writes, id).unwrap();
+    }
+    world.state.write(&writes.overlay.into_batch());
+    let forget = Command::ForgetJobs { jobs: vec![job, job_id(99)] };
+
+    world.ok(forget.clone());
+    assert_eq!(crate::jobs::expired_jobs(&world.state, None, 9).unwrap(), [world.job(job)]);
+    world.ok(Command::SettleLedger { job, limit: 9 });
+    world.ok(forget);
+    assert!(crate::jobs::has_details_to_trim(&world.state).unwrap());
+    world.ok(trim(0));
+
+    assert_eq!(world.state.pairs().filter(|(key, _)| matches!(key[0], b'J' | b'j')).count(), 0);
+    assert_eq!(world.entry(table, "f1.csv").loaded_by.unwrap().job, job);
+}
+
+#[test]
+fn a_table_retains_its_last_hundred_compactions() {
+    let mut world = World::new();
+    let table = world.table("t");
+    for number in 1..=102 {
+        let job = world.copy_with(number, table, |spec| spec.kind = JobKind::Compact);
+        world.end(job, JobEnding::Cancelled);
+    }
+    let expired = crate::jobs::expired_jobs(&world.state, None, 9).unwrap();
+    assert_eq!(expired, [1, 2].map(|number| world.job(job_id(number))));
+    world.ok(trim(i64::MAX));
+    assert!(world.state.scan(b"J", None, 1).unwrap().is_empty());
+}
+
 fn trim(before_ms: i64) -> Command {
     Command::TrimJobs { before_ms, limit: 1000 }
 }
