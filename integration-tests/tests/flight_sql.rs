@@ -2,6 +2,7 @@
 //! cancellation.
 
 mod accounts;
+mod pipes;
 mod tokens;
 mod views;
 

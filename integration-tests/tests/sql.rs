@@ -33,6 +33,11 @@ async fn scheduled_tasks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pipes_and_their_status() {
+    run_folder("pipes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_and_their_consumption() {
     run_folder("streams").await;
 }

@@ -153,6 +153,7 @@ impl Catalog {
             Names::Connections => self.ask("SHOW CONNECTIONS", "name"),
             Names::FileFormats => self.ask("SHOW FILE FORMATS", "name"),
             Names::Tasks => self.ask("SHOW TASKS", "name"),
+            Names::Pipes => self.ask("SHOW PIPES", "name"),
             Names::Users => self.ask("SHOW USERS", "name"),
             Names::Columns(tables, functions) => {
                 let mut columns: Vec<String> = tables.iter().flat_map(|table| self.columns(table)).collect();

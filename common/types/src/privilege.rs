@@ -46,9 +46,15 @@ pub enum Privilege {
     /// Own an object: hold all privileges on it and grant them. It is never granted together with other privileges, and an
     /// object has one owner.
     Ownership,
+    CreatePipe,
+    /// Pause and resume a pipe, and queue files in it.
+    Operate,
+    /// See the files and errors of a pipe.
+    Monitor,
 }
 
 impl Privilege {
+    /// The privileges of feature level 1. [`Privilege::KNOWN`] also has the later ones.
     pub const ALL: [Self; 22] = [
         Self::Select,
         Self::Insert,
@@ -73,6 +79,19 @@ impl Privilege {
         Self::Super,
         Self::Ownership,
     ];
+
+    pub const KNOWN: &[Self] = &{
+        let mut known = [Self::Select; 25];
+        let (released, later) = known.split_at_mut(Self::ALL.len());
+        released.copy_from_slice(&Self::ALL);
+        later.copy_from_slice(&[Self::CreatePipe, Self::Operate, Self::Monitor]);
+        known
+    };
+
+    /// The feature level from which it can be granted.
+    pub fn level(self) -> u32 {
+        if Self::ALL.contains(&self) { 1 } else { 2 }
+    }
 
     /// The name as written in statements.
     pub fn as_str(self) -> &'static str {
@@ -99,6 +118,9 @@ impl Privilege {
             Self::Grant => "GRANT",
             Self::Super => "SUPER",
             Self::Ownership => "OWNERSHIP",
+            Self::CreatePipe => "CREATE PIPE",
+            Self::Operate => "OPERATE",
+            Self::Monitor => "MONITOR",
         }
     }
 }
@@ -117,8 +139,8 @@ mod tests {
 
     #[test]
     fn each_privilege_stands_once_among_all_under_a_name_of_its_own() {
-        let names: BTreeSet<&str> = Privilege::ALL.into_iter().map(Privilege::as_str).collect();
-        assert_eq!(names.len(), Privilege::ALL.len());
-        assert_eq!(Privilege::ALL.last(), Some(&Privilege::Ownership), "a new one is missing in ALL");
+        let names: BTreeSet<&str> = Privilege::KNOWN.iter().copied().map(Privilege::as_str).collect();
+        assert_eq!(names.len(), Privilege::KNOWN.len());
+        assert_eq!(Privilege::KNOWN.len(), Privilege::Monitor as usize + 1, "a new one is missing in KNOWN");
     }
 }

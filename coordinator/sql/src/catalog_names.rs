@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use crate::ast::{
-    CATALOG, CatalogStatement, CopyOptions, FunctionArg, Granted, GrantedOn, GrantsFilter, InsertSource,
-    OWN_CATALOG, ObjectRef, RelationRef, RelationTarget, Statement, StreamStart,
+    CATALOG, CatalogStatement, CopyOptions, CreatePipe, FunctionArg, Granted, GrantedOn, GrantsFilter,
+    InsertSource, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart,
 };
 
 /// No stored name contains it.
@@ -157,7 +157,9 @@ impl Resolver<'_> {
                     self.object(other);
                 }
             }
-            S::CopyIntoTable(copy) | S::ExplainCopy { copy, .. } => {
+            S::CopyIntoTable(copy)
+            | S::ExplainCopy { copy, .. }
+            | S::Pipe(PipeStatement::Create(CreatePipe { copy, .. })) => {
                 self.object(&mut copy.table);
                 self.copy_options(&mut copy.options);
             }
@@ -230,8 +232,11 @@ impl Resolver<'_> {
             | S::ShowCreateTask { .. }
             | S::ShowTasks { .. }
             | S::ExecuteTask { .. }
+            | S::Pipe(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }
+            | S::CreateEventSource { .. }
+            | S::AlterEventSource { .. }
             | S::DropNotification { .. }
             | S::DescNotification { .. }
             | S::ShowNotifications { .. }

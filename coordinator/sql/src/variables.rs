@@ -28,11 +28,14 @@ fn at(error: Error, token: &Token) -> Error {
 
 /// Expands variables and IDENTIFIER in the tokens of one statement.
 pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Token>> {
-    let defines = tokens.first().is_some_and(|first| first.is_word("CREATE") || first.is_word("ALTER"));
+    // These statements store their text, so they cannot use variables.
+    let kinds: &[&str] = match tokens.first() {
+        Some(verb) if verb.is_word("CREATE") => &["task", "pipe", "view"],
+        Some(verb) if verb.is_word("ALTER") => &["task", "view"],
+        _ => &[],
+    };
     let kind = tokens.iter().skip(1).find(|token| !token.is_word("OR") && !token.is_word("REPLACE"));
-    // Tasks and views store their text, so they cannot use variables.
-    let stored =
-        ["task", "view"].into_iter().find(|word| defines && kind.is_some_and(|kind| kind.is_word(word)));
+    let stored = kinds.iter().find(|word| kind.is_some_and(|kind| kind.is_word(word)));
     let mut resolved = Vec::with_capacity(tokens.len());
     let mut expanded_bytes = 0;
     for token in tokens {

@@ -2,8 +2,9 @@
 //!
 //! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
-use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, Statement};
+use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
 
+use super::columns::pipes::{FILES_QUEUED, PIPES};
 use super::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
     INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REVERT, ROLES, SETTINGS,
@@ -145,6 +146,13 @@ impl<'a> Class<'a> {
                 | CatalogStatement::ResolveTable { .. }
                 | CatalogStatement::ClearLoadHistory { .. } => command(ResultKind::Nothing),
             },
+            Statement::Pipe(statement) => match statement {
+                PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),
+                PipeStatement::Queue { .. } => command(ResultKind::RowsAndChanges(FILES_QUEUED)),
+                PipeStatement::Create(_) | PipeStatement::Alter { .. } | PipeStatement::Drop { .. } => {
+                    command(ResultKind::Nothing)
+                }
+            },
             Statement::ShowDatabases { .. } => listing(DATABASES),
             Statement::ShowTables { .. } => listing(TABLES),
             Statement::ShowViews { .. } => listing(VIEWS),
@@ -206,6 +214,8 @@ impl<'a> Class<'a> {
             | Statement::ExecuteTask { .. }
             | Statement::CreateNotification { .. }
             | Statement::AlterNotification { .. }
+            | Statement::CreateEventSource { .. }
+            | Statement::AlterEventSource { .. }
             | Statement::DropNotification { .. }
             | Statement::CreateUser(_)
             | Statement::AlterUser(_)

@@ -160,7 +160,7 @@ impl Engine {
             ))
             .hint("run it in `stevedore sql`, or use `stevedore put` and `stevedore get`")),
 
-            // Warehouses, tasks and notifications.
+            // Warehouses, tasks, pipes and notifications.
             Statement::DropWarehouse { name, if_exists } => {
                 self.drop_warehouse(handle, &name, if_exists).await
             }
@@ -176,11 +176,18 @@ impl Engine {
             Statement::ShowTasks { like } => self.show_tasks(handle, like.as_deref()).await,
             Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
             Statement::DescTask { name } => self.desc_task(&name).await,
+            Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
             Statement::CreateNotification { options, mode } => {
                 self.create_notification(handle, &options, mode).await
             }
             Statement::AlterNotification { options, if_exists } => {
                 self.alter_notification(handle, &options, if_exists).await
+            }
+            Statement::CreateEventSource { options, mode } => {
+                self.create_event_source(handle, &options, mode).await
+            }
+            Statement::AlterEventSource { options, if_exists } => {
+                self.alter_event_source(handle, &options, if_exists).await
             }
             Statement::DropNotification { name, if_exists } => {
                 self.command(handle, Command::Task(TaskCommand::DropIntegration { name, if_exists })).await

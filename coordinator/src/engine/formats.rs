@@ -61,6 +61,8 @@ impl Engine {
             ("LOSSLESS", 1, options.lossless()),
             ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
             ("ON_CHANGE", 2, options.on_change.is_some()),
+            ("SETTLE_TIME", 2, options.settle_time_ms.is_some()),
+            ("MARKER_FILE", 2, options.marker_file.is_some()),
             ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
         ];
         new.iter()

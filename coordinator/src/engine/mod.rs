@@ -105,7 +105,11 @@ impl Engine {
             // These come from `SETTINGS (…)`, since a session never stores such settings.
             _ => tuning::note(handle.settings.keys()),
         };
-        Ok(tuned.into_iter().chain(self.note_of_task(statement).await?).collect())
+        let own = match statement {
+            Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
+            _ => self.note_of_task(statement).await?,
+        };
+        Ok(tuned.into_iter().chain(own).collect())
     }
 
     async fn describe_statement(

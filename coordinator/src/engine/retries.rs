@@ -4,7 +4,7 @@
 //! this module does if they ended without a command. A result takes precedence over any error that the statement would
 //! have now, such as a table that no longer exists.
 
-use stevedore_sql::ast::Statement;
+use stevedore_sql::ast::{PipeStatement, Statement};
 use stevedore_state::result::CommandResult;
 use stevedore_state::{jobs, statements};
 use stevedore_types::ids::JobId;
@@ -81,6 +81,7 @@ impl Engine {
         match (statement, first) {
             (Statement::Remove(_), _) => self.repeated_remove(handle).await?.ok_or_else(expired),
             (Statement::OptimizeTable { .. }, _) => self.repeated_optimize(handle).await?.ok_or_else(expired),
+            (Statement::Pipe(PipeStatement::Queue { .. }), _) => self.queued_files(handle).await,
             (Statement::CreateToken(create), first) => repeated_token(create, &first),
             // The first run may have been interrupted before it deleted the files.
             (_, CommandResult::StageDropped { stage: Some(stage), internal: true }) => {

@@ -2,9 +2,11 @@
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
+use stevedore_sql::ScanFilter;
 use stevedore_types::Result;
 
 use super::core::Execution;
+use crate::cluster::replica::Replica;
 use crate::engine::results::{Columns, Value, batch_of, schema_of};
 
 /// Limits on the rows that one statement may read and on their text in bytes. The result is sent in one message.
@@ -12,6 +14,22 @@ pub(super) const MAX_ROWS: usize = 100_000;
 pub(super) const MAX_BYTES: usize = 24 << 20;
 /// The number of rows per batch, and of entries read from the state at a time.
 pub(super) const PAGE: usize = 1_000;
+
+/// A system table that may exceed these limits, and is therefore read in pages.
+pub(super) trait PagedScan: Send {
+    /// The table's name and the advice in the error for a query that needs too many rows.
+    const NAME: &str;
+    const HINT: &str;
+
+    /// Applies as much of a filter as needs no query engine. Call it before the first page.
+    fn restrict(&mut self, filter: &ScanFilter);
+
+    /// Whether the last page has been returned.
+    fn is_done(&self) -> bool;
+
+    /// Returns as many rows as one statement may read.
+    fn next_page(&mut self, replica: &Replica) -> impl Future<Output = Result<RecordBatch>> + Send;
+}
 
 /// Collects rows into batches, up to a limit.
 pub(super) struct RowBuffer {

@@ -71,6 +71,8 @@ const CASES: &[[&str; 4]] = &[
         "ALTER TASK k SET COMMENT = 'new'",
         "SELECT count(*) FROM system.tasks WHERE comment = 'new'",
     ],
+    ["CREATE PIPE p AS COPY INTO a FROM @~", "ALTER PIPE p REFRESH", "DROP PIPE p", "SELECT 1"],
+    ["", "CREATE PIPE q AS COPY INTO a FROM @~", "DROP PIPE q", "SELECT count(*) + 1 FROM system.pipes"],
     ["CREATE TASK l AS SELECT 1", "EXECUTE TASK l", "", "SELECT count(*) FROM task_history('l')"],
     [
         "CREATE TABLE m (n INT); INSERT INTO m VALUES (1); INSERT INTO m VALUES (2)",

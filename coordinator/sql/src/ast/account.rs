@@ -70,6 +70,7 @@ pub enum GrantedOn {
     Task(String),
     /// An external catalog.
     Catalog(String),
+    Pipe(String),
 }
 
 /// What is granted or revoked.

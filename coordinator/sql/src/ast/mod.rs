@@ -9,6 +9,7 @@ mod catalog;
 mod copy;
 mod location;
 mod mutation;
+mod pipe;
 mod query;
 mod revert;
 mod stage;
@@ -24,9 +25,13 @@ pub use account::{
     AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
 };
 pub use catalog::CatalogStatement;
-pub use copy::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode};
+pub(crate) use copy::DURATION_UNITS;
+pub use copy::{
+    ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode, duration_text,
+};
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
+pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
@@ -41,8 +46,8 @@ use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
 pub use task::{
-    AlterTask, AlterTaskAction, CreateTask, GivenName, NotificationOptions, TaskOptions, TaskSchedule,
-    WebhookOptions,
+    AlterTask, AlterTaskAction, CreateTask, EventChannelOptions, EventSourceOptions, GivenName,
+    NotificationOptions, TaskOptions, TaskSchedule, WebhookOptions,
 };
 pub use unload::Unload;
 pub use view::CreateView;
@@ -394,6 +399,7 @@ pub enum Statement {
     ExecuteTask {
         name: String,
     },
+    Pipe(PipeStatement),
     /// CREATE NOTIFICATION INTEGRATION.
     CreateNotification {
         options: Box<NotificationOptions>,
@@ -403,6 +409,16 @@ pub enum Statement {
     AlterNotification {
         /// The options to change.
         options: Box<NotificationOptions>,
+        if_exists: bool,
+    },
+    /// CREATE NOTIFICATION INTEGRATION, of a type that receives events.
+    CreateEventSource {
+        options: Box<EventSourceOptions>,
+        mode: CreateMode,
+    },
+    /// ALTER NOTIFICATION INTEGRATION, with the options of a type that receives events.
+    AlterEventSource {
+        options: Box<EventSourceOptions>,
         if_exists: bool,
     },
     /// DROP NOTIFICATION INTEGRATION.
@@ -566,8 +582,12 @@ impl Statement {
             Self::DescTask { .. } => "DESC TASK",
             Self::ShowTasks { .. } => "SHOW TASKS",
             Self::ExecuteTask { .. } => "EXECUTE TASK",
-            Self::CreateNotification { .. } => "CREATE NOTIFICATION INTEGRATION",
-            Self::AlterNotification { .. } => "ALTER NOTIFICATION INTEGRATION",
+            Self::CreateNotification { .. } | Self::CreateEventSource { .. } => {
+                "CREATE NOTIFICATION INTEGRATION"
+            }
+            Self::AlterNotification { .. } | Self::AlterEventSource { .. } => {
+                "ALTER NOTIFICATION INTEGRATION"
+            }
             Self::DropNotification { .. } => "DROP NOTIFICATION INTEGRATION",
             Self::DescNotification { .. } => "DESC NOTIFICATION INTEGRATION",
             Self::ShowNotifications { .. } => "SHOW NOTIFICATION INTEGRATIONS",
@@ -590,6 +610,7 @@ impl Statement {
             Self::ShowProcesslist { .. } => "SHOW PROCESSLIST",
             Self::Kill { .. } => "KILL",
             Self::Catalog(statement) => statement.name(),
+            Self::Pipe(statement) => statement.name(),
             Self::NotSupportedYet(_) | Self::NotSupported(_) => "unsupported statement",
         }
     }

@@ -8,7 +8,7 @@ mod words;
 
 pub use words::keywords;
 
-use crate::ast::ObjectRef;
+use crate::ast::{ObjectRef, PipeOption};
 use crate::lexer::{Tok, Token, is_name_part, tokenize};
 use crate::statement_text::split;
 
@@ -31,6 +31,7 @@ pub enum Names {
     Users,
     /// Columns of these tables, plus functions if the flag is `true`.
     Columns(Vec<ObjectRef>, bool),
+    Pipes,
 }
 
 /// The suggestions for a cursor position.
@@ -165,6 +166,12 @@ fn outermost(tokens: &[Token]) -> Vec<&Token> {
     kept
 }
 
+/// The tokens of the COPY in `CREATE … AS COPY …`.
+fn copy_of_pipe(tokens: &[Token]) -> Option<&[Token]> {
+    let (head, copy) = tokens.split_at(tokens.iter().position(|token| token.is_word("AS"))? + 1);
+    (head.first()?.is_word("CREATE") && copy.first()?.is_word("COPY")).then_some(copy)
+}
+
 struct CursorContext {
     tables: Vec<Named>,
 }
@@ -177,7 +184,7 @@ impl CursorContext {
 
     /// What may follow the tokens of a statement.
     fn after(&self, tokens: &[Token]) -> Expected {
-        let flat = outermost(tokens);
+        let flat = outermost(copy_of_pipe(tokens).unwrap_or(tokens));
         if let [before @ .., qualifier, dot] = flat.as_slice()
             && dot.is_sym(".")
         {
@@ -259,10 +266,16 @@ impl CursorContext {
         }
         if last.is_sym("=") || last.is_sym("=>") {
             let option = flat.iter().rev().nth(1).and_then(|token| keyword(token)).unwrap_or_default();
-            let values = words::values(&option);
+            let values = match (option.as_str(), words.contains(&"NOTIFICATION")) {
+                ("TYPE", true) => &["AZURE_QUEUE", "HTTP", "PUBSUB", "SQS", "WEBHOOK"],
+                _ => words::values(&option),
+            };
             if !values.is_empty() || matches!(first, "COPY" | "CREATE" | "ALTER") {
                 return Expected::words(&[values]);
             }
+        }
+        if let Some(expected) = in_pipe(&words) {
+            return expected;
         }
         let clause = flat.iter().rev().find(|token| is_one_of(token, words::CLAUSES));
         let clause = clause.and_then(|token| keyword(token)).unwrap_or_default();
@@ -352,6 +365,7 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
             Names::Tables(None)
         }
         ["CREATE", "TABLE" | "DATABASE" | "STAGE" | "CONNECTION" | "STREAM" | "TASK" | "USER" | "ROLE"]
+        | ["CREATE", "PIPE"]
         | ["CREATE", "FILE", "FORMAT"]
         | ["CREATE", "NOTIFICATION", "INTEGRATION"]
         | ["SET" | "UNSET" | "WITH"] => return Some(Expected::default()),
@@ -363,10 +377,30 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
         ["DROP" | "DESC", "CONNECTION"] => Names::Connections,
         ["DROP", "FILE", "FORMAT"] => Names::FileFormats,
         ["DROP" | "ALTER" | "DESC" | "EXECUTE", "TASK"] | ["SHOW", "CREATE", "TASK"] => Names::Tasks,
+        ["DROP" | "ALTER" | "DESC", "PIPE"] => Names::Pipes,
         ["DROP" | "ALTER", "USER"] => Names::Users,
         _ => return None,
     };
     Some(Expected::names(names))
+}
+
+/// Returns the suggestions after the name in CREATE PIPE or ALTER PIPE.
+fn in_pipe(words: &[&str]) -> Option<Expected> {
+    let has = |word| words.contains(&word);
+    Some(Expected::words(match words {
+        ["CREATE", "PIPE", ..] | ["CREATE", "OR", "REPLACE", "PIPE", ..] => {
+            if has("AS") {
+                &[&["COPY INTO"]]
+            } else {
+                &[PipeOption::NAMES, &["AS"]]
+            }
+        }
+        ["ALTER", "PIPE", ..] if has("SET") || has("UNSET") => &[PipeOption::NAMES],
+        ["ALTER", "PIPE", ..] if has("REFRESH") => &[&["MODIFIED_AFTER", "PREFIX"]],
+        ["ALTER", "PIPE", ..] if has("RETRY") => &[&["FILES"]],
+        ["ALTER", "PIPE", ..] => &[&["REFRESH", "RETRY", "SET", "UNSET"]],
+        _ => return None,
+    }))
 }
 
 /// Returns the suggestions after the object name in a CREATE statement.

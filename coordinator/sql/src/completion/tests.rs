@@ -95,6 +95,13 @@ fn keywords_stand_where_they_may() {
         ("COPY INTO t FROM @s FILE_FORMAT = (TYPE = |", "PARQUET", true),
         ("COPY INTO t FROM @s ON_ERROR = |", "CONTINUE", true),
         ("CREATE STAGE s |", "URL", true),
+        ("CREATE PIPE p |", "AUTO_INGEST", true),
+        ("CREATE PIPE p START_WITH = |", "NEW", true),
+        ("CREATE OR REPLACE PIPE p AS |", "COPY INTO", true),
+        ("CREATE PIPE p AS COPY INTO t FROM @s |", "SETTLE_TIME", true),
+        ("ALTER PIPE p |", "REFRESH", true),
+        ("ALTER PIPE p SET |", "MAX_DELAY", true),
+        ("CREATE NOTIFICATION INTEGRATION q TYPE = |", "SQS", true),
     ] {
         assert_eq!(at(text).words.contains(&word), is_there, "{text} {:?}", at(text));
     }

@@ -48,6 +48,7 @@ const CREATABLE: &[&str] = &[
     "DATABASE",
     "FILE FORMAT",
     "NOTIFICATION INTEGRATION",
+    "PIPE",
     "ROLE",
     "STAGE",
     "STREAM",
@@ -69,6 +70,7 @@ const SHOWABLE: &[&str] = &[
     "GRANTS",
     "JOBS",
     "NOTIFICATION INTEGRATIONS",
+    "PIPES",
     "PROCESSLIST",
     "ROLES",
     "SETTINGS",
@@ -84,13 +86,13 @@ const SHOWABLE: &[&str] = &[
 
 /// The keywords that can follow each statement prefix.
 pub(super) const AFTER: &[(&[&str], &[&str])] = &[
-    (&["ALTER"], &["NOTIFICATION INTEGRATION", "STAGE", "TABLE", "TASK", "USER", "VIEW"]),
+    (&["ALTER"], &["NOTIFICATION INTEGRATION", "PIPE", "STAGE", "TABLE", "TASK", "USER", "VIEW"]),
     (&["COPY"], &["INTO"]),
     (&["CREATE"], CREATABLE),
     (&["CREATE", "OR"], &["REPLACE"]),
     (&["CREATE", "OR", "REPLACE"], CREATABLE),
     (&["DELETE"], &["FROM"]),
-    (&["DESC"], &["CONNECTION", "STAGE", "STREAM", "TABLE", "TASK", "VIEW"]),
+    (&["DESC"], &["CONNECTION", "PIPE", "STAGE", "STREAM", "TABLE", "TASK", "VIEW"]),
     (&["DROP"], CREATABLE),
     (&["EXECUTE"], &["TASK"]),
     (&["EXPLAIN"], &["SELECT", "WITH"]),
@@ -166,6 +168,8 @@ pub(super) const COPY: &[&str] = &[
     "FORCE",
     "LOSSLESS",
     "MAX_FILES",
+    "SETTLE_TIME",
+    "MARKER_FILE",
     "ON_ERROR",
     "PATTERN",
     "PURGE",
@@ -199,7 +203,14 @@ pub(super) fn values(option: &str) -> &'static [&'static str] {
         "TYPE" => &["ARROW", "AVRO", "CSV", "JSON", "NDJSON", "ORC", "PARQUET", "TSV"],
         "ON_ERROR" => &["ABORT", "CONTINUE", "SKIP_FILE"],
         "COMPRESSION" => &["AUTO", "GZIP", "NONE", "ZSTD"],
-        "FORCE" | "LOSSLESS" | "PURGE" | "RETURN_FAILED_ONLY" | "PARSE_HEADER" => &["FALSE", "TRUE"],
+        "FORCE"
+        | "LOSSLESS"
+        | "PURGE"
+        | "RETURN_FAILED_ONLY"
+        | "AUTO_INGEST"
+        | "PIPE_EXECUTION_PAUSED"
+        | "PARSE_HEADER" => &["FALSE", "TRUE"],
+        "START_WITH" => &["EXISTING", "NEW"],
         _ => &[],
     }
 }

@@ -240,7 +240,8 @@ impl Parser<'_> {
     }
 
     fn privilege(&mut self) -> Result<Privilege> {
-        let grantable = || Privilege::ALL.into_iter().filter(|privilege| *privilege != Privilege::Ownership);
+        let grantable =
+            || Privilege::KNOWN.iter().copied().filter(|privilege| *privilege != Privilege::Ownership);
         // Try longer names first, so that CREATE DATABASE is matched before CREATE.
         let mut known: Vec<Privilege> = grantable().collect();
         known.sort_by_key(|privilege| std::cmp::Reverse(privilege.as_str().len()));
@@ -291,13 +292,16 @@ impl Parser<'_> {
             if self.eat_kw("WAREHOUSE") {
                 return Ok(GrantedOn::Warehouse(self.warehouse_name()?));
             }
+            if self.eat_kw("PIPE") {
+                return Ok(GrantedOn::Pipe(self.pipe_name()?));
+            }
             if self.eat_kw("TASK") {
                 return Ok(GrantedOn::Task(self.object_name("the name of a task")?));
             }
         }
         let token = self.peek();
         let mut parts = vec![self.object_name(
-            "*.*, database.*, a table, or TABLE, VIEW, STREAM, DATABASE, STAGE, FILE FORMAT, CONNECTION, WAREHOUSE or TASK",
+            "*.*, database.*, a table, or TABLE, VIEW, STREAM, DATABASE, STAGE, FILE FORMAT, CONNECTION, WAREHOUSE, PIPE or TASK",
         )?];
         while self.eat_sym(".") {
             if self.eat_sym("*") {

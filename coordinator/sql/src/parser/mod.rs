@@ -10,6 +10,8 @@ mod copy;
 mod insert;
 mod kill;
 mod mutation;
+mod notification;
+mod pipe;
 mod revert;
 mod session;
 mod show;
@@ -25,7 +27,7 @@ mod view;
 
 use stevedore_types::{Error, Result};
 
-use crate::ast::{ObjectRef, Statement};
+use crate::ast::{ObjectRef, PipeStatement, Statement};
 use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::Parser;
@@ -269,6 +271,10 @@ impl Parser<'_> {
                 self.pos += 1;
                 self.create_task(or_replace)
             }
+            "PIPE" => {
+                self.pos += 1;
+                self.create_pipe(or_replace)
+            }
             "NOTIFICATION" if self.is_kw_at(1, "INTEGRATION") => {
                 self.pos += 2;
                 self.create_notification(or_replace)
@@ -342,6 +348,11 @@ impl Parser<'_> {
             }
             "CATALOG" => self.drop_catalog(),
             "VIEW" => self.drop_view(),
+            "PIPE" => {
+                self.pos += 1;
+                let if_exists = self.if_exists();
+                Ok(Statement::Pipe(PipeStatement::Drop { name: self.pipe_name()?, if_exists }))
+            }
             "STREAM" => {
                 self.pos += 1;
                 let if_exists = self.if_exists();
@@ -396,6 +407,9 @@ impl Parser<'_> {
         if self.eat_kw("TASK") {
             return self.alter_task();
         }
+        if self.eat_kw("PIPE") {
+            return self.alter_pipe();
+        }
         if self.eat_kws(&["NOTIFICATION", "INTEGRATION"]) {
             return self.alter_notification();
         }
@@ -404,9 +418,9 @@ impl Parser<'_> {
         }
         let kind = match self.peek().map(|token| &token.tok) {
             Some(Tok::Word(kind)) => kind.to_ascii_uppercase(),
-            _ => return Err(self.expected("TABLE, STAGE or TASK")),
+            _ => return Err(self.expected("TABLE, STAGE, PIPE or TASK")),
         };
-        self.unsupported_object("ALTER", &kind).ok_or_else(|| self.expected("TABLE, STAGE or TASK"))
+        self.unsupported_object("ALTER", &kind).ok_or_else(|| self.expected("TABLE, STAGE, PIPE or TASK"))
     }
 
     /// Parses a warehouse name, unquoted or in any kind of quotes.
@@ -420,4 +434,4 @@ impl Parser<'_> {
 }
 
 const CREATABLE: &str =
-    "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, CATALOG, USER, ROLE or TOKEN";
+    "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, PIPE, CATALOG, USER, ROLE or TOKEN";

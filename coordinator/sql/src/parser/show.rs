@@ -2,11 +2,11 @@
 
 use stevedore_types::Result;
 
-use crate::ast::{CatalogStatement, Statement};
+use crate::ast::{CatalogStatement, PipeStatement, Statement};
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
-const SHOWABLE: &str = "DATABASES, TABLES, VIEWS, COLUMNS, CREATE TABLE, CONNECTIONS, STAGES, FILE FORMATS, STREAMS, TASKS, \
+const SHOWABLE: &str = "DATABASES, TABLES, VIEWS, COLUMNS, CREATE TABLE, CONNECTIONS, STAGES, FILE FORMATS, STREAMS, TASKS, PIPES, \
      NOTIFICATION INTEGRATIONS, WAREHOUSES, CATALOGS, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";
 
 impl Parser<'_> {
@@ -90,6 +90,7 @@ impl Parser<'_> {
             "VARIABLES" => Statement::ShowVariables { like: self.like()? },
             "WAREHOUSES" => Statement::ShowWarehouses { like: self.like()? },
             "TASKS" => Statement::ShowTasks { like: self.like()? },
+            "PIPES" => Statement::Pipe(PipeStatement::Show { like: self.like()? }),
             "JOBS" => Statement::ShowJobs { like: self.like()? },
             "PROCESSLIST" => Statement::ShowProcesslist { like: self.like()? },
             "USERS" => Statement::ShowUsers { like: self.like()? },
@@ -149,11 +150,14 @@ impl Parser<'_> {
             if self.eat_kw("TASK") {
                 return Ok(Statement::DescTask { name: self.object_name("the name of a task")? });
             }
+            if self.eat_kw("PIPE") {
+                return Ok(Statement::Pipe(PipeStatement::Describe { name: self.pipe_name()? }));
+            }
             if self.eat_kws(&["NOTIFICATION", "INTEGRATION"]) {
                 let name = self.object_name("the name of a notification integration")?;
                 return Ok(Statement::DescNotification { name });
             }
-            for kind in ["FUNCTION", "PROCEDURE", "DATABASE", "USER", "PIPE"] {
+            for kind in ["FUNCTION", "PROCEDURE", "DATABASE", "USER"] {
                 if self.is_kw(kind) {
                     self.skip_rest();
                     return Ok(Statement::NotSupportedYet(format!("DESC {kind}")));

@@ -7,7 +7,7 @@ use crate::lexer::Tok;
 use crate::syntax::Parser;
 
 /// Kinds of objects that CREATE, ALTER and DROP may name.
-const OBJECTS: &[&str] = &["FUNCTION", "SEQUENCE", "PIPE", "INDEX", "CATALOG", "DICTIONARY", "TAG", "SHARE"];
+const OBJECTS: &[&str] = &["FUNCTION", "SEQUENCE", "INDEX", "CATALOG", "DICTIONARY", "TAG", "SHARE"];
 
 /// Kinds of objects whose names have several words.
 const LONG_OBJECTS: &[&[&str]] = &[

@@ -18,6 +18,7 @@ enum Holds {
     Table,
     /// `[database.]stream`.
     Stream,
+    Pipe,
     /// `@stage/path`.
     Stage,
     /// `@stage/path` or a URL.
@@ -85,6 +86,11 @@ fn signature(function: &str) -> Signature {
             by_place: true,
             example: "stream_status('s') or stream_status('database.s')",
         },
+        "system$pipe_status" => Signature {
+            arguments: &[("pipe_name", Holds::Pipe)],
+            by_place: true,
+            example: "SYSTEM$PIPE_STATUS('p')",
+        },
         _ => Signature {
             arguments: &[("location", Holds::Stage), ("pattern", Holds::Pattern)],
             by_place: false,
@@ -112,6 +118,7 @@ pub(super) fn check(function: &str, arguments: &Arguments) -> Result<()> {
                 let what = match first {
                     "location" => "file",
                     "stream_name" => "stream",
+                    "pipe_name" => "pipe",
                     _ => "table",
                 };
                 return Err(Error::invalid(format!("{function} takes one {what}"))
@@ -137,6 +144,7 @@ pub(super) fn check(function: &str, arguments: &Arguments) -> Result<()> {
     let needed = match first {
         "location" => "location => '@stage/path'",
         "stream_name" => "the name of a stream",
+        "pipe_name" => "the name of a pipe",
         _ => "the name of a table",
     };
     Err(Error::invalid(format!("{function} needs {needed}")).hint(format!("write {}", signature.example)))
@@ -234,6 +242,9 @@ fn check_value(
                     ))
             })
         }
+        Holds::Pipe if crate::parse_table_name(text).is_ok_and(|name| name.database.is_none()) => Ok(()),
+        Holds::Pipe => Err(Error::invalid(format!("{name} of {function} is not a valid pipe name"))
+            .hint("a pipe has no database; put a name with special characters in double quotes")),
         Holds::Pattern => crate::pattern::compile(text).map(|_| ()),
         Holds::Stage | Holds::Location if crate::lexer::at_of_string(text).is_some() => Ok(()),
         Holds::Location if text.contains("://") => StorageType::of_uri(text).map(|_| ()),

@@ -4,6 +4,7 @@
 mod catalogs;
 mod databend;
 mod mutations;
+mod pipes;
 mod queries;
 mod robustness;
 mod statements;

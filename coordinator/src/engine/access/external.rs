@@ -28,6 +28,7 @@ pub(super) fn check_supported<'a>(
         | Statement::AlterTableRenameColumn { .. }
         | Statement::AlterTableModifyColumns { .. }
         | Statement::AlterTableSetOptions { .. }
+        | Statement::Pipe(_)
         | Statement::Catalog(_) => true,
         _ => false,
     };

@@ -16,11 +16,13 @@ use stevedore_state::accounts::{
 use stevedore_state::catalog::views::{self, ViewChange, ViewCommand};
 use stevedore_state::catalog::{self, StageKind};
 use stevedore_state::command::{Command, Envelope, NewTable, TableContents};
+use stevedore_state::pipes::{PipeCommand, Scope, require_pipe};
 use stevedore_state::result::CommandResult;
 use stevedore_state::streams::{self, NewStream, StreamCommand};
 use stevedore_state::tasks::{self, TaskCommand, TaskDefinition};
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::privilege::Privilege as P;
 use stevedore_types::worker_group::WorkerGroup;
 use uuid::Uuid;
@@ -29,7 +31,7 @@ use super::{Check, Verdict, needs_to_run};
 use crate::engine::session::handle::StatementHandle;
 
 /// Statements on existing objects: table `t`, view `v`, stream `c` on it, stage `s`, connection `k`, file format `f`, task `j`,
-/// user `bob`, role `r`. They appear in the guide in this order.
+/// pipe `p`, user `bob`, role `r`. They appear in the guide in this order.
 const EXAMPLES: &[&str] = &[
     "SELECT * FROM t",
     "SELECT * FROM t AT (SNAPSHOT => '1')",
@@ -115,9 +117,20 @@ const EXAMPLES: &[&str] = &[
     "DESC TASK j",
     "SHOW CREATE TASK j",
     "DROP TASK j",
+    "CREATE PIPE n AS COPY INTO t FROM @s",
+    "CREATE OR REPLACE PIPE p AS COPY INTO t FROM @s",
+    "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE",
+    "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE MAX_DELAY = 0",
+    "ALTER PIPE p UNSET WAREHOUSE",
+    "ALTER PIPE p REFRESH",
+    "ALTER PIPE p RETRY",
+    "DESC PIPE p",
+    "DROP PIPE p",
     "DROP WAREHOUSE w",
     "CREATE NOTIFICATION INTEGRATION n TYPE = WEBHOOK ENABLED = TRUE WEBHOOK = (url = 'https://example.com/')",
+    "CREATE NOTIFICATION INTEGRATION n TYPE = SQS ENABLED = TRUE SQS = (url = 'https://example.com/q', connection_name = 'k')",
     "ALTER NOTIFICATION INTEGRATION n SET ENABLED = FALSE",
+    "ALTER NOTIFICATION INTEGRATION n SET HTTP = (token = '0123456789abcdef')",
     "DESC NOTIFICATION INTEGRATION n",
     "DROP NOTIFICATION INTEGRATION n",
     "SHOW NOTIFICATION INTEGRATIONS",
@@ -144,6 +157,7 @@ const EXAMPLES: &[&str] = &[
     "GRANT SELECT ON t TO ROLE r",
     "GRANT OWNERSHIP ON VIEW v TO ROLE account_admin",
     "GRANT OWNERSHIP ON TASK j TO ROLE account_admin",
+    "GRANT OWNERSHIP ON PIPE p TO ROLE account_admin",
     "REVOKE SELECT ON t FROM ROLE r",
     "SET ROLE r",
     "SET SECONDARY ROLES NONE",
@@ -156,6 +170,7 @@ const EXAMPLES: &[&str] = &[
     "SHOW STAGES",
     "SHOW FILE FORMATS",
     "SHOW TASKS",
+    "SHOW PIPES",
     "SHOW WAREHOUSES",
     "SHOW USERS",
     "SHOW TOKENS",
@@ -274,6 +289,9 @@ fn number(statement: &Statement) -> usize {
         Statement::Catalog(_) => 95,
         Statement::Revert(_) => 96,
         Statement::Verify { .. } => 97,
+        Statement::CreateEventSource { .. } => 98,
+        Statement::AlterEventSource { .. } => 99,
+        Statement::Pipe(_) => 100,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -368,6 +386,23 @@ impl World {
             if_not_exists: false,
             or_replace: false,
         }));
+        let store = StoreIdentity { kind: "fs".into(), endpoint: String::new(), container: String::new() };
+        let scope = Scope {
+            store,
+            folder: String::new(),
+            prefix: String::new(),
+            pattern: None,
+            marker_file: None,
+            ledger: Default::default(),
+        };
+        world.run(Command::Pipe(PipeCommand::Create {
+            name: "p".into(),
+            user: "root".into(),
+            definition: Box::default(),
+            scope,
+            if_not_exists: false,
+            or_replace: false,
+        }));
         for (user, role) in [("root", Some(ACCOUNT_ADMIN)), ("ada", None), ("bob", None)] {
             world.account(AccountCommand::CreateUser {
                 name: user.into(),
@@ -419,12 +454,13 @@ impl World {
             Object::FileFormat(catalog::file_format(view, "f").unwrap().unwrap().id),
             Object::Connection(catalog::connection(view, "k").unwrap().unwrap().id),
             Object::Task(tasks::task(view, "j").unwrap().unwrap().id),
+            Object::Pipe(require_pipe(view, "p").unwrap().id),
             Object::Warehouse(WorkerGroup::default()),
         ];
         // Only cluster-wide privileges are granted globally; the rest are granted on the objects themselves.
         let elsewhere: BTreeSet<P> =
             objects.iter().flat_map(|object| object.kind().privileges()).copied().collect();
-        let global = P::ALL.into_iter().filter(|p| {
+        let global = P::KNOWN.iter().copied().filter(|p| {
             *p != P::Ownership && (!elsewhere.contains(p) || matches!(p, P::Super | P::Read | P::Write))
         });
         let owned = objects.iter().cloned().map(|object| (P::Ownership, object));
@@ -532,7 +568,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 98, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 101, "a statement with a new number has no example");
 }
 
 #[test]
@@ -579,6 +615,9 @@ fn errors_do_not_tell_what_there_is() {
         ("COPY INTO t FROM 's3://b/' CONNECTION = (CONNECTION_NAME = '{}')", "k"),
         ("EXECUTE TASK {}", "j"),
         ("DROP TASK {}", "j"),
+        ("DESC PIPE {}", "p"),
+        ("ALTER PIPE {} REFRESH", "p"),
+        ("SELECT SYSTEM$PIPE_STATUS('{}')", "p"),
         ("GRANT SELECT ON {} TO ROLE r", "t"),
         ("SET warehouse = '{}'", "default"),
     ];

@@ -14,8 +14,10 @@ mod views;
 
 use std::sync::Arc;
 
-use stevedore_sql::ast::{GrantedOn, ObjectRef, Statement};
+use stevedore_sql::ast::{GivenName, GrantedOn, ObjectRef, PipeStatement, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
+use stevedore_state::event_sources::{Channel, event_source};
+use stevedore_state::pipes::require_pipe;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs, streams, tasks};
 use stevedore_types::ids::JobId;
@@ -53,6 +55,9 @@ fn nothing() -> Statement {
 
 /// Whether a statement runs on the workers of its warehouse.
 fn runs_on_workers(statement: &Statement) -> bool {
+    if let Statement::Pipe(create @ PipeStatement::Create(_)) = statement {
+        return create.warehouse().is_none();
+    }
     let class = Class::of(statement);
     let asks = matches!(
         class.answer,
@@ -148,7 +153,7 @@ impl Check<'_> {
         }
     }
 
-    /// A view or a task runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
+    /// A view, task or pipe runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
     fn acting_as(&self, on: &On, owner: &Grantee) -> Result<()> {
         let rights = self.rights;
         let is_his = match owner {
@@ -156,7 +161,7 @@ impl Check<'_> {
             Grantee::User(user) => !rights.is_role() && rights.name() == user,
         };
         for FoundObject { object, name } in find(&**rights.view(), self.handle, on)? {
-            if !is_his && matches!(object, Object::View(_) | Object::Task(_)) {
+            if !is_his && matches!(object, Object::View(_) | Object::Task(_) | Object::Pipe(_)) {
                 let (who, kind) = (rights.shown(), object.kind().as_str());
                 let error = Error::denied(format!(
                     "{who} may not transfer {kind} '{name}' to {owner}, because it would run with that \
@@ -168,6 +173,25 @@ impl Check<'_> {
             }
         }
         Ok(())
+    }
+
+    fn receiving_events(&self, integration: &GivenName) -> Result<()> {
+        let (rights, view) = (self.rights, &**self.rights.view());
+        if rights.may(Privilege::Super, &Object::Everything)? {
+            return Ok(());
+        }
+        let name = integration.resolve(|name| event_source(view, name).map(|source| source.is_some()))?;
+        if let Some(Channel::Queue { connection, .. }) =
+            event_source(view, &name)?.map(|source| source.channel)
+            && let Some(connection) = catalog::connection(view, &connection)?
+            && rights.may(Privilege::AccessConnection, &Object::Connection(connection.id))?
+        {
+            return Ok(());
+        }
+        let who = rights.shown();
+        Err(Error::denied(format!("{who} may not receive the events of notification integration '{name}'"))
+            .about(name)
+            .hint("this requires ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"))
     }
 
     fn need(&self, need: &Need) -> Result<Verdict> {
@@ -245,6 +269,7 @@ impl Check<'_> {
                 }
             }
             Need::ActingAs(on, owner) => self.acting_as(on, owner)?,
+            Need::Events(integration) => self.receiving_events(integration)?,
             Need::GivingRole(role) => {
                 if !rights.may(Privilege::Grant, &everything)? {
                     return Err(denied(rights, Privilege::Grant, "", ""));
@@ -304,6 +329,7 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
             one(Object::Warehouse(WorkerGroup::parse(name).map_err(|error| error.about(name))?), name)
         }
         On::Task(name) => one(Object::Task(tasks::require_task(view, name)?.id), name),
+        On::Pipe(name) => one(Object::Pipe(require_pipe(view, name)?.id), name),
         On::Predecessor(given) => {
             let name = given.resolve(|text| tasks::task(view, text).map(|task| task.is_some()))?;
             find(view, handle, &On::Task(name))

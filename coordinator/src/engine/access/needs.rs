@@ -4,7 +4,8 @@
 use stevedore_sql::ast::{
     AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
     CreateMode, FunctionArg, GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef,
-    RelationRef, RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
+    PipeOption, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart, TableFunction,
+    TaskOptions,
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::Grantee;
@@ -34,6 +35,7 @@ pub(crate) enum On {
     ConnectionOf(String),
     Warehouse(String),
     Task(String),
+    Pipe(String),
     /// A task that AFTER names.
     Predecessor(GivenName),
 }
@@ -64,6 +66,8 @@ pub(crate) enum Need {
     Administration { of_user: Option<String> },
     /// Dropping or replacing a user. Only administrators can drop administrators.
     DroppingUser(String),
+    /// Receiving an integration's events, which reveal the names of files: requires access to its connection, or SUPER.
+    Events(GivenName),
 }
 
 /// The requirements of a statement, in the order in which they are checked.
@@ -260,6 +264,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.0.push(Need::Sight(On::Task(name.clone())))
         }
 
+        Statement::Pipe(statement) => needs.pipe(statement),
         Statement::Set { global, settings } => {
             needs.global(*global);
             settings
@@ -274,6 +279,13 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 .filter(|(name, _)| name == WAREHOUSE)
                 .for_each(|(_, group)| needs.warehouse(group));
             needs.0.extend(self::needs(statement).0);
+        }
+        Statement::CreateEventSource { options, mode: _ }
+        | Statement::AlterEventSource { options, if_exists: _ } => {
+            needs.on(P::Super, On::Everything);
+            if let Some(name) = options.connection() {
+                needs.on(P::AccessConnection, On::Connection(name.to_owned()));
+            }
         }
         Statement::DropWarehouse { .. }
         | Statement::CreateNotification { .. }
@@ -365,6 +377,7 @@ impl On {
             GrantedOn::Connection(name) => Self::Connection(name.clone()),
             GrantedOn::Warehouse(name) => Self::Warehouse(name.clone()),
             GrantedOn::Task(name) => Self::Task(name.clone()),
+            GrantedOn::Pipe(name) => Self::Pipe(name.clone()),
             GrantedOn::Catalog(name) => Self::Catalog(name.clone()),
         }
     }
@@ -403,6 +416,37 @@ impl Needs {
         self.on(Privilege::Usage, On::Warehouse(name.to_owned()));
     }
 
+    fn pipe(&mut self, statement: &PipeStatement) {
+        use Privilege as P;
+        match statement {
+            PipeStatement::Create(create) => {
+                self.on(P::CreatePipe, On::Everything);
+                self.replacing(create.mode, P::Ownership, || On::Pipe(create.name.clone()));
+                self.copy(&create.copy);
+            }
+            PipeStatement::Alter { name, if_exists, options } => {
+                let privilege =
+                    if matches!(**options, [PipeOption::Paused(_)]) { P::Operate } else { P::Ownership };
+                self.existing(privilege, On::Pipe(name.clone()), *if_exists);
+            }
+            PipeStatement::Queue { name, if_exists, files: _ } => {
+                self.existing(P::Operate, On::Pipe(name.clone()), *if_exists);
+            }
+            PipeStatement::Drop { name, if_exists } => {
+                self.existing(P::Ownership, On::Pipe(name.clone()), *if_exists);
+            }
+            PipeStatement::Describe { name } => self.0.push(Need::Sight(On::Pipe(name.clone()))),
+            PipeStatement::Show { like: _ } => {}
+        }
+        for option in statement.options() {
+            match option {
+                PipeOption::Warehouse(name) => self.warehouse(name),
+                PipeOption::Integration(Some(name)) => self.0.push(Need::Events(name.clone())),
+                _ => {}
+            }
+        }
+    }
+
     fn task_options(&mut self, options: &TaskOptions) {
         options.warehouse.iter().for_each(|name| self.warehouse(name));
     }
@@ -438,6 +482,11 @@ impl Needs {
                 // The function itself rejects an invalid name.
                 if let Some(Ok(name)) = text("table_name").or(first).map(stevedore_sql::parse_table_name) {
                     self.relation(Privilege::Select, &name);
+                }
+            }
+            "system$pipe_status" => {
+                if let Some(Ok(pipe)) = first.map(stevedore_sql::parse_table_name) {
+                    self.0.push(Need::Sight(On::Pipe(pipe.name)));
                 }
             }
             // It shows only the runs of tasks that the user may see.

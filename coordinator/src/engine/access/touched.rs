@@ -1,7 +1,7 @@
 //! The objects that a statement touches, for the audit log: those in its requirements, those that it creates, and those that
 //! have no privileges of their own.
 
-use stevedore_sql::ast::{CatalogStatement, Granted, Grantee, Statement};
+use stevedore_sql::ast::{CatalogStatement, GivenName, Granted, Grantee, PipeStatement, Statement};
 use stevedore_state::catalog::views;
 use stevedore_state::streams;
 use stevedore_state::view::ReadView;
@@ -35,6 +35,9 @@ pub(super) fn touch(
             // The object and its owner are recorded separately.
             Need::ActingAs(..) => {}
             Need::Operators { url, .. } => entry.touch("location", &redacted_url(url)),
+            Need::Events(GivenName::Exact(name) | GivenName::Text(name)) => {
+                entry.touch("notification integration", name);
+            }
             Need::GivingRole(role) => entry.touch("role", role),
             Need::Administration { of_user: Some(user) } | Need::DroppingUser(user) => {
                 entry.touch("user", user);
@@ -91,6 +94,7 @@ fn object<'a>(
         On::Predecessor(_) => return None,
         On::Warehouse(name) => ("warehouse", name.clone()),
         On::Task(name) => ("task", name.clone()),
+        On::Pipe(name) => ("pipe", name.clone()),
     })
 }
 
@@ -115,7 +119,11 @@ pub(super) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
         Statement::CreateStage(create) => ("stage", &create.name),
         Statement::CreateFileFormat { name, .. } => ("file format", name),
         Statement::CreateTask(create) => ("task", &create.name),
+        Statement::Pipe(PipeStatement::Create(create)) => ("pipe", &create.name),
         Statement::CreateNotification { options, .. } | Statement::AlterNotification { options, .. } => {
+            ("notification integration", &options.name)
+        }
+        Statement::CreateEventSource { options, .. } | Statement::AlterEventSource { options, .. } => {
             ("notification integration", &options.name)
         }
         Statement::DropNotification { name, .. } | Statement::DescNotification { name } => {

@@ -2,6 +2,7 @@
 
 use stevedore_types::{Error, Result};
 
+use super::pipes::{PIPE_FILES, PIPES};
 use super::statements::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
 use crate::engine::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::engine::results::{ColumnKind, Columns};
@@ -262,6 +263,8 @@ pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("system", "jobs", JOBS),
     ("system", "load_history", LOAD_HISTORY),
     ("system", "members", MEMBERS),
+    ("system", "pipe_files", PIPE_FILES),
+    ("system", "pipes", PIPES),
     ("system", "settings", SETTINGS),
     ("system", "stages", STAGES),
     ("system", "streams", STREAMS),

@@ -8,6 +8,7 @@ use stevedore_state::accounts::{
     self, BUILT_IN_ROLES, Grantee, Object, Rights, missing_grantee, role_exists, with_their_roles,
 };
 use stevedore_state::catalog::quoted_name;
+use stevedore_state::pipes::pipes;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams, tasks};
 use stevedore_types::Result;
@@ -39,10 +40,12 @@ impl<'a> Names<'a> {
         let connections =
             catalog::connections(view)?.into_iter().map(|found| (Object::Connection(found.id), found.name));
         let tasks = tasks::tasks(view)?.into_iter().map(|found| (Object::Task(found.id), found.name));
+        let pipes = pipes(view)?.into_iter().map(|found| (Object::Pipe(found.id), found.name));
         let catalogs = external_catalogs::catalogs(view)?
             .into_iter()
             .map(|found| (found.object(None, None), found.name));
-        let others = stages.chain(formats).chain(connections).chain(tasks).chain(catalogs).collect();
+        let others =
+            stages.chain(formats).chain(connections).chain(tasks).chain(pipes).chain(catalogs).collect();
         Ok(Self { view, databases, others })
     }
 
@@ -96,6 +99,7 @@ fn id_of(object: &Object) -> Option<u64> {
         Object::FileFormat(id) => Some(id.0),
         Object::Connection(id) => Some(id.0),
         Object::Task(id) => Some(id.0),
+        Object::Pipe(id) => Some(id.0),
     }
 }
 

@@ -20,7 +20,7 @@ use stevedore_types::privilege::Privilege;
 use crate::cluster::replica::Replica;
 use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::results::{Columns, Value, schema_of};
-use crate::engine::rows::{MAX_ROWS, PAGE, RowBuffer};
+use crate::engine::rows::{MAX_ROWS, PAGE, PagedScan, RowBuffer};
 
 /// The details reported for a file, independent of the column layout.
 struct FileDetails {
@@ -194,9 +194,14 @@ impl HistoryScan {
         }
         Ok(self)
     }
+}
 
-    /// Applies as much of a filter as needs no query engine. Call it before the first page.
-    pub(crate) fn restrict(&mut self, filter: &ScanFilter) {
+impl PagedScan for HistoryScan {
+    const NAME: &str = "the load history";
+    const HINT: &str = "add WHERE or LIMIT to the SELECT that reads the history, before any join, or use \
+                        copy_history('table', result_limit => 1000)";
+
+    fn restrict(&mut self, filter: &ScanFilter) {
         if let (None, Some(limit)) = (&filter.sql, filter.limit) {
             self.remaining = self.remaining.min(limit);
         }
@@ -210,13 +215,11 @@ impl HistoryScan {
         }
     }
 
-    /// Whether the last page has been returned.
-    pub(crate) fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.tables.is_empty() || self.remaining == 0
     }
 
-    /// Returns as many rows as one statement may read.
-    pub(crate) async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
+    async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
         let mut rows = RowBuffer::new(self.columns, MAX_ROWS);
         while let Some(table) = self.tables.front().filter(|_| self.remaining > 0) {
             let position = &mut self.position;

@@ -17,6 +17,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::like::Like;
 use super::members::member_row;
 use super::tables::VIEW;
 use super::views::{all_views, schema_of_view, view_row};
@@ -208,7 +209,7 @@ fn schema_row(catalog: &str, name: &str) -> Vec<Value> {
 }
 
 impl Engine {
-    /// The rows of a table of `system` or `information_schema`, other than the load history.
+    /// The rows of a table of `system` or `information_schema`, unless it is read in pages.
     ///
     /// # Errors
     /// Not found; resource exhausted, if it has more rows than fit in a result; storage.
@@ -241,6 +242,9 @@ impl Engine {
                 }
             }
             ("system", "jobs") => self.system_job_rows(&rights).await?.into_iter().try_for_each(&mut push)?,
+            ("system", "pipes") => {
+                self.pipe_rows(&rights, &Like::all()).await?.into_iter().try_for_each(&mut push)?;
+            }
             ("system", "streams") => self.stream_rows(view).await?.into_iter().try_for_each(&mut push)?,
             ("system", "task_history") => return tasks::all_runs(view, &self.awaited(view).await?),
             ("system", "transactions") => {

@@ -102,15 +102,16 @@ impl Engine {
 
     /// Describes what a job is waiting for while its group has no worker. Empty if the group has one, or if that is unknown.
     pub async fn lacking(&self, group: &WorkerGroup) -> String {
-        let Ok(Ok(listed)) = tokio::time::timeout(ASK_FOR, self.workers.listed()).await else {
-            return String::new();
-        };
-        let can_work =
-            |worker: &WorkerStatus| worker.connected && !worker.stopping && group_of(worker) == *group;
-        match listed.iter().any(can_work) {
-            true => String::new(),
-            false => format!("a worker of warehouse '{group}'"),
+        match self.warehouses_with_workers().await {
+            Some(groups) if !groups.contains(group) => format!("a worker of warehouse '{group}'"),
+            _ => String::new(),
         }
+    }
+
+    /// `None` if the leader does not respond promptly.
+    pub(crate) async fn warehouses_with_workers(&self) -> Option<BTreeSet<WorkerGroup>> {
+        let listed = tokio::time::timeout(ASK_FOR, self.workers.listed()).await.ok()?.ok()?;
+        Some(listed.iter().filter(|worker| worker.connected && !worker.stopping).map(group_of).collect())
     }
 
     pub(crate) async fn show_warehouses(

@@ -10,7 +10,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use super::load_history::Reader;
+use super::paged_scan::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};
 use crate::engine::core::Engine;
 use crate::engine::listing::load_history::HistoryScan;
@@ -40,11 +40,15 @@ impl Engine {
             let rows = self.stream_status(view, handle, function).await?;
             return rows_target(&rows);
         }
+        if function.name == "system$pipe_status" {
+            let pipe = stevedore_sql::parse_table_name(&first().unwrap_or_default())?;
+            return rows_target(&[self.pipe_status(handle, &pipe.name).await?]);
+        }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
             let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
             let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
-            return self.plan_history(handle, relation, reader, scan).await;
+            return self.plan_scan(handle, relation, reader, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! SELECT and EXPLAIN: planned and run by a worker, relayed to the client.
 
 mod functions;
-mod load_history;
+mod paged_scan;
 mod relations;
 pub(crate) mod streams;
 
@@ -23,7 +23,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::load_history::Reader;
+use self::paged_scan::Reader;
 use self::streams::consumed_by_query;
 use super::class::Explain;
 use super::core::{Engine, Execution, RunningQuery};

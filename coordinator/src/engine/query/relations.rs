@@ -15,13 +15,14 @@ use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, Result};
 
-use super::load_history::Reader;
+use super::paged_scan::Reader;
 use crate::engine::columns::system::{columns_of, is_virtual_database};
 use crate::engine::core::Engine;
 use crate::engine::formats::copy_options_of;
 use crate::engine::history::snapshots::{self, named, pin_of, pinned_metadata};
 use crate::engine::listing::external_catalogs::loaded_tables;
 use crate::engine::listing::load_history::HistoryScan;
+use crate::engine::listing::pipe_files::PipeFileScan;
 use crate::engine::listing::system_tables::all_tables;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
@@ -63,7 +64,10 @@ impl Engine {
                         let rights = self.rights(&handle.who).await?;
                         let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
                         let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
-                        self.plan_history(handle, &relation.name, reader, scan).await?
+                        self.plan_scan(handle, &relation.name, reader, scan).await?
+                    } else if database == "system" && name == "pipe_files" {
+                        let scan = PipeFileScan::for_user(&self.rights(&handle.who).await?)?;
+                        self.plan_scan(handle, &relation.name, reader, scan).await?
                     } else {
                         rows_target(&self.virtual_rows(handle, &database, &name).await?)?
                     }

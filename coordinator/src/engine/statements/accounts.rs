@@ -17,12 +17,12 @@ use crate::engine::names::{grantee_of, mode_flags};
 use crate::engine::session::handle::StatementHandle;
 use crate::security::sign_in::passwords;
 
-/// The privileges that a statement names for an object of this kind.
-fn privileges_on(kind: Kind, named: &[Privilege]) -> Result<BTreeSet<Privilege>> {
+/// The privileges that a statement names for an object of this kind. ALL means those of the cluster's feature level.
+fn privileges_on(kind: Kind, named: &[Privilege], level: u32) -> Result<BTreeSet<Privilege>> {
     let possible: Vec<Privilege> =
         kind.privileges().iter().copied().filter(|privilege| *privilege != Privilege::Ownership).collect();
     if named.is_empty() && !possible.is_empty() {
-        return Ok(possible.into_iter().collect());
+        return Ok(possible.into_iter().filter(|privilege| privilege.level() <= level).collect());
     }
     let names: Vec<&str> = possible.iter().map(|privilege| privilege.as_str()).collect();
     let allowed = match names.is_empty() {
@@ -179,7 +179,7 @@ impl Engine {
             }
             Granted::Privileges { privileges, on } => {
                 let object = self.object_of(handle, on).await?;
-                let privileges = privileges_on(object.kind(), privileges)?;
+                let privileges = privileges_on(object.kind(), privileges, self.replica.level()?)?;
                 AccountCommand::Grant { object, privileges, to }
             }
         };
@@ -193,7 +193,7 @@ impl Engine {
             Granted::Ownership(_) => return Err(Error::not_supported("REVOKE OWNERSHIP")),
             Granted::Privileges { privileges, on } => {
                 let object = self.object_of(handle, on).await?;
-                let privileges = privileges_on(object.kind(), privileges)?;
+                let privileges = privileges_on(object.kind(), privileges, self.replica.level()?)?;
                 AccountCommand::Revoke { object, privileges, from }
             }
         };
@@ -211,5 +211,25 @@ impl Engine {
             return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists your roles"));
         }
         Ok(Execution::changing(SessionChange::Role(role)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grant_all_stays_within_the_feature_level() -> Result<()> {
+        for (named, cluster_level, needed) in [(&[][..], 1, 1), (&[], 2, 2), (&[Privilege::CreatePipe], 1, 2)]
+        {
+            let privileges = privileges_on(Kind::Everything, named, cluster_level)?;
+            let grant = AccountCommand::Grant {
+                object: Object::Everything,
+                privileges,
+                to: Grantee::Role("r".into()),
+            };
+            assert_eq!(Command::Account(grant).level(), needed, "{named:?} at level {cluster_level}");
+        }
+        Ok(())
     }
 }

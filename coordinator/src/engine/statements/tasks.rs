@@ -11,13 +11,11 @@ use stevedore_sql::ast::{
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
-use stevedore_state::worker_groups::require_worker_group;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::engine::core::{Engine, Execution};
-use crate::engine::listing::warehouses::awaits;
 use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings::{self, WAREHOUSE};
@@ -230,23 +228,11 @@ impl Engine {
     pub(crate) async fn note_of_task(&self, statement: &Statement) -> Result<Option<String>> {
         let Some(options) = options_of(statement) else { return Ok(None) };
         let tuned = tuning::note(options.settings.iter().map(|(name, _)| name));
-        let group = options.warehouse.as_deref().map(WorkerGroup::parse).transpose()?;
-        let Some(group) = group.filter(|group| !group.is_default()) else { return Ok(tuned) };
-        let view = self.replica.read().await?;
-        let is_new = require_worker_group(&*view, &group).is_err();
-        let waits = is_new || self.awaited(&*view).await?.remark(&group).is_some();
-        let waits = waits.then(|| format!("{}: the task's runs will wait for one", awaits(&group)));
+        let waits = self.note_of_warehouse(options.warehouse.as_deref(), "the task's runs").await?;
         Ok(match (waits, tuned) {
             (Some(waits), Some(tuned)) => Some(format!("{waits}; {tuned}")),
             (waits, tuned) => waits.or(tuned),
         })
-    }
-
-    /// Registers the warehouse named in a task's options before any worker joins it.
-    async fn expect_workers_of(&self, options: &TaskOptions) -> Result<()> {
-        let Some(warehouse) = &options.warehouse else { return Ok(()) };
-        let group = WorkerGroup::parse(warehouse).map_err(|error| error.about(warehouse))?;
-        self.expect_workers(&group).await
     }
 
     pub(crate) async fn create_task(
@@ -254,7 +240,7 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateTask,
     ) -> Result<Execution> {
-        self.expect_workers_of(&create.options).await?;
+        self.expect_workers(create.options.warehouse.as_deref()).await?;
         let view = self.replica.read().await?;
         check_body(&create.body)?;
         create.condition.as_deref().map_or(Ok(()), check_no_secret)?;
@@ -278,17 +264,17 @@ impl Engine {
     }
 
     /// Reads an object, changes it and proposes the change, retrying on concurrent modification.
-    pub(crate) async fn read_and_propose(
+    pub(crate) async fn read_and_propose<C: Into<Command>>(
         &self,
         handle: &StatementHandle,
-        command: impl Fn(&dyn ReadView) -> Result<Option<TaskCommand>>,
+        command: impl Fn(&dyn ReadView) -> Result<Option<C>>,
     ) -> Result<Execution> {
         let mut sequence = 1;
         loop {
             let view = self.replica.read().await?;
             let Some(command) = command(&*view)? else { return Ok(Execution::nothing()) };
             drop(view);
-            match self.submit_command(handle, sequence, Command::Task(command)).await.into_result() {
+            match self.submit_command(handle, sequence, command.into()).await.into_result() {
                 Err(error) if error.is_lost_race() && sequence < TRIES => sequence += 1,
                 result => return result.map(|_| Execution::nothing()),
             }
@@ -297,7 +283,7 @@ impl Engine {
 
     pub(crate) async fn alter_task(&self, handle: &StatementHandle, alter: &AlterTask) -> Result<Execution> {
         if let AlterTaskAction::Set(options) = &alter.action {
-            self.expect_workers_of(options).await?;
+            self.expect_workers(options.warehouse.as_deref()).await?;
         }
         self.read_and_propose(handle, |view| {
             let task = match tasks::require_task(view, &alter.name) {

@@ -1,4 +1,4 @@
-//! DROP WAREHOUSE, and warehouses that a task names before any worker joins them.
+//! DROP WAREHOUSE, and warehouses that a task or pipe names before any worker joins them.
 //!
 //! Never drops a group that has a live worker. This is checked here because the state does not know which workers are alive.
 
@@ -11,15 +11,32 @@ use stevedore_types::{Error, Result};
 
 use crate::cluster::worker_directory::group_of;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::listing::warehouses::awaits;
 use crate::engine::session::handle::StatementHandle;
 
 impl Engine {
-    /// Registers a warehouse that a task names before any worker joins it.
-    pub(crate) async fn expect_workers(&self, group: &WorkerGroup) -> Result<()> {
-        if require_worker_group(&*self.replica.read().await?, group).is_err() {
-            self.replica.propose(Command::NoteWorkerGroup { group: group.clone() }).await?;
+    /// Registers a warehouse that a task or pipe names before any worker joins it.
+    pub(crate) async fn expect_workers(&self, name: Option<&str>) -> Result<()> {
+        let Some(name) = name else { return Ok(()) };
+        let group = WorkerGroup::parse(name).map_err(|error| error.about(name))?;
+        if require_worker_group(&*self.replica.read().await?, &group).is_err() {
+            self.replica.propose(Command::NoteWorkerGroup { group }).await?;
         }
         Ok(())
+    }
+
+    /// A note for the client that `subject` will wait, if no worker has joined the warehouse yet.
+    pub(crate) async fn note_of_warehouse(
+        &self,
+        name: Option<&str>,
+        subject: &str,
+    ) -> Result<Option<String>> {
+        let group = name.map(WorkerGroup::parse).transpose()?;
+        let Some(group) = group.filter(|group| !group.is_default()) else { return Ok(None) };
+        let view = self.replica.read().await?;
+        let is_new = require_worker_group(&*view, &group).is_err();
+        let waits = is_new || self.awaited(&*view).await?.remark(&group).is_some();
+        Ok(waits.then(|| format!("{}: {subject} will wait for one", awaits(&group))))
     }
 
     pub(crate) async fn drop_warehouse(

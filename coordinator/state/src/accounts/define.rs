@@ -18,6 +18,7 @@ use super::{
 use crate::catalog::objects::check_name;
 use crate::catalog::views;
 use crate::event::Event;
+use crate::pipes::pipes;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, tasks};
@@ -247,8 +248,8 @@ pub(super) fn drop_role(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) 
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// Removes a user or role with all its grants. Its objects pass to the administrators. Tasks and views run with their owner's
-/// privileges, so they must be given another owner first.
+/// Removes a user or role with all its grants. Its objects pass to the administrators. Tasks, pipes and views run with their
+/// owner's privileges, so they must be given another owner first.
 fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
     let live = tasks::tasks(writes.view())?;
     for owned in owners(writes.view())?.into_iter().filter(|owned| owned.by == *grantee) {
@@ -275,6 +276,14 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
             }
             // A dropped task may still be running, and must not gain the administrators' privileges.
             continue;
+        }
+        if let Object::Pipe(id) = owned.object {
+            // Likewise, a dropped pipe keeps its owner.
+            let Some(pipe) = pipes(writes.view())?.into_iter().find(|pipe| pipe.id == id) else { continue };
+            let name = pipe.name;
+            let error = Error::conflict(format!("{grantee} cannot be dropped: it owns pipe '{name}'"));
+            let hint = format!("GRANT OWNERSHIP ON PIPE {name} TO ROLE … first, or drop the pipe");
+            return refuse(error.about(grantee.name()).hint(hint));
         }
         writes.delete(keys::owner(&owned.object));
     }

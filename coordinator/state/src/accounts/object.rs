@@ -9,6 +9,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use crate::catalog::views::{self, ViewId};
 use crate::external_catalogs::ExternalObject;
 use crate::keys::Key;
+use crate::pipes::PipeId;
 use crate::view::ReadView;
 use crate::{catalog, streams};
 
@@ -33,6 +34,8 @@ pub enum Object {
     View(ViewId),
     /// An external catalog, or a database or table in it. Feature level 2.
     External(ExternalObject),
+    /// Feature level 2.
+    Pipe(PipeId),
 }
 
 /// The type of an [`Object`].
@@ -51,6 +54,7 @@ pub enum Kind {
     View,
     /// An external catalog.
     Catalog,
+    Pipe,
 }
 
 impl Kind {
@@ -66,6 +70,7 @@ impl Kind {
             Self::Connection => "connection",
             Self::Warehouse => "warehouse",
             Self::Task => "task",
+            Self::Pipe => "pipe",
             Self::View => "view",
             Self::Catalog => "catalog",
         }
@@ -75,7 +80,7 @@ impl Kind {
     pub fn privileges(self) -> &'static [Privilege] {
         use Privilege as P;
         match self {
-            Self::Everything => &P::ALL,
+            Self::Everything => P::KNOWN,
             Self::Database => {
                 &[P::Select, P::Insert, P::Update, P::Delete, P::Create, P::Alter, P::Drop, P::Super]
             }
@@ -97,6 +102,7 @@ impl Kind {
             Self::FileFormat => &[],
             Self::Connection => &[P::AccessConnection],
             Self::Warehouse | Self::Task => &[P::Usage],
+            Self::Pipe => &[P::Operate, P::Monitor],
         }
     }
 }
@@ -113,6 +119,7 @@ impl Object {
             Self::Connection(_) => Kind::Connection,
             Self::Warehouse(_) => Kind::Warehouse,
             Self::Task(_) => Kind::Task,
+            Self::Pipe(_) => Kind::Pipe,
             Self::View(_) => Kind::View,
             Self::External(ExternalObject { table: Some(_), .. }) => Kind::Table,
             Self::External(ExternalObject { database: Some(_), .. }) => Kind::Database,
@@ -135,7 +142,8 @@ impl Object {
             | Self::FileFormat(_)
             | Self::Connection(_)
             | Self::Warehouse(_)
-            | Self::Task(_) => Some(Self::Everything),
+            | Self::Task(_)
+            | Self::Pipe(_) => Some(Self::Everything),
         })
     }
 
@@ -152,6 +160,7 @@ impl Object {
             Self::Warehouse(group) => key.u8(b'w').text(group.as_str()).end(),
             Self::View(id) => key.u8(b'v').u64(id.0),
             Self::Task(id) => key.u8(b'k').u64(id.0),
+            Self::Pipe(id) => key.u8(b'p').u64(id.0),
             Self::External(ExternalObject { catalog, database, table }) => {
                 let [database, table] = [database, table].map(|name| name.as_deref().unwrap_or_default());
                 key.u8(b'e').u64(catalog.0).text(database).end().text(table).end()

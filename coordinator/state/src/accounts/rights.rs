@@ -25,7 +25,7 @@ pub enum Principal {
     #[default]
     Nobody,
     User(String),
-    /// The owner of a task or view, which runs with exactly the owner's privileges.
+    /// The owner of a task, pipe or view, which runs with exactly the owner's privileges.
     Owner(Grantee),
 }
 
@@ -334,8 +334,8 @@ impl Rights {
 
 fn gone(owner: &Grantee) -> Error {
     Error::denied(format!(
-        "{owner}, who owns the task or view and whose rights it runs with, is gone or disabled"
+        "{owner}, who owns the task, pipe or view and whose rights it runs with, is gone or disabled"
     ))
     .about(owner.name())
-    .hint("give it to somebody else: GRANT OWNERSHIP ON TASK … TO ROLE …, or ON VIEW")
+    .hint("give it to somebody else: GRANT OWNERSHIP ON TASK … TO ROLE …, ON PIPE or ON VIEW")
 }

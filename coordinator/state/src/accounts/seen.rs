@@ -13,6 +13,7 @@ use super::{Object, Rights};
 use crate::catalog::{Connection, Database, Stage};
 use crate::external_catalogs::ExternalCatalog;
 use crate::keys;
+use crate::pipes::Pipe;
 use crate::tasks::{Run, Task};
 use crate::transactions::ClientTransaction;
 use crate::view::{KeyValue, ReadView};
@@ -38,6 +39,7 @@ impl Seen {
             [b'C', b's', ..] => Object::Stage(of::<Stage>(key, value)?.id),
             [b'C', b'c', ..] => Object::Connection(of::<Connection>(key, value)?.id),
             [b'E', b'c', ..] => of::<ExternalCatalog>(key, value)?.object(None, None),
+            [b'I', b'p', ..] => Object::Pipe(of::<Pipe>(key, value)?.id),
             [b'S', b'n', ..] => Object::Stream(of(key, value)?),
             [b'T', b't', ..] => Object::Task(of::<Task>(key, value)?.id),
             [b'T', b'r', ..] => Object::Task(of::<Run>(key, value)?.task),

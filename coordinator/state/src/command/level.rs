@@ -82,6 +82,7 @@ impl Command {
                 unless(!skipped.iter().any(|group| is_new(group.reason)), NEW_IN_2)
             }
             Self::CreateLoadJob { job: _, spec, options: _ } => of_job(spec).max(NEW_IN_2),
+            Self::Pipe(_) | Self::EventSource(_) | Self::ForgetJobs { jobs: _ } => NEW_IN_2,
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
             }
@@ -468,7 +469,10 @@ fn of_member_command(command: &MemberCommand) -> u32 {
 
 fn of_sealing_command(command: &SealingCommand) -> u32 {
     match command {
-        SealingCommand::Reseal { place: SecretLocation::Catalog { .. }, .. } => NEW_IN_2,
+        SealingCommand::Reseal {
+            place: SecretLocation::Catalog { .. } | SecretLocation::EventToken { .. },
+            ..
+        } => NEW_IN_2,
         SealingCommand::Use { key_id: _ }
         | SealingCommand::Reseal { place: _, nonce: _, sealed: _ }
         | SealingCommand::Retire { key_id: _, older: _ } => NEW_IN_1,
@@ -477,9 +481,13 @@ fn of_sealing_command(command: &SealingCommand) -> u32 {
 
 fn of_account_command(command: &AccountCommand) -> u32 {
     match command {
-        AccountCommand::Grant { object: Object::External(_), .. }
-        | AccountCommand::Revoke { object: Object::External(_), .. }
-        | AccountCommand::GiveOwnership { object: Object::External(_), .. } => NEW_IN_2,
+        AccountCommand::Grant { object: Object::External(_) | Object::Pipe(_), .. }
+        | AccountCommand::Revoke { object: Object::External(_) | Object::Pipe(_), .. }
+        | AccountCommand::GiveOwnership { object: Object::External(_) | Object::Pipe(_), .. } => NEW_IN_2,
+        AccountCommand::Grant { object: _, privileges, to: _ }
+        | AccountCommand::Revoke { object: _, privileges, from: _ } => {
+            highest(privileges.iter().map(|privilege| privilege.level())).max(NEW_IN_1)
+        }
         AccountCommand::CreateUser {
             name: _,
             password: _,
@@ -493,8 +501,6 @@ fn of_account_command(command: &AccountCommand) -> u32 {
         | AccountCommand::DropRole { name: _, if_exists: _ }
         | AccountCommand::GrantRole { role: _, to: _ }
         | AccountCommand::RevokeRole { role: _, from: _ }
-        | AccountCommand::Grant { object: _, privileges: _, to: _ }
-        | AccountCommand::Revoke { object: _, privileges: _, from: _ }
         | AccountCommand::GiveOwnership { object: _, to: _ }
         | AccountCommand::DropToken { user: _, name: _, if_exists: _ }
         | AccountCommand::CloseSession { session: _, ends_on_ms: _ } => NEW_IN_1,

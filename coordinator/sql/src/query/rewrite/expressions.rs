@@ -67,8 +67,10 @@ impl Rewriter {
             if let Some(WindowType::WindowSpec(spec)) = &mut function.over {
                 spec.order_by.retain(|item| !is_constant_query(&item.expr));
             }
-            if is_stream_status(function) {
-                *expr = self.stream_status(function)?;
+            if let [ObjectNamePart::Identifier(name)] = function.name.0.as_slice()
+                && let Some(source) = status_source(&name.value)
+            {
+                *expr = self.status(function, source)?;
             } else if let Some(other) = functions::replacement(function)? {
                 *expr = other;
             }
@@ -192,17 +194,17 @@ impl Rewriter {
         Ok(call(function, vec![expr, string(&ty.to_string())]))
     }
 
-    /// Rewrites `STREAM_STATUS('s')` in an expression to a subquery on the table function.
-    fn stream_status(&mut self, function: &Function) -> Result<Expr> {
+    /// Rewrites `STREAM_STATUS('s')` or `SYSTEM$PIPE_STATUS('p')` to a subquery on a table function.
+    fn status(&mut self, function: &Function, (name, column): (&str, &str)) -> Result<Expr> {
         let FunctionArguments::List(list) = &function.args else {
-            return Err(Error::invalid("stream_status takes the name of a stream in quotes"));
+            return Err(Error::invalid(format!("{name} takes a name in quotes")));
         };
-        let arguments = self.constants(STREAM_STATUS, list.args.clone())?;
-        table_functions::check(STREAM_STATUS, &arguments)?;
-        let name = STREAM_STATUS.to_owned();
+        let arguments = self.constants(name, list.args.clone())?;
+        table_functions::check(name, &arguments)?;
+        let name = name.to_owned();
         let index = self.add_relation(RelationTarget::Function(TableFunction { name, arguments }));
         // Use the final text, so that nothing in it is rewritten again.
-        let text = format!("(SELECT \"has_data\" FROM \"__rel_{index}\")");
+        let text = format!("(SELECT \"{column}\" FROM \"__rel_{index}\")");
         Ok(Expr::Value(ValueWithSpan { value: Value::Placeholder(text), span: Span::empty() }))
     }
 
@@ -224,15 +226,19 @@ fn is_constant_query(expr: &Expr) -> bool {
         && matches!(select.projection.as_slice(), [SelectItem::UnnamedExpr(Expr::Value(_))])
 }
 
-fn is_stream_status(function: &Function) -> bool {
-    matches!(function.name.0.as_slice(), [ObjectNamePart::Identifier(name)] if is_status_name(&name.value))
+/// For a scalar function that reports on a stream or a pipe, the table function and the column that have its value.
+fn status_source(name: &str) -> Option<(&'static str, &'static str)> {
+    match name.to_ascii_lowercase().as_str() {
+        STREAM_STATUS | "system$stream_has_data" | "system$stream_status" => {
+            Some((STREAM_STATUS, "has_data"))
+        }
+        "system$pipe_status" => Some(("system$pipe_status", "status")),
+        _ => None,
+    }
 }
 
-/// Whether this is the name of a scalar function that reports whether a stream has changes.
 pub(in crate::query) fn is_status_name(name: &str) -> bool {
-    [STREAM_STATUS, "system$stream_has_data", "system$stream_status"]
-        .iter()
-        .any(|known| name.eq_ignore_ascii_case(known))
+    status_source(name).is_some()
 }
 
 /// Names that qualify columns: aliases, tables, CTEs.

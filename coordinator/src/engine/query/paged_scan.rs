@@ -1,4 +1,4 @@
-//! The load history as a relation of a query. A history that is too long to send to a worker is read in pages, and a worker
+//! Large system tables as relations of a query. A table that is too long to send to a worker is read in pages, and a worker
 //! reduces each page by the query's own WHERE, ORDER BY and LIMIT.
 
 use arrow::array::RecordBatch;
@@ -9,8 +9,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::relations::rows_target;
 use crate::engine::core::Engine;
-use crate::engine::listing::load_history::HistoryScan;
-use crate::engine::rows::{MAX_BYTES, MAX_ROWS};
+use crate::engine::rows::{MAX_BYTES, MAX_ROWS, PagedScan};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 
@@ -26,12 +25,12 @@ pub(super) enum Reader<'a> {
 }
 
 impl Engine {
-    pub(super) async fn plan_history(
+    pub(super) async fn plan_scan<S: PagedScan>(
         &self,
         handle: &StatementHandle,
         relation: &str,
         reader: Reader<'_>,
-        mut scan: HistoryScan,
+        mut scan: S,
     ) -> Result<RelationTarget> {
         let filter = match reader {
             Reader::Description => ScanFilter { limit: Some(0), ..ScanFilter::default() },
@@ -43,20 +42,20 @@ impl Engine {
         if scan.is_done() {
             return rows_target(&[page]);
         }
-        let Some(sql) = &filter.sql else { return Err(too_long()) };
+        let Some(sql) = &filter.sql else { return Err(too_long::<S>()) };
         let mut kept = RecordBatch::new_empty(page.schema());
         loop {
-            let matching = self.reduce(handle, relation, sql, page).await?;
+            let matching = self.reduce::<S>(handle, relation, sql, page).await?;
             kept = concat_batches(&matching.schema(), [&kept, &matching])?;
             match filter.limit.filter(|limit| kept.num_rows() as u64 >= *limit) {
-                Some(_) if filter.is_top_k => kept = self.reduce(handle, relation, sql, kept).await?,
+                Some(_) if filter.is_top_k => kept = self.reduce::<S>(handle, relation, sql, kept).await?,
                 Some(limit) => kept = kept.slice(0, limit as usize),
                 None => {}
             }
             let bytes: usize =
                 kept.columns().iter().filter_map(|c| c.to_data().get_slice_memory_size().ok()).sum();
             if kept.num_rows() > MAX_ROWS || bytes > MAX_BYTES {
-                return Err(too_long());
+                return Err(too_long::<S>());
             }
             if scan.is_done() || (!filter.is_top_k && filter.limit == Some(kept.num_rows() as u64)) {
                 return rows_target(&[kept]);
@@ -66,7 +65,7 @@ impl Engine {
     }
 
     /// The rows that `sql` returns when `relation` is `rows`.
-    async fn reduce(
+    async fn reduce<S: PagedScan>(
         &self,
         handle: &StatementHandle,
         relation: &str,
@@ -78,7 +77,7 @@ impl Engine {
         let spec = self.query_spec(handle, sql.to_owned(), &[plan]).await?;
         let mut result = self.relay(handle, &spec).await.map_err(|error| match error.kind() {
             // The condition names a column of an enclosing query.
-            ErrorKind::NotFound => too_long().context(error.message()),
+            ErrorKind::NotFound => too_long::<S>().context(error.message()),
             _ => error,
         })?;
         let mut batches = Vec::new();
@@ -91,13 +90,8 @@ impl Engine {
     }
 }
 
-fn too_long() -> Error {
-    Error::exhausted(format!(
-        "the query reads more than {MAX_ROWS} rows or {} MiB of the load history",
-        MAX_BYTES >> 20
-    ))
-    .hint(
-        "add WHERE or LIMIT to the SELECT that reads the history, before any join, or use \
-         copy_history('table', result_limit => 1000)",
-    )
+fn too_long<S: PagedScan>() -> Error {
+    let (name, mib) = (S::NAME, MAX_BYTES >> 20);
+    Error::exhausted(format!("the query reads more than {MAX_ROWS} rows or {mib} MiB of {name}"))
+        .hint(S::HINT)
 }

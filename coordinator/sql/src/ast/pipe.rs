@@ -1,0 +1,110 @@
+//! Pipes.
+
+use super::{CopyInto, CreateMode, GivenName};
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum PipeStatement {
+    Create(CreatePipe),
+    /// ALTER PIPE … SET or UNSET.
+    Alter {
+        name: String,
+        if_exists: bool,
+        options: Vec<PipeOption>,
+    },
+    /// ALTER PIPE … REFRESH or RETRY.
+    Queue {
+        name: String,
+        if_exists: bool,
+        files: PipeFiles,
+    },
+    Drop {
+        name: String,
+        if_exists: bool,
+    },
+    Describe {
+        name: String,
+    },
+    Show {
+        like: Option<String>,
+    },
+}
+
+impl PipeStatement {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Create(_) => "CREATE PIPE",
+            Self::Alter { .. } | Self::Queue { .. } => "ALTER PIPE",
+            Self::Drop { .. } => "DROP PIPE",
+            Self::Describe { .. } => "DESC PIPE",
+            Self::Show { .. } => "SHOW PIPES",
+        }
+    }
+
+    pub fn options(&self) -> &[PipeOption] {
+        match self {
+            Self::Create(CreatePipe { options, .. }) | Self::Alter { options, .. } => options,
+            _ => &[],
+        }
+    }
+
+    /// The warehouse that the statement names.
+    pub fn warehouse(&self) -> Option<&str> {
+        self.options().iter().find_map(|option| match option {
+            PipeOption::Warehouse(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct CreatePipe {
+    pub name: String,
+    pub mode: CreateMode,
+    pub options: Vec<PipeOption>,
+    pub copy: Box<CopyInto>,
+    /// The COPY as written.
+    pub text: String,
+}
+
+/// An option and its new value. UNSET yields the default value. Durations are in milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PipeOption {
+    AutoIngest(bool),
+    Integration(Option<GivenName>),
+    ErrorIntegration(Option<GivenName>),
+    Warehouse(String),
+    StartWith { only_new_files: bool },
+    MaxDelay(Option<u64>),
+    BatchSize(Option<u32>),
+    ListInterval(Option<u64>),
+    IdleAlertAfter(Option<u64>),
+    Paused(bool),
+    Comment(String),
+}
+
+impl PipeOption {
+    pub(crate) const NAMES: &[&str] = &[
+        "AUTO_INGEST",
+        "BATCH_SIZE",
+        "COMMENT",
+        "ERROR_INTEGRATION",
+        "IDLE_ALERT_AFTER",
+        "INTEGRATION",
+        "LIST_INTERVAL",
+        "MAX_DELAY",
+        "PIPE_EXECUTION_PAUSED",
+        "START_WITH",
+        "WAREHOUSE",
+    ];
+}
+
+/// The files that ALTER PIPE queues.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PipeFiles {
+    Refresh {
+        prefix: String,
+        modified_after: Option<String>,
+    },
+    /// `None` selects all failed files.
+    Retry(Option<Vec<String>>),
+}
