@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// Milliseconds since the Unix epoch.
 pub type UnixMillis = i64;
 
+pub const DAY_MS: i64 = 24 * 3_600_000;
+
 /// A source of wall-clock time.
 pub trait Clock: fmt::Debug + Send + Sync {
     /// The current time, in milliseconds since the Unix epoch.
