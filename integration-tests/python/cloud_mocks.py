@@ -220,3 +220,36 @@ def machine_environment(url: str, subject: str, token_file: Path) -> dict[str, s
         "service principal": azure | {"AZURE_CLIENT_SECRET": CLIENT_SECRET},
     }
     return endpoints | own.get(subject, {})
+
+
+class PubSub:
+    """A pull subscription. Each pull returns all messages that were not acknowledged."""
+
+    SUBSCRIPTION = "projects/acme/subscriptions/landing"
+
+    def __init__(self, trusts: Callable[[str], object]) -> None:
+        self.trusts = trusts
+        self.messages: dict[str, object] = {}
+        # Responses that replace those of the methods `pull` and `acknowledge`.
+        self.faults: dict[str, Response] = {}
+
+    def publish(self, event_type: str, bucket: str, name: str) -> None:
+        attributes = {"eventType": event_type, "bucketId": bucket, "objectId": name}
+        self.messages[f"{event_type} {name}"] = {"data": "e30=", "attributes": attributes}
+
+    def __call__(self, request: Request) -> Response:
+        path, _, method = request.path.partition(":")
+        if not self.trusts(request.headers.get("Authorization", "")):
+            return 401, {}, b'{"error": {"status": "UNAUTHENTICATED"}}'
+        if path != f"/v1/{self.SUBSCRIPTION}":
+            return 404, {}, b'{"error": {"status": "NOT_FOUND"}}'
+        if fault := self.faults.get(method):
+            return fault
+        if method == "acknowledge":
+            for ack_id in json.loads(request.body)["ackIds"]:
+                self.messages.pop(ack_id, None)
+            return 200, {}, b"{}"
+        # Limits the rate of redelivery.
+        time.sleep(0.1)
+        received = [{"ackId": ack_id, "message": message} for ack_id, message in self.messages.copy().items()]
+        return 200, {}, json.dumps({"receivedMessages": received} if received else {}).encode()

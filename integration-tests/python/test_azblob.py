@@ -1,6 +1,7 @@
 """Stages on Azure Blob Storage: Azurite, Microsoft's emulator, which checks signatures."""
 
 import base64
+import contextlib
 import os
 import subprocess
 import time
@@ -20,21 +21,21 @@ KEY = base64.b64encode(b"the key of an account in tests, of 64 bytes, as Azure h
 READY_WITHIN_SECONDS = 60
 
 
-def azurite():
-    path = Path(os.environ.get("STEVEDORE_NODE_MODULES", "")) / "node_modules/.bin/azurite-blob"
+def azurite(service):
+    path = Path(os.environ.get("STEVEDORE_NODE_MODULES", "")) / f"node_modules/.bin/azurite-{service}"
     if not path.exists():
         raise RuntimeError("set STEVEDORE_NODE_MODULES to a folder with azurite (integration-tests/python/run does)")
     return path
 
 
-@pytest.fixture(scope="module")
-def store(tmp_path_factory):
+@contextlib.contextmanager
+def running(service, folder):
+    """Runs the service `blob` or `queue`, and yields its endpoint."""
     port = free_port()
-    folder = tmp_path_factory.mktemp("azurite")
     endpoint = f"http://127.0.0.1:{port}/{ACCOUNT}"
     command = [
-        azurite(), "--blobHost", "127.0.0.1", "--blobPort", str(port), "--location", str(folder), "--silent",
-        "--skipApiVersionCheck", "--disableTelemetry",
+        azurite(service), f"--{service}Host", "127.0.0.1", f"--{service}Port", str(port), "--location", str(folder),
+        "--silent", "--skipApiVersionCheck", "--disableTelemetry",
     ]
     with open(folder / "log", "wb") as log:
         environment = dict(os.environ, AZURITE_ACCOUNTS=f"{ACCOUNT}:{KEY}")
@@ -49,12 +50,18 @@ def store(tmp_path_factory):
             except OSError:
                 assert process.poll() is None and time.monotonic() < deadline, (folder / "log").read_text()
                 time.sleep(0.1)
-        service = BlobServiceClient(endpoint, credential={"account_name": ACCOUNT, "account_key": KEY})
-        service.create_container(CONTAINER)
-        yield Container(endpoint, service.get_container_client(CONTAINER))
+        yield endpoint
     finally:
         process.terminate()
         process.wait(30)
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory):
+    with running("blob", tmp_path_factory.mktemp("azurite")) as endpoint:
+        service = BlobServiceClient(endpoint, credential={"account_name": ACCOUNT, "account_key": KEY})
+        service.create_container(CONTAINER)
+        yield Container(endpoint, service.get_container_client(CONTAINER))
 
 
 class Container:

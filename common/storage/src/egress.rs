@@ -166,7 +166,7 @@ impl EgressPolicy {
         })
     }
 
-    fn client_with(
+    pub(crate) fn client_with(
         self,
         more: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
     ) -> Result<reqwest::Client> {

@@ -19,8 +19,10 @@ mod hub;
 mod iceberg;
 mod ipfs;
 mod list;
+mod markers;
 mod object;
 mod pinned;
+pub mod queue;
 mod retry;
 mod table_uri;
 #[cfg(test)]
@@ -52,6 +54,7 @@ use hub::HubBackend;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
+pub use markers::MarkerFiles;
 pub use object::renewable;
 pub use object::request_signer::RequestSigner;
 pub use object::vending::{CredentialVendor, VendedCredentials};

@@ -17,6 +17,7 @@ pub mod location;
 pub mod merged_type;
 pub mod printable;
 pub mod privilege;
+pub mod queue_kind;
 pub mod rejects;
 pub mod row_action;
 pub mod scan_optimizations;

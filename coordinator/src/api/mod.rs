@@ -9,6 +9,7 @@ pub(crate) mod http;
 pub(crate) mod iceberg;
 pub mod job_service;
 pub(crate) mod ledger_service;
+pub(crate) mod pipes;
 pub mod probes;
 pub mod raft_service;
 pub mod scaling;

@@ -14,6 +14,7 @@ use stevedore_types::{Error, Result};
 use crate::catalog::{self, StageKind, StageSource};
 pub use crate::compat::in_sealing::*;
 use crate::event::Event;
+use crate::event_sources::{self, Channel};
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -60,6 +61,8 @@ pub enum SecretLocation {
     WebhookHeader { integration: String },
     /// A secret option of an external catalog.
     Catalog { name: String, key: String },
+    /// The token of a notification integration of type HTTP.
+    EventToken { integration: String },
 }
 
 impl SecretLocation {
@@ -73,6 +76,10 @@ impl SecretLocation {
         Self::WebhookHeader { integration: integration.to_owned() }
     }
 
+    pub fn event_token(integration: &str) -> Self {
+        Self::EventToken { integration: integration.to_owned() }
+    }
+
     /// The owner string that the encrypted secret is bound to.
     pub fn owner(&self) -> String {
         match self {
@@ -81,6 +88,7 @@ impl SecretLocation {
             Self::Catalog { name, key } => format!("{}/{key}", external_catalogs::secret_owner(name)),
             Self::WebhookUrl { integration } => format!("notification/{integration}/url"),
             Self::WebhookHeader { integration } => format!("notification/{integration}/authorization_header"),
+            Self::EventToken { integration } => format!("notification/{integration}/token"),
         }
     }
 
@@ -90,7 +98,9 @@ impl SecretLocation {
             Self::Connection { name, key: _ } => format!("connection '{name}'"),
             Self::Stage { name, key: _ } => format!("stage '{name}'"),
             Self::Catalog { name, key: _ } => format!("catalog '{name}'"),
-            Self::WebhookUrl { integration } | Self::WebhookHeader { integration } => {
+            Self::WebhookUrl { integration }
+            | Self::WebhookHeader { integration }
+            | Self::EventToken { integration } => {
                 format!("notification integration '{integration}'")
             }
         }
@@ -172,6 +182,11 @@ pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
             found.push((SecretLocation::WebhookHeader { integration: name.clone() }, header));
         }
         found.push((SecretLocation::WebhookUrl { integration: name }, integration.webhook.url));
+    }
+    for source in event_sources::event_sources(view)? {
+        if let Channel::Http { token } = source.channel {
+            found.push((SecretLocation::event_token(&source.name), token));
+        }
     }
     Ok(found)
 }
@@ -256,6 +271,14 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretLocation, nonce: &str, sealed
                 && takes(secrets.get_mut(key))
             {
                 writes.put(keys::stage(name), &stage)?;
+            }
+        }
+        SecretLocation::EventToken { integration } => {
+            if let Some(mut source) = event_sources::event_source(writes.view(), integration)?
+                && let Channel::Http { token } = &mut source.channel
+                && takes(Some(token))
+            {
+                writes.put(event_sources::source_key(integration), &source)?;
             }
         }
         SecretLocation::WebhookUrl { integration } | SecretLocation::WebhookHeader { integration } => {

@@ -9,20 +9,15 @@ use stevedore_types::error::{Error, Result};
 use super::super::StorageSpec;
 use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
-use super::bucket_client::{Api, BucketClient};
+use super::api::Api;
+use super::bucket_client::BucketClient;
 use super::identity::{self, Source};
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, renewable, retries};
 
 /// Builds the store for a container. Without credentials, access is anonymous.
 pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     let container = spec.root.authority();
-    let Some(account) = spec.value("account_name") else {
-        return Err(Error::invalid(format!("the container '{container}' requires an account name"))
-            .hint("set ACCOUNT_NAME of the connection"));
-    };
-    if !is_plain(&account, &['-']) {
-        return Err(Error::invalid("option ACCOUNT_NAME must contain only letters and digits"));
-    }
+    let account = account(spec, &format!("the container '{container}'"))?;
     let at = endpoint_of(spec)?.map_or_else(
         || format!("https://{account}.blob.core.windows.net"),
         |url| url.as_str().trim_end_matches('/').to_owned(),
@@ -62,11 +57,22 @@ pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     Ok(ObjectBackend { hides_prefix: true, copies_later: true, ..ObjectBackend::new(store, bucket, signing) })
 }
 
+pub(super) fn account(spec: &StorageSpec, place: &str) -> Result<String> {
+    let Some(account) = spec.value("account_name") else {
+        return Err(Error::invalid(format!("{place} requires an account name"))
+            .hint("set ACCOUNT_NAME of the connection"));
+    };
+    if !is_plain(&account, &['-']) {
+        return Err(Error::invalid("option ACCOUNT_NAME must contain only letters and digits"));
+    }
+    Ok(account)
+}
+
 fn is_plain(text: &str, also: &[char]) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || also.contains(&c))
 }
 
-fn credentials(spec: &StorageSpec, label: &StoreLabel) -> Result<Option<AzureCredentialProvider>> {
+pub(super) fn credentials(spec: &StorageSpec, label: &StoreLabel) -> Result<Option<AzureCredentialProvider>> {
     if let Some(token) = renewable::azure(spec) {
         return Ok(Some(token));
     }

@@ -5,29 +5,20 @@
 use std::time::Instant;
 
 use chrono::{DateTime, Utc};
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, DATE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
-use object_store::azure::{AzureAuthorizer, AzureCredentialProvider};
+use http::header::{CONTENT_LENGTH, DATE};
+use http::{HeaderMap, Method, StatusCode};
 use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody};
-use object_store::gcp::GcpCredentialProvider;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
 
+use super::api::Api;
 use crate::failure::{StoreLabel, status_error, xml_text};
 use crate::retry::{Attempts, Failure};
 
 /// The characters that AWS signatures require to be encoded, in a query and in a path.
 const QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH: AsciiSet = QUERY.remove(b'/');
-
-/// The API of a store, with its credentials unless access is anonymous.
-pub(super) enum Api {
-    S3 { credentials: Option<AwsCredentialProvider>, region: String, requester_pays: bool },
-    Azure { credentials: Option<AzureCredentialProvider>, account: String },
-    Google { credentials: Option<GcpCredentialProvider> },
-}
 
 pub(crate) struct BucketClient {
     pub(super) client: HttpClient,
@@ -102,7 +93,7 @@ impl BucketClient {
         let request = request.header(CONTENT_LENGTH, body.len()).body(body.into());
         let mut request = request.map_err(|e| Error::internal(format!("cannot build a request: {e}")))?;
         if is_signed {
-            self.label.ok(self.authorize(&mut request).await, "")?;
+            self.label.ok(self.api.authorize(&mut request, "s3").await, "")?;
         }
         let response = self.execute(request).await;
         let response = self.label.ok(response.map_err(transport_error), "")?;
@@ -143,7 +134,7 @@ impl BucketClient {
             let mut request = request
                 .body(HttpRequestBody::empty())
                 .map_err(|e| Error::invalid(format!("'{path}' cannot be used in a request: {e}")))?;
-            self.label.ok(self.authorize(&mut request).await, path)?;
+            self.label.ok(self.api.authorize(&mut request, "s3").await, path)?;
             let sent = self.execute(request).await;
             let is_transient = match &sent {
                 Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
@@ -155,26 +146,5 @@ impl BucketClient {
                 None => return self.label.ok(sent.map_err(transport_error), path),
             }
         }
-    }
-
-    async fn authorize(&self, request: &mut HttpRequest) -> object_store::Result<()> {
-        match &self.api {
-            Api::S3 { credentials: Some(credentials), region, requester_pays } => {
-                AwsAuthorizer::new(&*credentials.get_credential().await?, "s3", region)
-                    .with_request_payer(*requester_pays)
-                    .authorize(request, None);
-            }
-            Api::Azure { credentials: Some(credentials), account } => {
-                AzureAuthorizer::new(&*credentials.get_credential().await?, account).authorize(request);
-            }
-            Api::Google { credentials: Some(credentials) } => {
-                let bearer = format!("Bearer {}", credentials.get_credential().await?.bearer);
-                request
-                    .headers_mut()
-                    .extend(HeaderValue::try_from(bearer).map(|value| (AUTHORIZATION, value)));
-            }
-            Api::S3 { .. } | Api::Azure { .. } | Api::Google { .. } => {}
-        }
-        Ok(())
     }
 }

@@ -4,35 +4,52 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use object_store::StaticCredentialProvider;
-use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::gcp::{GcpCredential, GoogleCloudStorage, GoogleCloudStorageBuilder};
 use object_store::signer::Signer;
 use stevedore_types::error::{Error, Result};
 
 use super::super::StorageSpec;
 use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
-use super::bucket_client::{Api, BucketClient};
+use super::api::Api;
+use super::bucket_client::BucketClient;
 use super::{ObjectBackend, Signing, endpoint_of, identity, renewable, retries};
 
-const ENDPOINT: &str = "https://storage.googleapis.com";
+pub(super) const ENDPOINT: &str = "https://storage.googleapis.com";
 
 /// Builds the store for a bucket. Without credentials, access is anonymous.
 pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     let bucket = spec.root.authority();
     let at =
         endpoint_of(spec)?.map_or(ENDPOINT.to_owned(), |url| url.as_str().trim_end_matches('/').to_owned());
-    let key = spec.value("credential").map(|text| service_account(&text)).transpose()?;
-    let (has_key, is_machine) = (key.is_some(), identity::is_used(spec)?);
-    let keys = match (has_key, is_machine) {
+    let has_key = spec.value("credential").is_some();
+    let keys = match (has_key, identity::is_used(spec)?) {
         (true, _) => "CREDENTIAL",
         (false, true) => identity::MACHINE_KEYS,
         (false, false) => "CREDENTIAL or USE_MACHINE_IDENTITY",
     };
     let label = StoreLabel { place: format!("bucket '{bucket}' at '{at}'"), keys };
     let connector = PolicyConnector::new(spec.policy.egress()).with_gzip();
+    let (store, api) = build(spec, &at, &connector, &label)?;
+    let signing = match at == ENDPOINT {
+        true => Signing::with(has_key.then(|| store.clone() as Arc<dyn Signer>)),
+        false => Signing::OnlyFor("storage.googleapis.com"),
+    };
+    let bucket = BucketClient { client: connector.client()?, url: format!("{at}/{bucket}"), api, label };
+    Ok(ObjectBackend::new(store, bucket, signing))
+}
+
+pub(super) fn build(
+    spec: &StorageSpec,
+    endpoint: &str,
+    connector: &PolicyConnector,
+    label: &StoreLabel,
+) -> Result<(Arc<GoogleCloudStorage>, Api)> {
+    let key = spec.value("credential").map(|text| service_account(&text)).transpose()?;
+    let (has_key, is_machine) = (key.is_some(), identity::is_used(spec)?);
     let builder = GoogleCloudStorageBuilder::new()
-        .with_bucket_name(bucket)
-        .with_base_url(&at)
+        .with_bucket_name(spec.root.authority())
+        .with_base_url(endpoint)
         .with_http_connector(connector.clone())
         .with_retry(retries());
     let token = renewable::google(spec);
@@ -40,7 +57,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     let builder = match (key, token) {
         (Some(key), _) => builder.with_service_account_key(key),
         (None, Some(token)) => builder.with_credentials(token),
-        (None, None) if is_machine => builder.with_credentials(identity::google(&label)?),
+        (None, None) if is_machine => builder.with_credentials(identity::google(label)?),
         // The credentials are never used, but without them the library would look up this machine's identity.
         (None, None) => builder
             .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
@@ -56,13 +73,8 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
         ))
         .hint("provide the unmodified JSON key file of a service account, encoded in base64")
     })?);
-    let signing = match at == ENDPOINT {
-        true => Signing::with(has_key.then(|| store.clone() as Arc<dyn Signer>)),
-        false => Signing::OnlyFor("storage.googleapis.com"),
-    };
     let api = Api::Google { credentials: has_credentials.then(|| Arc::clone(store.credentials())) };
-    let bucket = BucketClient { client: connector.client()?, url: format!("{at}/{bucket}"), api, label };
-    Ok(ObjectBackend::new(store, bucket, signing))
+    Ok((store, api))
 }
 
 /// Decodes the base64 key file in CREDENTIAL. Error messages never quote it.

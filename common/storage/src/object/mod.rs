@@ -4,6 +4,7 @@
 //! The submodules build a store from a spec; all other code is shared. No store uses the machine's identity unless the operator
 //! allows it ([`super::StoragePolicy`]).
 
+pub(crate) mod api;
 mod assume_role;
 mod azblob;
 mod bucket_client;

@@ -9,7 +9,7 @@ use object_store::gcp::GcpCredentialProvider;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::storage_type::StorageType;
 
-use super::bucket_client::Api;
+use super::api::Api;
 use crate::StorageSpec;
 use crate::egress::root_cause;
 

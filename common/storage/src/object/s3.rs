@@ -21,12 +21,13 @@ use super::super::StorageSpec;
 use super::super::backend::{Backend, BackendFile, BackendWriter, Presigned};
 use super::super::egress::PolicyConnector;
 use super::super::failure::{StoreLabel, carried};
+use super::api::Api;
 use super::assume_role::{AssumedRole, Role};
-use super::bucket_client::{Api, BucketClient};
+use super::bucket_client::BucketClient;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
 
 /// Used for buckets that do not report a region.
-const DEFAULT_REGION: &str = "us-east-1";
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
 const S3_KEYS: &str = "ACCESS_KEY_ID, SECRET_ACCESS_KEY, SESSION_TOKEN";
 
 /// Builds the store for an S3 bucket in the configured REGION.
@@ -55,6 +56,35 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         () => S3_KEYS,
     };
     let label = StoreLabel { place: format!("bucket '{bucket}' at {at}"), keys };
+    let (credentials, assumed) = credentials(spec, region, &label)?;
+    let in_host = spec.value("enable_virtual_host_style").is_some_and(|v| v.eq_ignore_ascii_case("true"));
+    let bucket = Bucket {
+        name: bucket,
+        region,
+        endpoint: endpoint.as_ref(),
+        place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
+        connector: &PolicyConnector::new(spec.policy.egress()),
+        options: &options,
+    };
+    let mut store = bucket.store(credentials, label, None)?;
+    match &mut store.signing {
+        signing if options.customer_key.is_some() => *signing = Signing::CustomerKey,
+        Signing::With { role, upload_headers, .. } => {
+            *role = assumed;
+            upload_headers.take_if(|_| options.kms_key.is_some());
+        }
+        _ => {}
+    }
+    Ok(store)
+}
+
+/// The credentials of a connection, and the role that they belong to, if it assumes one.
+pub(super) fn credentials(
+    spec: &StorageSpec,
+    region: &str,
+    label: &StoreLabel,
+) -> Result<(Option<AwsCredentialProvider>, Option<Arc<AssumedRole>>)> {
+    let (endpoint, is_machine) = (endpoint_of(spec)?, identity::is_used(spec)?);
     let keys = match (spec.value("access_key_id"), spec.value("secret_access_key")) {
         (Some(key_id), Some(secret_key)) => {
             Some(AwsCredential { key_id, secret_key, token: spec.value("session_token") })
@@ -74,7 +104,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         }
         // A web identity token is a bearer token, so it never goes to the connection's endpoint.
         None if is_machine => {
-            Some(identity::aws(&own_sts.clone().map_or_else(|| sts_endpoint(None, region), Ok)?, &label)?)
+            Some(identity::aws(&own_sts.clone().map_or_else(|| sts_endpoint(None, region), Ok)?, label)?)
         }
         None if role.is_some() => {
             return Err(Error::denied(
@@ -97,25 +127,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         credentials = Some(Arc::clone(&role) as AwsCredentialProvider);
         assumed = Some(role);
     }
-    let in_host = spec.value("enable_virtual_host_style").is_some_and(|v| v.eq_ignore_ascii_case("true"));
-    let bucket = Bucket {
-        name: bucket,
-        region,
-        endpoint: endpoint.as_ref(),
-        place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
-        connector: &PolicyConnector::new(spec.policy.egress()),
-        options: &options,
-    };
-    let mut store = bucket.store(credentials, label, None)?;
-    match &mut store.signing {
-        signing if options.customer_key.is_some() => *signing = Signing::CustomerKey,
-        Signing::With { role, upload_headers, .. } => {
-            *role = assumed;
-            upload_headers.take_if(|_| options.kms_key.is_some());
-        }
-        _ => {}
-    }
-    Ok(store)
+    Ok((credentials, assumed))
 }
 
 /// The connection options that add headers to requests.
@@ -169,7 +181,7 @@ pub(super) fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> 
 }
 
 /// A region becomes part of a host name, and must not direct a token or key to another host.
-fn check_region(region: &str) -> Result<()> {
+pub(super) fn check_region(region: &str) -> Result<()> {
     match region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
         true => Ok(()),
         false => Err(Error::invalid("option REGION must contain only letters, digits and '-'")),

@@ -1,5 +1,6 @@
 //! Scheduled tasks and notification integrations.
 
+use stevedore_types::queue_kind::QueueKind;
 use stevedore_types::secret::Secret;
 
 use super::CreateMode;
@@ -102,4 +103,35 @@ pub struct NotificationOptions {
     pub enabled: Option<bool>,
     pub webhook: Option<WebhookOptions>,
     pub comment: Option<String>,
+}
+
+/// Like [`NotificationOptions`], for an integration that receives events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventSourceOptions {
+    pub name: String,
+    pub enabled: Option<bool>,
+    pub channel: EventChannelOptions,
+    pub comment: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EventChannelOptions {
+    /// For Pub/Sub, the URL is `<endpoint_url>/v1/<subscription>`.
+    Queue {
+        kind: QueueKind,
+        url: String,
+        connection: String,
+    },
+    Http {
+        token: Secret<String>,
+    },
+}
+
+impl EventSourceOptions {
+    pub fn connection(&self) -> Option<&str> {
+        match &self.channel {
+            EventChannelOptions::Queue { connection, .. } => Some(connection),
+            EventChannelOptions::Http { .. } => None,
+        }
+    }
 }

@@ -1,15 +1,11 @@
-//! Scheduled tasks and notification integrations.
+//! Scheduled tasks.
 
 use stevedore_types::file_format::OptionValue;
-use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
 use super::parse_statement;
-use crate::ast::{
-    AlterTask, AlterTaskAction, CreateTask, GivenName, NotificationOptions, Statement, TaskOptions,
-    TaskSchedule, WebhookOptions,
-};
-use crate::lexer::{Tok, Token};
+use crate::ast::{AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule};
+use crate::lexer::Tok;
 use crate::statement_text;
 use crate::syntax::Parser;
 
@@ -21,7 +17,6 @@ const TASK_OPTIONS: &str = "WAREHOUSE, SCHEDULE, AFTER, WHEN, SUSPEND_TASK_AFTER
                             ERROR_INTEGRATION, COMMENT, settings, and AS";
 const NAMED_OPTIONS: &[&str] =
     &["WAREHOUSE", "SCHEDULE", "SUSPEND_TASK_AFTER_NUM_FAILURES", "ERROR_INTEGRATION", "COMMENT"];
-const WEBHOOK_METHODS: &[&str] = &["POST", "PUT", "GET"];
 
 /// Keywords that are followed by an operand in an expression.
 const BEFORE_OPERANDS: &[&str] = &[
@@ -141,13 +136,7 @@ impl Parser<'_> {
                 self.once(&mut options.suspend_after, count, "SUSPEND_TASK_AFTER_NUM_FAILURES", token)
             }
             "ERROR_INTEGRATION" => {
-                let (value, exact) = self.option_value()?;
-                let text = value.as_text(&option).map_err(|e| self.at_token(e, token))?.to_owned();
-                let name = match value {
-                    OptionValue::Text(_) if exact => GivenName::Exact(text),
-                    OptionValue::Text(_) => GivenName::Text(text),
-                    _ => GivenName::Exact(text.to_lowercase()),
-                };
+                let name = self.given_name(&option)?;
                 self.once(&mut options.error_integration, name, "ERROR_INTEGRATION", token)
             }
             "COMMENT" => {
@@ -342,116 +331,6 @@ impl Parser<'_> {
             return Err(self.at_token(error, first));
         }
         Ok(Checked::Text(text.to_owned()))
-    }
-
-    // --- notification integrations ----------------------------------------------------------------
-
-    /// After CREATE [OR REPLACE] NOTIFICATION INTEGRATION.
-    pub(super) fn create_notification(&mut self, or_replace: bool) -> Result<Statement> {
-        let mode = self.create_mode(or_replace)?;
-        let (options, has_type) = self.notification_options()?;
-        let end = self.peek();
-        if !has_type {
-            return Err(self.at_token(Error::invalid("a notification integration needs TYPE = WEBHOOK"), end));
-        }
-        if options.enabled.is_none() {
-            let error = Error::invalid("a notification integration needs ENABLED = TRUE or FALSE");
-            return Err(self.at_token(error, end));
-        }
-        if options.webhook.as_ref().is_none_or(|webhook| webhook.url.is_none()) {
-            let error = Error::invalid("a notification integration needs WEBHOOK = (url = '…')");
-            return Err(self.at_token(error, end));
-        }
-        Ok(Statement::CreateNotification { options: Box::new(options), mode })
-    }
-
-    /// After ALTER NOTIFICATION INTEGRATION.
-    pub(super) fn alter_notification(&mut self) -> Result<Statement> {
-        let if_exists = self.if_exists();
-        let (options, _) = self.notification_options()?;
-        Ok(Statement::AlterNotification { options: Box::new(options), if_exists })
-    }
-
-    fn notification_options(&mut self) -> Result<(NotificationOptions, bool)> {
-        let name = self.object_name("the name of a notification integration")?;
-        let (mut ty, mut enabled, mut webhook, mut comment) = (None, None, None, None);
-        self.eat_kw("SET");
-        while !self.at_end() {
-            let token = self.peek();
-            let option =
-                self.option_name().ok_or_else(|| self.expected("TYPE, ENABLED, WEBHOOK or COMMENT"))?;
-            self.pos += 1;
-            self.expect_equals()?;
-            match option.as_str() {
-                "TYPE" => {
-                    let (value, _) = self.option_value()?;
-                    let value = value.as_text(&option).map_err(|e| self.at_token(e, token))?;
-                    if !value.eq_ignore_ascii_case("WEBHOOK") {
-                        let error =
-                            Error::invalid(format!("option TYPE is {value}")).hint("allowed: WEBHOOK");
-                        return Err(self.at_token(error, token));
-                    }
-                    self.once(&mut ty, (), "TYPE", token)?;
-                }
-                "ENABLED" => {
-                    let (value, _) = self.option_value()?;
-                    let value = value.as_bool(&option).map_err(|e| self.at_token(e, token))?;
-                    self.once(&mut enabled, value, "ENABLED", token)?;
-                }
-                "WEBHOOK" => {
-                    let value = self.webhook(token)?;
-                    self.once(&mut webhook, value, "WEBHOOK", token)?;
-                }
-                "COMMENT" => {
-                    let text = self.string("a comment in quotes")?;
-                    self.once(&mut comment, text, "COMMENT", token)?;
-                }
-                other => {
-                    let error = Error::invalid(format!("a notification integration has no option {other}"))
-                        .hint("allowed: TYPE, ENABLED, WEBHOOK, COMMENT");
-                    return Err(self.at_token(error, token));
-                }
-            }
-            self.eat_sym(",");
-        }
-        Ok((NotificationOptions { name, enabled, webhook, comment }, ty.is_some()))
-    }
-
-    fn webhook(&mut self, token: Option<&Token>) -> Result<WebhookOptions> {
-        let mut webhook = WebhookOptions::default();
-        for pair in self.option_list()? {
-            let at = Some(pair.token);
-            let value = pair.value.as_text(&pair.name).map_err(|e| self.at_token(e, at))?.to_owned();
-            match pair.name.as_str() {
-                "URL" => self.once(&mut webhook.url, Secret::new(value), "url", at)?,
-                "METHOD" => {
-                    let method = value.to_ascii_uppercase();
-                    if !WEBHOOK_METHODS.contains(&method.as_str()) {
-                        let error = Error::invalid(format!("method is '{value}'"))
-                            .hint(format!("allowed: {}", WEBHOOK_METHODS.join(", ")));
-                        return Err(self.at_token(error, at));
-                    }
-                    self.once(&mut webhook.method, method, "method", at)?;
-                }
-                "AUTHORIZATION_HEADER" => {
-                    self.once(
-                        &mut webhook.authorization_header,
-                        Secret::new(value),
-                        "authorization_header",
-                        at,
-                    )?;
-                }
-                other => {
-                    let error = Error::invalid(format!("WEBHOOK has no option {other}"))
-                        .hint("allowed: url, method, authorization_header");
-                    return Err(self.at_token(error, at));
-                }
-            }
-        }
-        if webhook == WebhookOptions::default() {
-            return Err(self.at_token(Error::invalid("WEBHOOK is empty"), token));
-        }
-        Ok(webhook)
     }
 }
 

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 pub(crate) use body::{JSON, discard, json_response, next_chunk, parse_json, read_bytes, read_json};
 pub(crate) use call::{Call, MAX_NAME_BYTES, credential, header};
-use http::StatusCode;
+use http::{StatusCode, Uri};
 pub(crate) use origin::{OriginPolicy, check_origin};
 use stevedore_types::{Error, ErrorKind};
 use tokio::task::JoinError;
@@ -47,4 +47,9 @@ pub(crate) async fn reject(request: Request, error: impl IntoResponse) -> Respon
 
 pub(crate) fn task_failed(error: JoinError) -> Error {
     Error::internal(format!("a task of the HTTP port failed: {error}"))
+}
+
+pub(crate) fn query_parameter(uri: &Uri, name: &str) -> Option<String> {
+    let mut pairs = url::form_urlencoded::parse(uri.query()?.as_bytes());
+    pairs.find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::errors::{ApiError, ApiResult};
 use super::{App, AppState};
-use crate::api::http::{Call, parse_json, read_bytes, reject, task_failed};
+use crate::api::http::{Call, parse_json, query_parameter, read_bytes, reject, task_failed};
 use crate::engine::rest_catalog::TableName;
 use crate::engine::{NO_SESSION, StatementHandle};
 
@@ -83,8 +83,7 @@ impl Context {
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<String> {
-        let mut pairs = url::form_urlencoded::parse(self.uri.query()?.as_bytes());
-        pairs.find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
+        query_parameter(&self.uri, name)
     }
 
     /// Cuts the requested page out of sorted names. Returns it with the token of the next one. A client that sends neither a

@@ -1,4 +1,4 @@
-//! Tasks, their runs and notification integrations as rows, and `task_history(…)`.
+//! Tasks and their runs as rows, and `task_history(…)`.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,18 @@ use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
 use stevedore_sql::ast::{FunctionArg, GivenName, TableFunction};
 use stevedore_sql::mask_signatures;
-use stevedore_state::tasks::{self, NotificationIntegration, Run, RunState, Task};
+use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TaskId;
-use stevedore_types::secret::MASK;
 use stevedore_types::{Error, Result};
 
 use super::like::Like;
 use super::task_loads::NotLoaded;
 use super::warehouses::Awaited;
-use crate::engine::columns::statements::{INTEGRATIONS, TASKS};
+use crate::engine::columns::statements::TASKS;
 use crate::engine::columns::system::TASK_HISTORY;
 use crate::engine::core::{Engine, Execution};
-use crate::engine::names::require_integration;
 use crate::engine::results::Value;
 use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::engine::session::handle::StatementHandle;
@@ -88,24 +86,6 @@ fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<V
         not_loaded.map(|sums| sums.rows_rejected).into(),
         not_loaded.map(|sums| sums.files_failed).into(),
         not_loaded.map(|sums| sums.files_changed).into(),
-    ]
-}
-
-pub(crate) fn integration_row(integration: &NotificationIntegration) -> Vec<Value> {
-    let webhook = &integration.webhook;
-    let mut options = serde_json::json!({ "url": webhook.shown_url, "method": webhook.method });
-    if webhook.authorization_header.is_some()
-        && let Some(options) = options.as_object_mut()
-    {
-        options.insert("authorization_header".into(), MASK.into());
-    }
-    vec![
-        integration.created_on_ms.into(),
-        integration.name.as_str().into(),
-        "WEBHOOK".into(),
-        integration.enabled.into(),
-        options.to_string().into(),
-        integration.comment.as_str().into(),
     ]
 }
 
@@ -180,7 +160,7 @@ fn name_of(view: &dyn ReadView, text: &str) -> Result<String> {
 }
 
 /// Parses a timestamp argument. One without a time zone uses the session's.
-fn time_of_text(handle: &StatementHandle, name: &str, text: &str) -> Result<UnixMillis> {
+pub(crate) fn time_of_text(handle: &StatementHandle, what: &str, text: &str) -> Result<UnixMillis> {
     let text = text.trim();
     if let Ok(time) = DateTime::parse_from_rfc3339(&text.replacen(' ', "T", 1)) {
         return Ok(time.timestamp_millis());
@@ -194,7 +174,7 @@ fn time_of_text(handle: &StatementHandle, name: &str, text: &str) -> Result<Unix
         .and_then(|naive| zone.from_local_datetime(&naive).earliest())
         .map(|time| time.timestamp_millis())
         .ok_or_else(|| {
-            Error::invalid(format!("{name} of task_history is '{text}', which is not a valid timestamp"))
+            Error::invalid(format!("{what} is '{text}', which is not a valid timestamp"))
                 .hint("use the form '2026-01-31 09:00:00' or '2026-01-31T09:00:00-07:00'")
         })
 }
@@ -214,21 +194,6 @@ impl Engine {
         let view = self.replica.read().await?;
         let task = tasks::require_task(&*view, name)?;
         Execution::rows(TASKS, &[task_row(&task, &self.awaited(&*view).await?)])
-    }
-
-    pub(crate) async fn show_notifications(&self, like: Option<&str>) -> Result<Execution> {
-        let view = self.replica.read().await?;
-        let like = Like::new(like)?;
-        let all = tasks::integrations(&*view)?;
-        let shown = all.iter().filter(|integration| like.matches(&integration.name));
-        let rows: Vec<_> = shown.map(integration_row).collect();
-        Execution::rows(INTEGRATIONS, &rows)
-    }
-
-    pub(crate) async fn desc_notification(&self, name: &str) -> Result<Execution> {
-        let view = self.replica.read().await?;
-        let integration = require_integration(&*view, name)?;
-        Execution::rows(INTEGRATIONS, &[integration_row(&integration)])
     }
 
     /// The rows of `task_history(…)`.
@@ -272,7 +237,9 @@ impl Engine {
                 let micros = self.instant(handle, time, &format!("{name} of task_history")).await?;
                 Ok(micros.div_euclid(1_000))
             }
-            value => time_of_text(handle, name, value.text().unwrap_or_default()),
+            value => {
+                time_of_text(handle, &format!("{name} of task_history"), value.text().unwrap_or_default())
+            }
         }
     }
 }

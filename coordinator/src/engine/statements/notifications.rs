@@ -1,13 +1,15 @@
-//! Notification integrations: the webhooks that are notified of failed tasks.
+//! Notification integrations: the webhooks that are notified of failed tasks and pipes.
 
 use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
 use stevedore_state::command::Command;
+use stevedore_state::event_sources::event_source;
 use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{TaskCommand, Webhook};
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 use url::Url;
 
+use super::event_sources::{alter_command, type_mismatch};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::{mode_flags, require_integration};
 use crate::engine::session::handle::StatementHandle;
@@ -84,6 +86,12 @@ impl Engine {
         if_exists: bool,
     ) -> Result<Execution> {
         self.read_and_propose(handle, |view| {
+            if let Some(source) = event_source(view, &options.name)? {
+                if options.webhook.is_some() {
+                    return Err(type_mismatch(&source.name, source.channel.type_name()));
+                }
+                return Ok(Some(alter_command(source, options.enabled, options.comment.as_ref())));
+            }
             let known = match require_integration(view, &options.name) {
                 Err(error) if if_exists && error.kind() == ErrorKind::NotFound => return Ok(None),
                 known => known?,
@@ -92,13 +100,13 @@ impl Engine {
                 Some(webhook) => self.webhook(&known.name, Some(&known.webhook), webhook)?,
                 None => known.webhook,
             };
-            Ok(Some(TaskCommand::AlterIntegration {
+            Ok(Some(Command::Task(TaskCommand::AlterIntegration {
                 name: known.name,
                 version: known.version,
                 enabled: options.enabled.unwrap_or(known.enabled),
                 webhook,
                 comment: options.comment.clone().unwrap_or(known.comment),
-            }))
+            })))
         })
         .await
     }

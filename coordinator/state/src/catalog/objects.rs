@@ -234,6 +234,7 @@ pub(crate) fn drop_connection(
         return refuse(error.hint("drop those stages first, or give them another connection"));
     }
     external_catalogs::define::check_connection_unused(writes, name)?;
+    crate::event_sources::check_connection_unused(writes, name)?;
     writes.delete(keys::connection(name));
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })

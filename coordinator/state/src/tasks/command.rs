@@ -7,6 +7,7 @@ use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
 use super::{TaskDefinition, Webhook, define, integrations, runs};
+use crate::command::Command;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
@@ -100,7 +101,7 @@ pub enum TaskCommand {
         webhook: Webhook,
         comment: String,
     },
-    /// DROP NOTIFICATION INTEGRATION. Refused while a task uses it.
+    /// DROP NOTIFICATION INTEGRATION. Also drops event sources. Refused while a task or pipe uses it.
     DropIntegration { name: String, if_exists: bool },
     /// Removes a failure notification that was delivered or is undeliverable.
     EndNotification {
@@ -140,6 +141,12 @@ pub enum RunEnd {
     Cancelled(Error),
     /// No statement was run, for this reason.
     Skipped(String),
+}
+
+impl From<TaskCommand> for Command {
+    fn from(command: TaskCommand) -> Self {
+        Self::Task(command)
+    }
 }
 
 impl TaskCommand {

@@ -14,7 +14,7 @@ use crate::catalog::quoted_name;
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{keys, worker_groups};
+use crate::{event_sources, keys, worker_groups};
 
 pub(crate) fn put_task(writes: &mut WriteSet<'_>, task: &Task) -> Outcome<()> {
     writes.put(keys::task(&task.name), task)?;
@@ -136,6 +136,11 @@ fn check(writes: &WriteSet<'_>, name: &str, definition: &TaskDefinition) -> Outc
     if let Some(integration_name) = &definition.error_integration
         && integration(writes.view(), integration_name)?.is_none()
     {
+        if event_sources::event_source(writes.view(), integration_name)?.is_some() {
+            let error =
+                Error::invalid(format!("notification integration '{integration_name}' has the wrong type"));
+            return refuse(error.hint("ERROR_INTEGRATION takes WEBHOOK"));
+        }
         return refuse(missing("notification integration", integration_name));
     }
     let mut after: BTreeMap<String, Vec<String>> =

@@ -4,6 +4,7 @@ use stevedore_types::secret::Sealed;
 
 use super::*;
 use crate::catalog::{StageKind, StageSource};
+use crate::event_sources::{Channel, EventSourceCommand};
 use crate::sealing::{SealingCommand, SealingKeys, SecretLocation};
 use crate::tasks::{TaskCommand, Webhook};
 
@@ -158,4 +159,21 @@ fn a_key_that_is_taken_again_is_not_retired_by_who_saw_it_go() {
         (world.sealing_keys().key_id.as_str(), world.sealing_keys().older),
         ("a", vec!["b".to_owned()])
     );
+}
+
+#[test]
+fn the_token_of_an_event_source_is_encrypted_again() {
+    let mut world = World::new();
+    world.ok(Command::EventSource(EventSourceCommand::Create {
+        name: "events".into(),
+        enabled: true,
+        channel: Channel::Http { token: sealed("old", "1") },
+        comment: String::new(),
+        if_not_exists: false,
+        or_replace: false,
+    }));
+    world.ok(use_key("new"));
+    assert_eq!(world.sealing_keys().older, ["old"]);
+    world.reseal("new", read::secrets(&world.state).unwrap());
+    assert_eq!(world.keys_of_secrets(), ["new"]);
 }

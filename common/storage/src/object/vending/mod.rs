@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::secret::Secret;
 
-use super::bucket_client::{Api, BucketClient};
+use super::api::Api;
+use super::bucket_client::BucketClient;
 use super::identity;
 use crate::{StorageSpec, Warehouse};
 

@@ -1,0 +1,202 @@
+//! Notification integrations: outgoing webhooks, and the sources of events for pipes.
+
+use stevedore_types::queue_kind::QueueKind;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
+
+use crate::ast::{EventChannelOptions, EventSourceOptions, NotificationOptions, Statement, WebhookOptions};
+use crate::lexer::Token;
+use crate::syntax::Parser;
+
+/// Each type is also the name of the clause with its options.
+const TYPES: [&str; 5] = ["WEBHOOK", "SQS", "AZURE_QUEUE", "PUBSUB", "HTTP"];
+const WEBHOOK_METHODS: &[&str] = &["POST", "PUT", "GET"];
+const PUBSUB_ENDPOINT: &str = "https://pubsub.googleapis.com";
+
+struct Clauses {
+    type_name: Option<String>,
+    options: NotificationOptions,
+    channel: Option<EventChannelOptions>,
+}
+
+fn event_source(options: NotificationOptions, channel: EventChannelOptions) -> Box<EventSourceOptions> {
+    let NotificationOptions { name, enabled, comment, webhook: _ } = options;
+    Box::new(EventSourceOptions { name, enabled, channel, comment })
+}
+
+impl Parser<'_> {
+    /// After CREATE [OR REPLACE] NOTIFICATION INTEGRATION.
+    pub(super) fn create_notification(&mut self, or_replace: bool) -> Result<Statement> {
+        let mode = self.create_mode(or_replace)?;
+        let Clauses { type_name, options, channel } = self.notification_clauses()?;
+        if type_name.is_none() {
+            return Err(self.missing_clause(&format!("TYPE = {}", TYPES.join(" | "))));
+        }
+        if options.enabled.is_none() {
+            return Err(self.missing_clause("ENABLED = TRUE or FALSE"));
+        }
+        if let Some(channel) = channel {
+            return Ok(Statement::CreateEventSource { options: event_source(options, channel), mode });
+        }
+        if options.webhook.as_ref().is_none_or(|webhook| webhook.url.is_none()) {
+            return Err(self.missing_clause("WEBHOOK = (url = '…')"));
+        }
+        Ok(Statement::CreateNotification { options: Box::new(options), mode })
+    }
+
+    /// After ALTER NOTIFICATION INTEGRATION.
+    pub(super) fn alter_notification(&mut self) -> Result<Statement> {
+        let if_exists = self.if_exists();
+        let Clauses { type_name, mut options, channel } = self.notification_clauses()?;
+        if let Some(channel) = channel {
+            return Ok(Statement::AlterEventSource { options: event_source(options, channel), if_exists });
+        }
+        // TYPE = WEBHOOK changes nothing in a webhook, and must fail for other types.
+        if type_name.is_some() {
+            options.webhook.get_or_insert_default();
+        }
+        Ok(Statement::AlterNotification { options: Box::new(options), if_exists })
+    }
+
+    fn missing_clause(&self, clause: &str) -> Error {
+        self.at_token(Error::invalid(format!("a notification integration needs {clause}")), self.peek())
+    }
+
+    fn notification_clauses(&mut self) -> Result<Clauses> {
+        let name = self.object_name("the name of a notification integration")?;
+        let mut options = NotificationOptions { name, enabled: None, webhook: None, comment: None };
+        let (mut type_name, mut channel, mut first_type) = (None, None, None);
+        let allowed = format!("TYPE, ENABLED, {} or COMMENT", TYPES.join(", "));
+        self.eat_kw("SET");
+        while !self.at_end() {
+            let token = self.peek();
+            let option = self.option_name().ok_or_else(|| self.expected(&allowed))?;
+            self.pos += 1;
+            self.expect_equals()?;
+            match option.as_str() {
+                "TYPE" => {
+                    let (value, _) = self.option_value()?;
+                    let value = value.as_text(&option).map_err(|e| self.at_token(e, token))?.to_uppercase();
+                    self.check_integration_type(&mut first_type, &value, token)?;
+                    self.once(&mut type_name, value, &option, token)?;
+                }
+                "ENABLED" => {
+                    let (value, _) = self.option_value()?;
+                    let value = value.as_bool(&option).map_err(|e| self.at_token(e, token))?;
+                    self.once(&mut options.enabled, value, &option, token)?;
+                }
+                "COMMENT" => {
+                    let text = self.string("a comment in quotes")?;
+                    self.once(&mut options.comment, text, &option, token)?;
+                }
+                "WEBHOOK" => {
+                    self.check_integration_type(&mut first_type, &option, token)?;
+                    let value = self.webhook(token)?;
+                    self.once(&mut options.webhook, value, &option, token)?;
+                }
+                clause if TYPES.contains(&clause) => {
+                    self.check_integration_type(&mut first_type, clause, token)?;
+                    let value = self.event_channel(clause, token)?;
+                    self.once(&mut channel, value, clause, token)?;
+                }
+                other => {
+                    let error = Error::invalid(format!("a notification integration has no option {other}"));
+                    return Err(self.at_token(error.hint(format!("allowed: {allowed}")), token));
+                }
+            }
+            self.eat_sym(",");
+        }
+        match type_name {
+            Some(name) if name != "WEBHOOK" && channel.is_none() => {
+                Err(self.missing_clause(&format!("{name} = (…)")))
+            }
+            _ => Ok(Clauses { type_name, options, channel }),
+        }
+    }
+
+    /// TYPE and the clauses must agree.
+    fn check_integration_type(
+        &self,
+        first: &mut Option<String>,
+        name: &str,
+        token: Option<&Token>,
+    ) -> Result<()> {
+        let first = first.get_or_insert_with(|| name.to_owned());
+        let error = if !TYPES.contains(&name) {
+            Error::invalid(format!("option TYPE is {name}")).hint(format!("allowed: {}", TYPES.join(", ")))
+        } else if first != name {
+            Error::invalid(format!("a notification integration cannot be both {first} and {name}"))
+        } else {
+            return Ok(());
+        };
+        Err(self.at_token(error, token))
+    }
+
+    fn event_channel(&mut self, clause: &str, token: Option<&Token>) -> Result<EventChannelOptions> {
+        let kind = QueueKind::ALL.into_iter().find(|kind| kind.as_str() == clause);
+        let names: &[&str] = match kind {
+            Some(QueueKind::Sqs | QueueKind::AzureQueue) => &["url", "connection_name"],
+            Some(QueueKind::PubSub) => &["subscription", "connection_name", "endpoint_url"],
+            None => &["token"],
+        };
+        let mut values = [None, None, None];
+        for pair in self.option_list()? {
+            let at = Some(pair.token);
+            let Some(index) = names.iter().position(|name| name.eq_ignore_ascii_case(&pair.name)) else {
+                let error = Error::invalid(format!("{clause} has no option {}", pair.name));
+                return Err(self.at_token(error.hint(format!("allowed: {}", names.join(", "))), at));
+            };
+            let not_text =
+                |_| self.at_token(Error::invalid(format!("option {} must be a string", pair.name)), at);
+            let text = pair.value.as_text(&pair.name).map_err(not_text)?;
+            let is_folded = pair.name == "CONNECTION_NAME" && !pair.exact;
+            let text = if is_folded { text.to_lowercase() } else { text.to_owned() };
+            self.once(&mut values[index], text, names[index], at)?;
+        }
+        let [first, connection, endpoint] = values;
+        let missing =
+            |name: &str| self.at_token(Error::invalid(format!("{clause} needs {name} = '…'")), token);
+        let first = first.ok_or_else(|| missing(names[0]))?;
+        let Some(kind) = kind else { return Ok(EventChannelOptions::Http { token: Secret::new(first) }) };
+        let endpoint = endpoint.as_deref().unwrap_or(PUBSUB_ENDPOINT).trim_end_matches('/');
+        let url = if kind == QueueKind::PubSub { format!("{endpoint}/v1/{first}") } else { first };
+        Ok(EventChannelOptions::Queue { kind, url, connection: connection.ok_or_else(|| missing(names[1]))? })
+    }
+
+    fn webhook(&mut self, token: Option<&Token>) -> Result<WebhookOptions> {
+        let mut webhook = WebhookOptions::default();
+        for pair in self.option_list()? {
+            let at = Some(pair.token);
+            let value = pair.value.as_text(&pair.name).map_err(|e| self.at_token(e, at))?.to_owned();
+            match pair.name.as_str() {
+                "URL" => self.once(&mut webhook.url, Secret::new(value), "url", at)?,
+                "METHOD" => {
+                    let method = value.to_ascii_uppercase();
+                    if !WEBHOOK_METHODS.contains(&method.as_str()) {
+                        let error = Error::invalid(format!("method is '{value}'"))
+                            .hint(format!("allowed: {}", WEBHOOK_METHODS.join(", ")));
+                        return Err(self.at_token(error, at));
+                    }
+                    self.once(&mut webhook.method, method, "method", at)?;
+                }
+                "AUTHORIZATION_HEADER" => {
+                    self.once(
+                        &mut webhook.authorization_header,
+                        Secret::new(value),
+                        "authorization_header",
+                        at,
+                    )?;
+                }
+                other => {
+                    let error = Error::invalid(format!("WEBHOOK has no option {other}"))
+                        .hint("allowed: url, method, authorization_header");
+                    return Err(self.at_token(error, at));
+                }
+            }
+        }
+        if webhook == WebhookOptions::default() {
+            return Err(self.at_token(Error::invalid("WEBHOOK is empty"), token));
+        }
+        Ok(webhook)
+    }
+}
