@@ -24,6 +24,8 @@ use iceberg::spec::{
 };
 use stevedore_types::error::{Error, Result};
 
+use crate::ancestry::Ancestry;
+
 /// The summary key that names the job whose rows a snapshot added.
 pub const JOB_ID: &str = "stevedore.job-id";
 /// The summary key that marks a snapshot that replaced data files and recorded the lineage of every copied row.
@@ -146,7 +148,7 @@ pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -
 /// The reason why the changes are not known.
 pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Result<(), LineageGap> {
     let gap = between(metadata, from, to)?.into_iter().find(|snapshot| !is_explained(snapshot));
-    gap.map_or(Ok(()), |snapshot| Err(replaced(snapshot)))
+    gap.map_or(Ok(()), |snapshot| Err(replaced(&snapshot)))
 }
 
 /// Divides the changes after `from` up to `to` into ranges whose changes are known row by row, oldest first. The ranges omit
@@ -161,7 +163,7 @@ pub fn explained_ranges(
     only_inserts: bool,
 ) -> std::result::Result<Vec<(i64, i64)>, LineageGap> {
     let (mut ranges, mut start, mut previous) = (Vec::new(), from, from);
-    for snapshot in between(metadata, from, to)? {
+    for snapshot in &between(metadata, from, to)? {
         let is_known = is_explained(snapshot) || only_inserts && only_deletes(snapshot);
         if !is_known {
             if snapshot.summary().operation != Operation::Replace {
@@ -199,33 +201,41 @@ fn replaced(snapshot: &SnapshotRef) -> LineageGap {
     LineageGap::Replaced { snapshot: snapshot.snapshot_id(), operation }
 }
 
-/// The snapshots after `from` up to `to`, oldest first. None if `from` is 0, since they do not matter then.
+/// The remaining snapshots after `from` up to `to`, oldest first. None if `from` is 0, since they do not matter then.
 fn between(
     metadata: &TableMetadata,
     from: i64,
     to: i64,
-) -> std::result::Result<Vec<&SnapshotRef>, LineageGap> {
+) -> std::result::Result<Vec<SnapshotRef>, LineageGap> {
     if to == 0 {
         return match from {
             0 => Ok(Vec::new()),
             from => Err(LineageGap::NotAncestor { from, to }),
         };
     }
-    let mut snapshot: &SnapshotRef = metadata.snapshot_by_id(to).ok_or(LineageGap::ToGone(to))?;
+    metadata.snapshot_by_id(to).ok_or(LineageGap::ToGone(to))?;
     if from == 0 {
         return Ok(Vec::new());
     }
     if metadata.snapshot_by_id(from).is_none() {
         return Err(LineageGap::FromGone(from));
     }
-    let mut between = Vec::new();
-    while snapshot.snapshot_id() != from {
-        between.push(snapshot);
-        let parent = snapshot.parent_snapshot_id().ok_or(LineageGap::NotAncestor { from, to })?;
-        snapshot = metadata.snapshot_by_id(parent).ok_or(LineageGap::BetweenGone(parent))?;
+    let (mut between, mut next) = (Vec::new(), Some(to));
+    for step in Ancestry::of(metadata).steps_to(next).take_while(|step| step.snapshot.snapshot_id() != from) {
+        // A range ends at the parent of a snapshot without lineage, so that parent must exist.
+        if step.gap.snapshots > 0 && step.changes().lacks_lineage {
+            next = step.snapshot.parent_snapshot_id();
+            break;
+        }
+        next = step.previous;
+        between.push(step.snapshot);
     }
     between.reverse();
-    Ok(between)
+    match next {
+        Some(id) if id == from => Ok(between),
+        Some(id) => Err(LineageGap::BetweenGone(id)),
+        None => Err(LineageGap::NotAncestor { from, to }),
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use stevedore_types::{Error, Result};
 
 use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;
-use crate::tables::committer::METADATA_SUFFIX;
+use crate::tables::committer::{METADATA_SUFFIX, timeline};
 
 /// How errors refer to the time travel timestamp.
 pub(crate) const AT_TIME: &str = "AT (TIMESTAMP => …)";
@@ -67,23 +67,36 @@ pub(crate) fn named(metadata: &TableMetadata, table: &str, id: &str) -> Result<i
     })
 }
 
-/// The snapshot that was current at the given time.
+/// The snapshot that was current at the given time. If it has expired, no other one is substituted.
 fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
     let about = |error: Error| error.about(table.rsplit('.').next().unwrap_or(table));
-    let Some(first) = metadata.history().first() else {
+    let periods = timeline::periods(metadata);
+    let Some(first) = periods.first() else {
         return Err(about(Error::not_found(format!("table '{table}' has no snapshot yet"))));
     };
-    let was_current =
-        metadata.history().iter().rev().find(|entry| entry.timestamp_ms.saturating_mul(1000) <= at_us);
-    let Some(entry) = was_current else {
+    let at_ms = at_us.div_euclid(1000);
+    let shown_ms = |time_ms: i64| shown(time_ms.saturating_mul(1000));
+    let Some(index) = periods.iter().rposition(|period| period.from_ms <= at_ms) else {
         return Err(about(Error::not_found(format!(
             "table '{table}' has no snapshot at or before {}; its oldest is from {}",
             shown(at_us),
-            shown(first.timestamp_ms.saturating_mul(1000))
+            shown_ms(first.from_ms)
         )))
         .hint(hint_of(table)));
     };
-    named(metadata, table, &entry.snapshot_id.to_string())
+    if at_ms < periods[index].until_ms {
+        return Ok(periods[index].snapshot);
+    }
+    let nearest: Vec<String> =
+        periods[index..].iter().take(2).map(|period| shown_ms(period.from_ms)).collect();
+    Err(about(Error::not_found(format!(
+        "the snapshot of table '{table}' at {} has expired; the nearest are from {}",
+        shown(at_us),
+        nearest.join(" and ")
+    )))
+    .hint(
+        "use one of these times, or a round one such as a full hour: older history is kept at coarser steps",
+    ))
 }
 
 impl Engine {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema};
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
+use stevedore_iceberg::ancestry::{Ancestry, Step};
 use stevedore_iceberg::row_lineage;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::Stream;
@@ -16,7 +17,7 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use crate::engine::core::Engine;
-use crate::tables::committer::INSERTED_ROWS;
+use crate::tables::committer::Retention;
 use crate::tables::committer::options::retention;
 
 /// The columns of a stream on a table.
@@ -37,23 +38,14 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// The changes that a snapshot contributes to a stream.
-    fn of(snapshot: &SnapshotRef, append_only: bool) -> Self {
-        if snapshot.summary().operation == Operation::Replace {
-            return Self { snapshots: 1, ..Self::default() };
-        }
-        let summary = &snapshot.summary().additional_properties;
-        // A summary omits counts that did not change.
-        let number = |key: &str| summary.get(key).and_then(|text| text.parse::<u64>().ok());
-        let some = |key: &str| number(key).unwrap_or(0);
-        let (files, rows) = if append_only {
-            (some("added-data-files"), number(INSERTED_ROWS).unwrap_or_else(|| some("added-records")))
-        } else {
-            let both =
-                |what: &str| some(&format!("added-{what}")).saturating_add(some(&format!("deleted-{what}")));
-            (both("data-files"), both("records"))
+    /// The changes that a step contributes to a stream.
+    fn of(step: &Step, append_only: bool) -> Self {
+        let changes = step.changes();
+        let (files, rows) = match append_only {
+            true => (changes.added_files, changes.inserted_rows),
+            false => (changes.changed_files, changes.changed_rows),
         };
-        Self { snapshots: 1, files, rows }
+        Self { snapshots: changes.snapshots, files, rows }
     }
 
     /// The rows and files that a snapshot inherited from earlier ones.
@@ -80,26 +72,24 @@ pub(crate) fn between(
     from: Option<i64>,
     to: Option<i64>,
     append_only: bool,
-) -> std::result::Result<Vec<SnapshotRef>, String> {
+) -> std::result::Result<Vec<Step>, String> {
     row_lineage::explained_ranges(metadata, (from.unwrap_or(0), to.unwrap_or(0)), append_only)
         .map_err(|why| why.to_string())?;
-    let mut snapshots = Vec::new();
-    let mut next = to.filter(|_| to != from).and_then(|id| metadata.snapshot_by_id(id));
-    while let Some(snapshot) = next {
-        snapshots.push(Arc::clone(snapshot));
-        let parent = snapshot.parent_snapshot_id().filter(|parent| Some(*parent) != from);
-        next = parent.and_then(|id| metadata.snapshot_by_id(id));
-    }
-    snapshots.reverse();
-    Ok(snapshots)
+    let mut steps: Vec<Step> = Ancestry::of(metadata)
+        .steps_to(to)
+        .take_while(|step| Some(step.snapshot.snapshot_id()) != from)
+        .collect();
+    steps.reverse();
+    Ok(steps)
 }
 
-/// The snapshot up to which a stream is read: the newest, or that of the last commit within `most` rows.
+/// The snapshot up to which a stream is read: the newest, or the last one within `most` rows that thinning will not remove.
 ///
 /// Another engine's compaction gives rows new identities, so changes before it cannot be combined with updates and deletes after
 /// it. Those are left for the next read.
 pub(crate) fn read_up_to(
-    behind: &[SnapshotRef],
+    behind: &[Step],
+    retention: Retention,
     from: Option<i64>,
     append_only: bool,
     most: Option<u64>,
@@ -107,21 +97,22 @@ pub(crate) fn read_up_to(
     let mut rows = 0_u64;
     let mut to = from;
     let (mut has_changes, mut has_new_identities) = (false, false);
-    for snapshot in behind {
-        match snapshot.summary().operation {
-            Operation::Replace => has_new_identities |= has_changes && !row_lineage::is_explained(snapshot),
-            Operation::Delete | Operation::Overwrite
-                if has_new_identities && from.is_some() && !append_only =>
-            {
-                break;
-            }
-            _ => has_changes = true,
+    let head = behind.last().map_or(0, |step| step.snapshot.sequence_number());
+    for step in behind {
+        if step.changes().removes_rows && has_new_identities && from.is_some() && !append_only {
+            break;
         }
-        rows = rows.saturating_add(Lag::of(snapshot, append_only).rows);
+        let is_compaction = step.snapshot.summary().operation == Operation::Replace;
+        let changes_identities = is_compaction && !row_lineage::is_explained(&step.snapshot);
+        has_changes |= !is_compaction || step.gap.snapshots > 0;
+        has_new_identities |= has_changes && changes_identities;
+        rows = rows.saturating_add(Lag::of(step, append_only).rows);
         if to != from && most.is_some_and(|most| rows > most) {
             break;
         }
-        to = Some(snapshot.snapshot_id());
+        if changes_identities || retention.is_stream_stop(&step.snapshot, head) {
+            to = Some(step.snapshot.snapshot_id());
+        }
     }
     to
 }
@@ -141,18 +132,18 @@ pub(crate) struct StreamStatus {
     pub(crate) table: Option<Table>,
     pub(crate) metadata: Option<Arc<TableMetadata>>,
     /// The snapshots after its offset, oldest first, or the reason why it cannot be read.
-    pub(crate) behind: std::result::Result<Vec<SnapshotRef>, String>,
+    pub(crate) behind: std::result::Result<Vec<Step>, String>,
     /// It lags so far that its changes will soon expire.
     pub(crate) is_nearly_lost: bool,
 }
 
 impl StreamStatus {
     pub(crate) fn lag(&self) -> Lag {
-        let of = |snapshot| Lag::of(snapshot, self.stream.append_only);
+        let of = |step| Lag::of(step, self.stream.append_only);
         let lag = self.behind.iter().flatten().map(of).fold(Lag::default(), Lag::plus);
         // For a stream that started before the first row, rows from expired snapshots are new too.
         let oldest = self.behind.iter().flatten().next().filter(|_| self.stream.offset.is_none());
-        oldest.map_or(lag, |oldest| lag.plus(Lag::taken_over(oldest)))
+        oldest.map_or(lag, |oldest| lag.plus(Lag::taken_over(&oldest.snapshot)))
     }
 
     pub(crate) fn mode(&self) -> &'static str {
@@ -211,10 +202,11 @@ mod tests {
     use std::collections::HashMap;
 
     use iceberg::spec::{Snapshot, Summary};
+    use stevedore_iceberg::ancestry::{Changes, INSERTED_ROWS};
 
     use super::*;
 
-    fn snapshot(id: i64, operation: Operation, numbers: &[(&str, u64)]) -> SnapshotRef {
+    fn snapshot(id: i64, operation: Operation, numbers: &[(&str, u64)]) -> Step {
         let additional_properties: HashMap<String, String> =
             numbers.iter().map(|(name, number)| ((*name).to_owned(), number.to_string())).collect();
         let summary = Summary { operation, additional_properties };
@@ -224,11 +216,27 @@ mod tests {
             .with_timestamp_ms(id)
             .with_manifest_list(format!("{id}.avro"))
             .with_summary(summary);
-        Arc::new(snapshot.build())
+        Step { snapshot: Arc::new(snapshot.build()), previous: None, gap: Changes::default() }
     }
 
-    fn appended(id: i64, rows: u64) -> SnapshotRef {
+    fn appended(id: i64, rows: u64) -> Step {
         snapshot(id, Operation::Append, &[("added-records", rows), ("added-data-files", 1)])
+    }
+
+    fn read_up_to(behind: &[Step], from: Option<i64>, append_only: bool, most: Option<u64>) -> Option<i64> {
+        super::read_up_to(behind, retention(&[].into()), from, append_only, most)
+    }
+
+    #[test]
+    fn a_read_far_behind_ends_only_at_snapshots_that_thinning_keeps() {
+        let behind: Vec<Step> = (2..=1_000).map(|id| appended(id, 1)).collect();
+        assert_eq!(
+            [1, 70, 600].map(|most| read_up_to(&behind, Some(1), true, Some(most))),
+            [32, 64, 601].map(Some)
+        );
+        let gap = Changes { snapshots: 900, removes_rows: true, ..Changes::default() };
+        let behind = [appended(2, 1), snapshot(3, Operation::Replace, &[]), Step { gap, ..appended(904, 1) }];
+        assert_eq!(read_up_to(&behind, Some(1), false, None), Some(3));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use crate::engine::history::streams::{read_up_to, unreadable};
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::statement_results;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
+use crate::tables::committer::options::retention;
 
 /// The pin key for a stream's range, which is pinned in addition to its table's metadata.
 fn pin_of(stream: StreamId) -> String {
@@ -78,7 +79,10 @@ impl Engine {
         let location = pinned_metadata(handle, &table)?.unwrap_or(table.metadata_location);
         let (from, to) = match pinned {
             Some(range) => range,
-            None => (offset, read_up_to(&behind, offset, append_only, options.max_batch_size)),
+            None => (
+                offset,
+                read_up_to(&behind, retention(&table.options), offset, append_only, options.max_batch_size),
+            ),
         };
         Ok(RelationTarget::Stream {
             stream: id,

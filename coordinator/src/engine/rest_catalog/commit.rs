@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use iceberg::TableUpdate;
 use iceberg::spec::{MAIN_BRANCH, Operation as SnapshotOperation, TableMetadataRef};
-use iceberg::util::snapshot::ancestors_of;
+use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_state::accounts::{Grantee, Rights};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
@@ -85,8 +85,9 @@ fn needed_snapshots(
             Err(error) => return Err(error),
         }
     }
-    let history = metadata.current_snapshot_id().into_iter().flat_map(|id| ancestors_of(metadata, id));
-    let history: Vec<i64> = history.map(|snapshot| snapshot.snapshot_id()).collect();
+    let ancestry = Ancestry::of(metadata);
+    let history: Vec<i64> =
+        ancestry.steps_to(metadata.current_snapshot_id()).map(|step| step.snapshot.snapshot_id()).collect();
     let place = |(start, user): (Option<i64>, String)| {
         Some((history.iter().position(|id| Some(*id) == start)?, user))
     };

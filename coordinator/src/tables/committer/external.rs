@@ -12,6 +12,7 @@ use iceberg::spec::{
     TableMetadataBuildResult, TableMetadataRef,
 };
 use iceberg::{TableRequirement, TableUpdate};
+use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_iceberg::row_lineage;
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
@@ -22,6 +23,7 @@ use super::external_files::NewFiles;
 use super::load_record::NewRecord;
 use super::options::OPTION_PREFIX;
 use super::pending::build;
+use super::refs::refs_of;
 use super::{CREATED_BY, Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name};
 
 /// Table properties and snapshot summary keys with this prefix are read-only, except those that another cluster needs.
@@ -213,9 +215,22 @@ impl ExternalCommit {
             Some((id, user)) => {
                 Err(Error::conflict(format!("snapshot {id} cannot expire: {user} still needs it")))
             }
-            None => Ok(()),
+            None => check_expiry(base, new),
         }
     }
+}
+
+/// If `main` is the only ref, older versions of Iceberg's Java library treat the snapshots before a gap as rolled back. After
+/// expiring them, they would delete their data files, which the table may still contain.
+fn check_expiry(base: &TableMetadata, new: &TableMetadata) -> Result<()> {
+    let expires = base.snapshots().any(|snapshot| new.snapshot_by_id(snapshot.snapshot_id()).is_none());
+    if expires && Ancestry::of(base).has_gaps() && !refs_of(new).is_ok_and(|refs| refs.len() > 1) {
+        return Err(Error::invalid(
+            "other engines cannot expire snapshots of a table whose history is thinned",
+        )
+        .hint("lower its DATA_RETENTION_PERIOD_IN_HOURS and run OPTIMIZE TABLE in Stevedore"));
+    }
+    Ok(())
 }
 
 fn check_requirements(

@@ -6,12 +6,13 @@ use std::collections::{HashMap, HashSet};
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::TableUpdate;
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
+use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
 use super::sweep::file_name;
-use super::{COMMIT_ID, Committer, HINT, PendingCommit, check_writable, failed, is_own};
+use super::{Committer, HINT, PendingCommit, check_writable, failed, is_own};
 
 /// A lagging stream extends the table's retention by up to this factor.
 const HELD: usize = 10;
@@ -47,8 +48,8 @@ pub struct Moment {
 }
 
 impl Retention {
-    /// The snapshots to expire. `offsets` are those of the table's streams, each of which needs the snapshots after its offset.
-    /// Snapshots that a tag or branch retains are excluded.
+    /// The snapshots to expire without thinning. `offsets` are those of the table's streams, each of which needs the snapshots
+    /// after its offset. Snapshots that a tag or branch retains are excluded.
     pub fn expired(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let read_from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();
         let mut expired = Vec::new();
@@ -76,11 +77,11 @@ impl Retention {
             .is_empty()
     }
 
-    fn held(&self) -> usize {
+    pub(super) fn held(&self) -> usize {
         self.at_most.saturating_mul(HELD).max(MIN_HELD)
     }
 
-    fn held_ms(&self) -> i64 {
+    pub(super) fn held_ms(&self) -> i64 {
         self.age_ms.saturating_mul(HELD as i64).max(MIN_HELD_MS)
     }
 
@@ -95,7 +96,7 @@ impl Retention {
 }
 
 /// The sequence number at which a stream starts. Without an offset, it starts before the first snapshot.
-fn sequence_of(metadata: &TableMetadata, offset: Option<i64>) -> Option<i64> {
+pub(super) fn sequence_of(metadata: &TableMetadata, offset: Option<i64>) -> Option<i64> {
     match offset {
         Some(id) => metadata.snapshot_by_id(id).map(|snapshot| snapshot.sequence_number()),
         None => Some(0),
@@ -103,7 +104,7 @@ fn sequence_of(metadata: &TableMetadata, offset: Option<i64>) -> Option<i64> {
 }
 
 /// The snapshots, each with its position and the time at which it was replaced.
-fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMillis)> {
+pub(super) fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMillis)> {
     let mut snapshots: Vec<&SnapshotRef> = metadata.snapshots().collect();
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.sequence_number()));
     let replaced = std::iter::once(UnixMillis::MAX).chain(snapshots.iter().map(|next| next.timestamp_ms()));
@@ -154,14 +155,16 @@ impl Committer {
 
     /// The files that the given snapshots refer to and no other snapshot of the version does.
     ///
-    /// Only another engine can add a removed file again, so it is enough to compare a snapshot with its nearest retained neighbors
-    /// and with the snapshots of other engines. If the history has branches or gaps, all snapshots are compared.
+    /// Only another engine can add a removed file again. So in a linear history, it is enough to compare snapshots after its
+    /// last commit with their nearest retained neighbors. Otherwise all snapshots are compared.
     pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<ExpiredFiles> {
         let gone: HashSet<i64> = snapshots.iter().copied().collect();
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
         line.sort_by_key(|snapshot| snapshot.sequence_number());
         let is_gone = |snapshot: &SnapshotRef| gone.contains(&snapshot.snapshot_id());
-        let is_line = line.windows(2).all(|pair| pair[1].parent_snapshot_id() == Some(pair[0].snapshot_id()));
+        let steps: Vec<_> = Ancestry::of(metadata).steps_to(metadata.current_snapshot_id()).collect();
+        let mut up_to_foreign = steps.iter().skip_while(|step| !step.changes().is_foreign);
+        let is_line = steps.len() == line.len() && !up_to_foreign.any(|step| is_gone(&step.snapshot));
         let is_beside = |place: usize| {
             let gone_at =
                 |place: Option<usize>| place.and_then(|at| line.get(at)).is_some_and(|at| is_gone(at));
@@ -171,7 +174,7 @@ impl Committer {
         for (place, snapshot) in line.iter().enumerate() {
             if is_gone(snapshot) {
                 going.push(*snapshot);
-            } else if is_beside(place) || !snapshot.summary().additional_properties.contains_key(COMMIT_ID) {
+            } else if is_beside(place) {
                 staying.push(*snapshot);
             }
         }

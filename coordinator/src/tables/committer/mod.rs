@@ -29,6 +29,8 @@ mod removal;
 mod rewrite;
 mod snapshot;
 pub mod sweep;
+mod thinning;
+pub(crate) mod timeline;
 mod unused;
 
 use std::sync::Arc;
@@ -53,6 +55,7 @@ use merges::Merges;
 pub(crate) use pending::PendingCommit;
 pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
+pub use stevedore_iceberg::ancestry::{COMMIT_ID, INSERTED_ROWS};
 use stevedore_iceberg::metadata_cache::MetadataCache;
 pub use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_iceberg::table_metadata;
@@ -60,6 +63,7 @@ use stevedore_iceberg::table_metadata::History;
 use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::TableContents;
 use stevedore_types::{Error, Result};
+pub(crate) use thinning::record_gaps;
 use unused::Unused;
 pub use unused::UnusedJournal;
 
@@ -68,11 +72,6 @@ pub use crate::compat::{Together, find_commit};
 
 /// The summary key for the comma-separated job ids, if a snapshot has the rows of several jobs.
 pub const JOB_IDS: &str = "stevedore.job-ids";
-
-/// The summary key for how many of a snapshot's added rows are new, if it also has rows that replace others.
-pub const INSERTED_ROWS: &str = "stevedore.inserted-rows";
-/// The summary key that identifies the job's commit attempt.
-pub const COMMIT_ID: &str = "stevedore.commit-id";
 
 /// The summary key for the transaction that created a snapshot. Other transactions see the snapshot only once it has committed.
 pub const TRANSACTION_ID: &str = "stevedore.transaction-id";

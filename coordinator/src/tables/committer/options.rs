@@ -26,11 +26,11 @@ pub const RECOMPRESS: &str = "recompress";
 /// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 
-const HOUR_MS: i64 = 3_600_000;
+pub(super) const HOUR_MS: i64 = 3_600_000;
 const DEFAULT_HOURS: i64 = 5 * 24;
 const DEFAULT_MAX_SNAPSHOTS: usize = 500;
 /// This many of the newest snapshots are kept, regardless of age.
-const MIN_KEPT_SNAPSHOTS: usize = 100;
+pub(super) const MIN_KEPT_SNAPSHOTS: usize = 100;
 
 pub(crate) fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
     options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone())).collect()

@@ -15,7 +15,7 @@ const MAX_SNAPSHOT_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MIN_SNAPSHOTS: &str = "history.expire.min-snapshots-to-keep";
 
 /// The library has no accessor for all refs, so they are read from the serialized metadata.
-fn refs_of(metadata: &TableMetadata) -> serde_json::Result<HashMap<String, SnapshotReference>> {
+pub(super) fn refs_of(metadata: &TableMetadata) -> serde_json::Result<HashMap<String, SnapshotReference>> {
     #[derive(Deserialize)]
     struct Refs {
         #[serde(default)]

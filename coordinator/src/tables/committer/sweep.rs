@@ -57,13 +57,23 @@ pub async fn sweep_table(warehouse: &Store, table: &str) -> Result<u64> {
 
 /// The files under a directory that were written before `before_ms`.
 pub async fn files_before(warehouse: &Store, folder: &str, before_ms: UnixMillis) -> Result<Vec<String>> {
+    matching_files_before(warehouse, folder, before_ms, |_| true).await
+}
+
+/// Like [`files_before`], for the paths that match.
+pub(crate) async fn matching_files_before(
+    warehouse: &Store,
+    folder: &str,
+    before_ms: UnixMillis,
+    matches: impl Fn(&str) -> bool,
+) -> Result<Vec<String>> {
     if folder.is_empty() || folder.ends_with('/') {
         return Err(Error::internal(format!("'{folder}' is not a table directory")));
     }
     let mut files = warehouse.list(&format!("{folder}/"), ListOptions::default());
     let mut old = Vec::new();
     while let Some(file) = files.next().await.transpose()? {
-        if file.version.last_modified_ms < before_ms {
+        if file.version.last_modified_ms < before_ms && matches(&file.path) {
             old.push(file.path);
         }
     }

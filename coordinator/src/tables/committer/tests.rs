@@ -472,6 +472,42 @@ async fn a_file_that_another_engine_adds_again_outlives_its_first_snapshot() {
 }
 
 #[tokio::test]
+async fn expiry_in_the_middle_of_the_history_frees_exactly_the_files_that_no_snapshot_has() {
+    for is_added_again in [false, true] {
+        let warehouse = Warehouse::new();
+        let committer = &warehouse.committer;
+        let Created { metadata, metadata_location: mut location, .. } = warehouse.create(vec![]).await;
+        let foreign = committer.for_external_table(committer.file_io().clone());
+        let rows = |name: &str| append(&metadata, name, vec![data_file(&metadata, name, 1, None)]);
+        let mut ids = Vec::new();
+        for number in 0..10 {
+            let version = match number {
+                2 | 8 => committer.overwrite(&location, &rows(&number.to_string())).await,
+                5 if is_added_again => foreign.append(&location, &rows("0")).await,
+                _ => committer.append(&location, &rows(&number.to_string())).await,
+            };
+            let version = version.unwrap();
+            ids.extend(version.snapshot_id);
+            location = version.metadata_location;
+        }
+        for numbers in [&[1, 5][..], &[4, 6], &[7], &[0, 3], &[2, 8]] {
+            let expired: Vec<i64> = numbers.iter().map(|number| ids[*number]).collect();
+            let before = committer.load(&location).await.unwrap();
+            let named = committer.named_files(&location).await.unwrap();
+            let mut pending = committer.plan_expire(&before, &expired).await.unwrap();
+            pending.updates.extend(record_gaps(&before, &expired).unwrap());
+            location = committer.write_version(&location, &pending).await.unwrap().metadata_location;
+            let mut unnamed = &named - &committer.named_files(&location).await.unwrap();
+            unnamed.retain(|name| !name.ends_with(METADATA_SUFFIX));
+            let freed = committer.only_in(&before, &expired).await.unwrap();
+            let freed =
+                freed.data.iter().chain(&freed.metadata).map(|file| sweep::file_name(file).to_owned());
+            assert_eq!(freed.collect::<HashSet<_>>(), unnamed, "{numbers:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_table_that_is_ahead_of_the_clock_can_be_changed() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;

@@ -11,6 +11,7 @@ pub mod history;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -19,6 +20,7 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::event::Event;
 use stevedore_types::Result;
 use stevedore_types::ids::TableId;
+use tokio::sync::Semaphore;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -28,7 +30,7 @@ use self::descriptions::Description;
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::supervisor::propagate_panic;
 use crate::context::Context;
-use crate::tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, options};
+use crate::tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, options, sweep};
 
 /// How often changed tables are checked.
 const EVERY: Duration = Duration::from_secs(1);
@@ -46,6 +48,8 @@ const LOT: usize = 50;
 const EXPIRE_EVERY_MS: i64 = 600_000;
 /// The interval between searches of a table's directory for orphan files.
 const SWEEP_EVERY_MS: i64 = 24 * 3_600_000;
+/// The delay of the first search in a term. It is shorter, since a term may not last a day.
+const FIRST_SWEEP_MS: i64 = 3_600_000;
 /// Tables checked concurrently.
 const CONCURRENCY: usize = 4;
 
@@ -85,6 +89,8 @@ pub(crate) async fn delete_unused(
 pub(crate) struct TableMaintenance {
     context: Context,
     seen: Mutex<HashMap<TableId, Seen>>,
+    /// Limits the concurrent listings of table directories.
+    listings: Arc<Semaphore>,
 }
 
 /// What the last check of a table found.
@@ -104,12 +110,14 @@ struct Seen {
     failures: u32,
     gave_way: bool,
     expired_ms: i64,
-    swept_ms: i64,
+    next_sweep_ms: Option<i64>,
+    /// The running search for files that may be orphans.
+    listing: Option<AbortOnDropHandle<Result<Vec<String>>>>,
 }
 
 impl TableMaintenance {
     pub(crate) fn new(context: Context) -> Self {
-        Self { context, seen: Mutex::default() }
+        Self { context, seen: Mutex::default(), listings: Arc::new(Semaphore::new(CONCURRENCY)) }
     }
 
     /// Runs until the term ends.
@@ -212,7 +220,7 @@ impl TableMaintenance {
         if options::is_automatic(&table.options) {
             is_pending |= self.expire(table, seen, moment).await?;
             is_pending |= self.compact(table, database, seen, moment.now_ms).await?;
-            self.sweep(table, seen, moment.now_ms).await?;
+            is_pending |= self.sweep(table, seen, moment.now_ms).await?;
         }
         Ok(is_pending)
     }
@@ -238,21 +246,29 @@ impl TableMaintenance {
         Ok(true)
     }
 
-    /// Deletes the orphan files that lost writers left in the table's directory.
-    async fn sweep(&self, table: &Table, seen: &mut Seen, now_ms: i64) -> Result<()> {
-        if seen.swept_ms == 0 {
-            seen.swept_ms = now_ms;
+    /// Deletes expired load records, and the orphan files that lost writers left in the table's directory. With a record for each
+    /// commit, the listing can take minutes, so it runs in the background. Returns whether it is running.
+    async fn sweep(&self, table: &Table, seen: &mut Seen, now_ms: i64) -> Result<bool> {
+        if seen.listing.is_none() && *seen.next_sweep_ms.get_or_insert(now_ms + FIRST_SWEEP_MS) <= now_ms {
+            seen.next_sweep_ms = Some(now_ms + SWEEP_EVERY_MS);
+            let (context, table, listings) = (self.context.clone(), table.clone(), self.listings.clone());
+            seen.listing = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+                let _permit = listings.acquire().await;
+                let (records, others) = history::old_files(&context, &table).await?;
+                sweep::delete_files(context.stores.warehouse().store(), &records).await?;
+                Ok(others)
+            })));
         }
-        if seen.swept_ms + SWEEP_EVERY_MS > now_ms {
-            return Ok(());
-        }
-        seen.swept_ms = now_ms;
-        let orphans = history::orphans(&self.context, table).await?;
+        let Some(listing) = seen.listing.take_if(|listing| listing.is_finished()) else {
+            return Ok(seen.listing.is_some());
+        };
+        let old = propagate_panic(listing.await).unwrap_or(Ok(Vec::new()))?;
+        let orphans = history::orphans_among(&self.context, table, old).await?;
         history::delete_orphans(&self.context, table, &orphans).await?;
         if !orphans.is_empty() {
             tracing::info!(table = table.name, files = orphans.len(), "deleted orphan files");
         }
-        Ok(())
+        Ok(false)
     }
 
     async fn compact(&self, table: &Table, database: &str, seen: &mut Seen, now_ms: i64) -> Result<bool> {
