@@ -136,9 +136,9 @@ class Coordinator(Process):
 class Cluster:
     """Runs from entering a `with` block until leaving it. It may access `allow_fs` and loopback addresses."""
 
-    def __init__(self, folder: Path, size: int, allow_fs: Path) -> None:
+    def __init__(self, folder: Path, size: int, allow_fs: Path, config: str = f"lease_ms = {LEASE_MS}\n") -> None:
         folder.mkdir(exist_ok=True)
-        (folder / "coordinator.toml").write_text(f"lease_ms = {LEASE_MS}\n")
+        (folder / "coordinator.toml").write_text(config)
         self.warehouse = folder / "warehouse"
         ports = [free_port() for _ in range(size)]
         urls = [f"http://127.0.0.1:{port}" for port in ports]

@@ -57,6 +57,23 @@ def etag(data: bytes) -> str:
     return f'"{id(data):032x}"'
 
 
+def listed_object(key: str, data: bytes, tag: str) -> str:
+    return element("Contents", Key=key, LastModified="2024-05-01T08:00:00.000Z", ETag=tag, Size=len(data))
+
+
+def read_object(data: bytes, tag: str, range_header: str) -> tuple[int, memoryview, dict[str, str]]:
+    """The status, body and headers of the response to a GET."""
+    headers = {"ETag": tag, "Last-Modified": "Wed, 01 May 2024 08:00:00 GMT", "Accept-Ranges": "bytes"}
+    asked = re.fullmatch(r"bytes=(\d*)-(\d*)", range_header)
+    if not asked:
+        return 200, memoryview(data), headers
+    first, last = asked.groups()
+    start = int(first) if first else max(0, len(data) - int(last))
+    end = min(int(last) + 1, len(data)) if first and last else len(data)
+    headers["Content-Range"] = f"bytes {start}-{end - 1}/{len(data)}"
+    return 206, memoryview(data)[start:end], headers
+
+
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -96,15 +113,7 @@ class Handler(BaseHTTPRequestHandler):
         data = self.server.objects.get(key)
         if data is None:
             return self.respond(404, element("Error", Code="NoSuchKey"))
-        headers = {"ETag": etag(data), "Last-Modified": "Wed, 01 May 2024 08:00:00 GMT", "Accept-Ranges": "bytes"}
-        asked = re.fullmatch(r"bytes=(\d*)-(\d*)", self.headers.get("Range", ""))
-        if not asked:
-            return self.respond(200, memoryview(data), headers)
-        first, last = asked.groups()
-        start = int(first) if first else max(0, len(data) - int(last))
-        end = min(int(last) + 1, len(data)) if first and last else len(data)
-        headers["Content-Range"] = f"bytes {start}-{end - 1}/{len(data)}"
-        return self.respond(206, memoryview(data)[start:end], headers)
+        return self.respond(*read_object(data, etag(data), self.headers.get("Range", "")))
 
     def list_objects(self, query: dict[str, str]) -> None:
         prefix, delimiter = query.get("prefix", ""), query.get("delimiter")
@@ -116,8 +125,7 @@ class Handler(BaseHTTPRequestHandler):
             if delimiter and (end := key.find(delimiter, len(prefix))) >= 0:
                 entries[key[: end + 1]] = element("CommonPrefixes", Prefix=key[: end + 1])
             else:
-                modified = "2024-05-01T08:00:00.000Z"
-                entries[key] = element("Contents", Key=key, LastModified=modified, ETag=etag(data), Size=len(data))
+                entries[key] = listed_object(key, data, etag(data))
         names = sorted(name for name in entries if name > after)
         page = names[: int(query.get("max-keys", KEYS_PER_PAGE))][:KEYS_PER_PAGE]
         paging = (

@@ -142,6 +142,33 @@ CREATE CONNECTION paid STORAGE_TYPE = 's3'
 ALTER CONNECTION paid SET REQUESTER_PAYS = TRUE
 ";
 
+/// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
+const PIPES: &str = "
+CREATE NOTIFICATION INTEGRATION alerts TYPE = WEBHOOK ENABLED = FALSE WEBHOOK = (url = 'http://127.0.0.1:1/alerts')
+CREATE NOTIFICATION INTEGRATION queue TYPE = SQS ENABLED = FALSE SQS = (url = 'http://127.0.0.1:1/1/q', connection_name = 'lake')
+CREATE NOTIFICATION INTEGRATION events TYPE = HTTP ENABLED = TRUE HTTP = (token = 'the-first-example-token')
+ALTER NOTIFICATION INTEGRATION events SET HTTP = (token = 'the-second-example-token')
+DROP NOTIFICATION INTEGRATION queue
+CREATE TABLE piped (id BIGINT, row INT, text VARCHAR)
+CREATE STAGE landing URL = 'fs://{F}/skipped/' FILE_FORMAT = (TYPE = CSV) COPY_OPTIONS = (SETTLE_TIME = 100 MILLISECOND)
+CREATE PIPE polled AUTO_INGEST = TRUE MAX_DELAY = 0 ERROR_INTEGRATION = alerts IDLE_ALERT_AFTER = 1 SECOND AS COPY INTO piped FROM @landing
+! CREATE PIPE polled AS COPY INTO piped FROM @landing
+until loaded_files = 1 AND failed_files = 1 AND idle
+ALTER PIPE polled RETRY
+DROP STAGE landing
+until state = 'STOPPED_STAGE_DROPPED'
+CREATE STAGE landing URL = 'fs://{F}/numbered/' FILE_FORMAT = (TYPE = CSV) COPY_OPTIONS = (SETTLE_TIME = 0)
+until loaded_files = 7
+ALTER PIPE polled SET PIPE_EXECUTION_PAUSED = TRUE
+CREATE ROLE pipe_operator
+GRANT OPERATE, MONITOR ON PIPE polled TO ROLE pipe_operator
+CREATE PIPE passing AS COPY INTO piped FROM @raw/lossless/ MARKER_FILE = '_SUCCESS'
+ALTER PIPE passing REFRESH
+DROP PIPE passing
+CREATE OR REPLACE PIPE recent AUTO_INGEST = TRUE START_WITH = NEW AS COPY INTO piped FROM @raw/lossless/
+COPY INTO piped FROM @raw/lossless/ SETTLE_TIME = 1 SECOND MARKER_FILE = '_SUCCESS'
+";
+
 /// Enough files that later listing pages are not sent once the first is known to be loaded.
 const LISTED: usize = 600;
 /// Enough files that the table can change while they load.
@@ -183,7 +210,7 @@ async fn run(client: &Client, line: &str, folder: &Path) {
 }
 
 /// Formats the log and the state as lines: the index and command of each entry, then the last index, then each key in
-/// hexadecimal with its value. Also returns the command names.
+/// hexadecimal with its value (`0x…` if binary). Also returns the command names.
 fn recorded(folder: &Path) -> (u32, String, BTreeSet<&'static str>) {
     let log = SledLogStore::open(&folder.join("log"), 16 << 20).unwrap();
     let state = StateStore::open(&folder.join("state"), 16 << 20).unwrap();
@@ -198,14 +225,19 @@ fn recorded(folder: &Path) -> (u32, String, BTreeSet<&'static str>) {
         }
     }
     writeln!(text, "{}", view.applied()).unwrap();
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let mut after = None;
     loop {
         let page = view.scan(b"", after.as_deref(), 1000).unwrap();
         let Some((last, _)) = page.last() else { break };
         after = Some(last.clone());
         for (key, value) in &page {
-            let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
-            writeln!(text, "{key} {}", std::str::from_utf8(value).unwrap()).unwrap();
+            match std::str::from_utf8(value) {
+                Ok(value) if !value.contains(char::is_control) => {
+                    writeln!(text, "{} {value}", hex(key)).unwrap()
+                }
+                _ => writeln!(text, "{} 0x{}", hex(key), hex(value)).unwrap(),
+            }
         }
     }
     (feature_level(&view).unwrap(), text, names)
@@ -261,6 +293,18 @@ async fn record_external_catalog(client: &Client, folder: &Path) {
     }
 }
 
+async fn record_pipes(client: &Client, folder: &Path) {
+    for line in PIPES.lines().filter(|line| !line.is_empty()) {
+        if let Some(condition) = line.strip_prefix("until ") {
+            let query = format!("SELECT name FROM system.pipes WHERE {condition}");
+            wait::until(condition, || async { !show::rows(&client.query(&query).await.unwrap()).is_empty() })
+                .await;
+        } else {
+            run(client, line, folder).await;
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes a file of the repository: run it when the open level changes"]
 async fn record() {
@@ -298,6 +342,7 @@ async fn record() {
     cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
     record_external_catalog(&client, &folder).await;
+    record_pipes(&client, &folder).await;
     // Its worker never returns.
     cluster.kill_worker(1);
     wait::until("the warehouse is dropped", || async { client.query("DROP WAREHOUSE etl").await.is_ok() })

@@ -26,6 +26,10 @@ fn recorded(level: u32) -> Vec<u8> {
     std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}; record it"))
 }
 
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 fn replay(level: u32) {
     let packed = recorded(level);
     let text = String::from_utf8(zstd::decode_all(&*packed).unwrap()).unwrap();
@@ -48,15 +52,13 @@ fn replay(level: u32) {
     assert!(commands > 100, "{commands} commands");
     assert_eq!(feature_level(&state).unwrap(), level);
     let wanted: BTreeMap<&str, &str> = lines.map(|line| line.split_once(' ').unwrap()).collect();
-    let found: BTreeMap<String, &str> = state
-        .pairs()
-        .map(|(key, value)| {
-            let key = key.iter().map(|byte| format!("{byte:02x}")).collect();
-            (key, std::str::from_utf8(value).unwrap())
-        })
-        .collect();
+    let found: BTreeMap<String, _> = state.pairs().map(|(key, value)| (hex(key), value)).collect();
     for (key, value) in &wanted {
-        assert_eq!(found.get(*key), Some(value), "level {level}: the record at {key}");
+        let is_binary = value.starts_with("0x");
+        let text = found.get(*key).map(|bytes| {
+            if is_binary { format!("0x{}", hex(bytes)).into() } else { String::from_utf8_lossy(bytes) }
+        });
+        assert_eq!(text.as_deref(), Some(*value), "level {level}: the record at {key}");
     }
     assert_eq!(found.len(), wanted.len(), "level {level}: there are records that the version did not have");
 }

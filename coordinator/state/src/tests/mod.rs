@@ -11,6 +11,7 @@
 //! - `levels`: members of different versions.
 //! - `cleanup`: retried proposals, finalizing, sweeping and trimming.
 //! - `maintenance`: compactions that yield to statements.
+//! - `pipes`: file records, batches, alerts, limits.
 //! - `statements`: retried statements that are not jobs.
 //! - `streams`: offsets that advance with their reader's commit.
 //! - `tasks`: ticks that are consumed once, graphs, failures.
@@ -36,6 +37,7 @@ mod ledger_changes;
 mod levels;
 mod maintenance;
 mod members;
+mod pipes;
 mod properties;
 mod removal;
 mod restore;

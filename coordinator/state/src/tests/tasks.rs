@@ -231,23 +231,27 @@ fn graphs_have_one_root_and_no_circles() {
     assert!(dropped.to_string().contains("task 'c' runs after it"), "{dropped}");
 }
 
-#[test]
-fn a_task_that_keeps_failing_is_suspended_and_told_of() {
-    let mut world = World::new();
+pub(super) fn create_webhook() -> Command {
     let webhook = Webhook {
         url: stevedore_types::secret::Sealed { key_id: "k".into(), data: "x".into() },
         shown_url: "https://host/******".into(),
         method: "POST".into(),
         authorization_header: None,
     };
-    world.ok(Command::Task(TaskCommand::CreateIntegration {
+    Command::Task(TaskCommand::CreateIntegration {
         name: "hook".into(),
         enabled: true,
         webhook,
         comment: String::new(),
         if_not_exists: false,
         or_replace: false,
-    }));
+    })
+}
+
+#[test]
+fn a_task_that_keeps_failing_is_suspended_and_told_of() {
+    let mut world = World::new();
+    world.ok(create_webhook());
     let mut failing = definition(interval(), &[]);
     failing.suspend_after = Some(2);
     failing.error_integration = Some("hook".into());
