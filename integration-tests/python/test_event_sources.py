@@ -270,11 +270,19 @@ def test_a_queue_is_polled_only_while_it_is_enabled_and_used(sql, pipe, stack):
     pipe.wait(lambda: ("disabled", 1) in polls())
 
 
-def test_seaweedfs_posts_its_events(server, sql, stack, tmp_path):
-    sql(f"{CREATE} weed TYPE = HTTP ENABLED = TRUE HTTP = (token = '{TOKEN}')")
+@pytest.fixture(scope="module", autouse=True)
+def weed(server, tmp_path_factory):
+    """Starts before the other tests, because it accepts no files in its first 15 seconds."""
+    with server.connect() as connection:
+        run(connection, f"{CREATE} weed TYPE = HTTP ENABLED = TRUE HTTP = (token = '{TOKEN}')")
+    folder = tmp_path_factory.mktemp("weed")
     settings = f'endpoint = "http://127.0.0.1:{server.http_port}/v1/events/weed"\nbearer_token = "{TOKEN}"'
-    (tmp_path / "notification.toml").write_text(f"[notification.webhook]\nenabled = true\n{settings}\n")
-    weed = stack.enter_context(seaweedfs.running(tmp_path))
+    (folder / "notification.toml").write_text(f"[notification.webhook]\nenabled = true\n{settings}\n")
+    with seaweedfs.running(folder) as weed:
+        yield weed
+
+
+def test_seaweedfs_posts_its_events(sql, weed):
     access = weed.endpoint, seaweedfs.ACCESS_KEY, seaweedfs.SECRET_KEY, seaweedfs.REGION
     client = aws("s3", *access)
     client.create_bucket(Bucket=BUCKET)
@@ -357,14 +365,15 @@ def test_privileges_secrets_and_the_egress_policy(tmp_path, folder, stack):
     assert post(server, "events/hook", "{}", params={"token": TOKEN}).status_code == 200
 
     queue = stack.enter_context(serving(lambda _: (200, {}, b"{}")))
-    sql(f"CREATE CONNECTION lake STORAGE_TYPE = 's3' {s3_options(queue.url)}")
+    by_name = s3_options(queue.url.replace("127.0.0.1", "localhost"))
+    sql(f"CREATE CONNECTION lake STORAGE_TYPE = 's3' {by_name}")
     create = f"{CREATE} q TYPE = SQS ENABLED = TRUE SQS = (url = '{queue.url}/1/q', connection_name = 'lake')"
     for missing, grant in [("SUPER", "SUPER ON *.*"), ("'lake'", "ACCESS CONNECTION ON CONNECTION lake")]:
         assert missing in error_of(bob, create)
         sql(f"GRANT {grant} TO USER bob")
     assert "egress policy" in error_of(bob, create)
     sql(create.replace("127.0.0.1", "localhost"))
-    named = EventPipe(sql, f"s3://{BUCKET}", s3_options(queue.url.replace("127.0.0.1", "localhost")))
+    named = EventPipe(sql, f"s3://{BUCKET}", by_name)
     named.create("AUTO_INGEST = TRUE INTEGRATION = 'q'")
     named.wait(lambda: 'stevedore_event_source_up{integration="q"} 0' in server.http("/metrics"))
     assert queue.requests == []
