@@ -230,6 +230,11 @@ async fn leaders_first_and_back_again() {
     work.goes_on().await;
     // Nothing that the release cannot read has been written yet.
     assert_eq!(cluster.leader().await.1.feature_level, released_level);
+    for option in ["SETTLE_TIME = 1 SECOND", "MARKER_FILE = '_SUCCESS'"] {
+        let stage = format!("CREATE STAGE waiting COPY_OPTIONS = ({option})");
+        let error = cluster.client(first).await.query(&stage).await.unwrap_err().to_string();
+        assert!(error.contains("is new in"), "{error}");
+    }
     // These options belong to level 1.
     for option in ["LOSSLESS", "HIVE_PARTITIONING"] {
         let stage = format!("CREATE OR REPLACE STAGE newer COPY_OPTIONS = ({option} = TRUE)");

@@ -20,7 +20,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub use hidden::is_hidden;
+pub use hidden::{is_hidden, is_marker_name, is_temporary};
 pub use table_directory::refuse_table_directory;
 use url::{Host, Url};
 

@@ -337,7 +337,7 @@ impl Stores {
         self.policy.allow_ambient_credentials
     }
 
-    pub(super) fn policy(&self) -> &StoragePolicy {
+    pub(crate) fn policy(&self) -> &StoragePolicy {
         &self.policy
     }
 

@@ -1,5 +1,5 @@
 //! Marker and hidden files that writers and operating systems leave next to data, such as `_SUCCESS`, `_delta_log/`,
-//! `.part.crc` and `.DS_Store`.
+//! `.part.crc` and `.DS_Store`, and files that are still being written.
 
 /// The directory where COPY INTO a location writes rows whose PARTITION BY value is NULL.
 const NULL_FOLDER: &str = "_NULL_/";
@@ -19,9 +19,48 @@ pub fn is_hidden(prefix: &str, path: &str) -> bool {
     })
 }
 
+/// Endings that browsers, editors, SFTP clients, rclone, Hadoop and Flink give to a file that they will rename or delete.
+const TEMPORARY_ENDINGS: [&str; 10] = [
+    ".part",
+    ".partial",
+    ".filepart",
+    ".tmp",
+    ".temp",
+    ".crdownload",
+    ".inprogress",
+    "._copying_",
+    ".swp",
+    "~",
+];
+
+/// Whether the name of a file shows that it is still being written, as in `a.csv.part`. Ignores case.
+pub fn is_temporary(path: &str) -> bool {
+    TEMPORARY_ENDINGS.iter().any(|ending| {
+        path.get(path.len().saturating_sub(ending.len())..)
+            .is_some_and(|end| end.eq_ignore_ascii_case(ending))
+    })
+}
+
+/// Whether a marker file can have this name in any directory of any store.
+pub fn is_marker_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..")
+        && name.len() <= 255
+        && !name.contains(|c: char| c.is_control() || "/\\*?#[{".contains(c))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn temporary_files_are_recognized_by_their_ending() {
+        for path in ["a.csv.part", "in/A.TMP", "é.FilePart", "a.csv._COPYING_", "a.csv~"] {
+            assert!(is_temporary(path), "{path}");
+        }
+        for path in ["", "tmp", "a.part.csv", "a.tmp/b.csv", "part-0", "counterpart", "ééééé"] {
+            assert!(!is_temporary(path), "{path}");
+        }
+    }
 
     #[test]
     fn markers_and_hidden_files_are_no_data() {

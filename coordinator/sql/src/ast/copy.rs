@@ -92,6 +92,12 @@ pub struct CopyOptions {
     pub rejects: Option<ObjectRef>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejects_limit: Option<u64>,
+    /// SETTLE_TIME: files that were modified more recently are not loaded yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settle_time_ms: Option<u64>,
+    /// MARKER_FILE: files are not loaded until a file of this name marks their directory as complete. Empty means none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub marker_file: Option<String>,
 }
 
 impl CopyOptions {
@@ -112,6 +118,8 @@ impl CopyOptions {
             on_change,
             rejects,
             rejects_limit,
+            settle_time_ms,
+            marker_file,
         } = self;
         Self {
             on_error: on_error.or(fallback.on_error),
@@ -127,6 +135,8 @@ impl CopyOptions {
             on_change: on_change.or(fallback.on_change),
             rejects: rejects.as_ref().or(fallback.rejects.as_ref()).cloned(),
             rejects_limit: rejects_limit.or(fallback.rejects_limit),
+            settle_time_ms: settle_time_ms.or(fallback.settle_time_ms),
+            marker_file: marker_file.as_ref().or(fallback.marker_file.as_ref()).cloned(),
         }
     }
 
@@ -197,6 +207,8 @@ impl CopyOptions {
         push("ON_CHANGE", self.on_change.map(|v| v.as_str().to_owned()));
         push("REJECTS", self.rejects.as_ref().map(crate::catalog_names::quoted));
         push("REJECTS_LIMIT", self.rejects_limit.map(|v| v.to_string()));
+        push("SETTLE_TIME", self.settle_time_ms.map(duration_text));
+        push("MARKER_FILE", self.marker_file.as_ref().map(|name| format!("'{}'", name.replace('\'', "''"))));
         pairs
     }
 }
@@ -303,5 +315,17 @@ impl fmt::Display for ColumnMatchMode {
             Self::CaseInsensitive => "case_insensitive",
             Self::CaseSensitive => "case_sensitive",
         })
+    }
+}
+
+/// The units of durations in milliseconds, longest first.
+pub(crate) const DURATION_UNITS: [(&str, u64); 5] =
+    [("DAY", 86_400_000), ("HOUR", 3_600_000), ("MINUTE", 60_000), ("SECOND", 1_000), ("MILLISECOND", 1)];
+
+/// Formats a duration as SQL, in the longest unit that divides it: `90 SECOND`.
+pub fn duration_text(ms: u64) -> String {
+    match DURATION_UNITS.iter().find(|(_, unit)| ms > 0 && ms.is_multiple_of(*unit)) {
+        Some((name, unit)) => format!("{} {name}", ms / unit),
+        None => "0 SECOND".to_owned(),
     }
 }

@@ -1,6 +1,7 @@
 //! The token cursor, and the parts of the grammar that both statements and queries contain: names, types, options and
 //! locations.
 
+mod duration;
 pub(crate) mod options;
 mod stage_source;
 mod types;

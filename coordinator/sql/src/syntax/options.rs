@@ -3,6 +3,7 @@
 
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::location::is_marker_name;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
@@ -24,7 +25,7 @@ const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 /// The names of the options of COPY INTO a table.
 const COPY_OPTIONS: &str = "ON_ERROR, FORCE, PURGE, MAX_FILES, RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, \
                             DISABLE_VARIANT_CHECK, LOSSLESS, SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, \
-                            REJECTS, REJECTS_LIMIT";
+                            REJECTS, REJECTS_LIMIT, SETTLE_TIME, MARKER_FILE";
 
 /// One `NAME = value`.
 #[derive(Debug)]
@@ -397,6 +398,14 @@ impl<'a> Parser<'a> {
                 let mode = self.choice(name, &OnChange::ALL.map(|mode| (mode.as_str(), mode)))?;
                 return self.once(&mut options.on_change, mode, name, token);
             }
+            "SETTLE_TIME" => {
+                let ms = self.duration_ms(name)?;
+                return self.once(&mut options.settle_time_ms, ms, name, token);
+            }
+            "MARKER_FILE" => {
+                let marker = self.marker_file()?;
+                return self.once(&mut options.marker_file, marker, name, token);
+            }
             "REJECTS" => {
                 let table = self.object_ref("the name of a table")?;
                 return self.once(&mut options.rejects, table, name, token);
@@ -469,6 +478,16 @@ impl<'a> Parser<'a> {
                 self.once(&mut options.column_match_mode, mode, name, token)
             }
         }
+    }
+
+    fn marker_file(&mut self) -> Result<String> {
+        let token = self.peek();
+        let name = self.string("a file name in quotes, as in MARKER_FILE = '_SUCCESS'")?;
+        if name.is_empty() || is_marker_name(&name) {
+            return Ok(name);
+        }
+        let error = Error::invalid("option MARKER_FILE must be a file name without a directory or wildcards");
+        Err(self.at_token(error, token))
     }
 
     /// `(SAMPLE_FILES = n | AUTO, …)` of SCHEMA_EVOLUTION.

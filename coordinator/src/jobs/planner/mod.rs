@@ -12,6 +12,7 @@ pub mod evolution;
 pub mod level;
 pub mod plan;
 pub mod planning;
+pub(crate) mod readiness;
 pub mod relations;
 pub(crate) mod removal_slices;
 pub(crate) mod screening;

@@ -24,6 +24,7 @@ use stevedore_types::{Error, Result};
 use super::content;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
+use super::readiness::Readiness;
 use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
 
@@ -98,6 +99,7 @@ pub(crate) struct Screening<'a> {
     /// The fingerprint of this load, and the ledger that records rejections; `None` if there are none.
     rejections: Option<(String, StoreLedger)>,
     uploads: Option<EarlierUploads>,
+    readiness: Option<Readiness>,
     /// Buckets of the same name at other endpoints, from which the table has loaded files.
     namesakes: Vec<Namesake>,
     partial: FileTally,
@@ -169,6 +171,7 @@ impl<'a> Screening<'a> {
             ledger: (!is_empty).then_some(ledger),
             rejections,
             uploads,
+            readiness: Readiness::of(source, options, replica.now_ms()),
             namesakes,
             partial: FileTally::default(),
             changed: FileTally::default(),
@@ -182,6 +185,19 @@ impl<'a> Screening<'a> {
     /// Other names of the store, known or declared.
     pub(crate) fn aliases(&self) -> &[StoreIdentity] {
         &self.aliases
+    }
+
+    /// Whether SETTLE_TIME or MARKER_FILE excludes a file from this COPY. Such a file is neither screened nor recorded.
+    pub(crate) async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
+        let Some(readiness) = &mut self.readiness else { return Ok(false) };
+        // A loaded file waits for nothing, and its directory needs no request.
+        if let Some(ledger) = self.ledger.as_ref().filter(|_| !self.rule.force)
+            && let Some(loaded) = ledger.entry(&*self.replica.local(), &file.path)?.loaded_by
+            && VersionStatus::after(Some(&loaded), &file.version) == VersionStatus::Loaded
+        {
+            return Ok(false);
+        }
+        readiness.holds_back(file).await
     }
 
     /// The verdict on a file, for a COPY that has taken `taken` files.
@@ -369,7 +385,8 @@ impl<'a> Screening<'a> {
             (&self.emptied, NOW_EMPTY),
         ];
         let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
-        self.namesakes.iter().filter_map(of_namesake).chain(others).collect()
+        let held = self.readiness.iter().flat_map(|readiness| readiness.notes(name_of));
+        held.chain(self.namesakes.iter().filter_map(of_namesake)).chain(others).collect()
     }
 }
 

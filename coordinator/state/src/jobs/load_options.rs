@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::{Job, JobSpec, create};
 use crate::keys;
 use crate::ledger::{FileNaming, LoadDetails};
+use crate::pipes::PipeId;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
@@ -21,6 +22,15 @@ pub struct LoadOptions {
     pub on_change: Option<OnChange>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejects: Option<RejectsTable>,
+    /// SETTLE_TIME: files that were modified more recently are not loaded yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settle_time_ms: Option<u64>,
+    /// MARKER_FILE: files are not loaded until a file of this name marks their directory as complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub marker_file: Option<String>,
+    /// The job loads a batch of this pipe, instead of the files of a listing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pipe: Option<PipeId>,
 }
 
 impl LoadOptions {

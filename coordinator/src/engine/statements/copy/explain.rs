@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
-use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem};
+use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem, duration_text};
 use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::VersionStatus;
 use stevedore_state::result::ClaimOutcome;
@@ -158,6 +158,12 @@ impl Engine {
         if let Some(rejects) = &options.rejects {
             report.fact("rejects", None, Some(rejects.to_string()));
         }
+        if let Some(ms) = options.settle_time_ms {
+            report.fact("settle_time", None, Some(duration_text(ms)));
+        }
+        if let Some(name) = &options.marker_file {
+            report.fact("marker_file", None, Some(name.clone()));
+        }
         if options.lossless() {
             report.fact(
                 "lossless",
@@ -222,6 +228,9 @@ impl Engine {
             if listed > MAX_LISTED {
                 return Err(Error::exhausted(format!("more than {MAX_LISTED} files match"))
                     .hint("EXPLAIN examines no more than that; narrow the path, or add PATTERN or FILES"));
+            }
+            if screening.holds_back(&file).await? {
+                continue;
             }
             let Screened { outcome, skip, status: version, .. } = screening.screen(&file, taken).await?;
             let (status, is_new) = (skip.map_or("new", SkipReason::as_str), skip.is_none());

@@ -1,4 +1,4 @@
-//! Binds ON_CHANGE and REJECTS, which the statement or its stage may set.
+//! Binds ON_CHANGE, REJECTS, SETTLE_TIME and MARKER_FILE, which the statement or its stage may set.
 
 use stevedore_sql::ast::{CopyInto, CopyOptions, CreateMode, CreateTable, ObjectRef, OnError};
 use stevedore_state::catalog::{self, Table};
@@ -26,7 +26,19 @@ pub(super) fn effective_options(copy: &CopyInto, mut stage: CopyOptions) -> Copy
     if let Some(rejects) = stage.rejects.as_mut().filter(|name| name.database.is_none()) {
         rejects.database.clone_from(&copy.table.database);
     }
-    copy.options.or(&stage)
+    let mut options = copy.options.or(&stage);
+    options.marker_file.take_if(|name| name.is_empty());
+    options
+}
+
+/// The options that select files, and need no binding.
+pub(super) fn selection_options(options: &CopyOptions) -> LoadOptions {
+    LoadOptions {
+        on_change: options.on_change,
+        settle_time_ms: options.settle_time_ms,
+        marker_file: options.marker_file.clone(),
+        ..LoadOptions::default()
+    }
 }
 
 impl Engine {
@@ -92,7 +104,7 @@ impl Engine {
             Some(name) => self.existing_rejects(handle, name, options).await?,
             None => None,
         };
-        Ok(LoadOptions { on_change: options.on_change, rejects, ..LoadOptions::default() })
+        Ok(LoadOptions { rejects, ..selection_options(options) })
     }
 
     /// Creates the rejects table if it is missing.

@@ -3,6 +3,7 @@
 mod bind;
 mod evolution;
 mod explain;
+mod for_pipe;
 mod load_options;
 mod local_files;
 mod result;
@@ -14,11 +15,13 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use self::bind::BoundCopy;
+use self::load_options::selection_options;
 use crate::engine::columns::statements::INSERT;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::recorded_text;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::planner::readiness::NOT_LOADED_YET;
 
 impl Engine {
     pub(crate) async fn copy_into_table(
@@ -35,12 +38,13 @@ impl Engine {
             return self.copy_result(&job).await;
         }
         if job.files == 0 && job.skipped.is_empty() {
+            let held = job.notes.iter().find(|note| note.contains(NOT_LOADED_YET));
             return Err(Error::not_found(format!(
                 "INSERT INTO {} found no file at '{}'",
                 copy.table,
                 copy.location()
             ))
-            .hint("LIST shows the files of a stage"));
+            .hint(held.map_or("LIST shows the files of a stage", String::as_str)));
         }
         Ok(Execution::rows(INSERT, &[vec![job.rows.into()]])?.with_affected(job.rows as i64))
     }
@@ -62,7 +66,7 @@ impl Engine {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;
         }
         let rejects = self.bind_rejects(handle, &options).await?;
-        let load_options = LoadOptions { naming: source.naming(), on_change: options.on_change, rejects };
+        let load_options = LoadOptions { naming: source.naming(), rejects, ..selection_options(&options) };
         let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         let spec = JobSpec {

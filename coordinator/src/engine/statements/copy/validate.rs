@@ -13,6 +13,7 @@ use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
+use super::load_options::selection_options;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::copy_questions::{CopyQuestion, copy_check};
@@ -71,14 +72,19 @@ impl Engine {
     async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<Vec<FileEntry>> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
-        let options =
-            LoadOptions { on_change: bound.options.on_change.filter(|_| !all), ..LoadOptions::default() };
+        let options = LoadOptions {
+            on_change: bound.options.on_change.filter(|_| !all),
+            ..selection_options(&bound.options)
+        };
         // Files whose rows were all rejected are read, to show why.
         let mut screening =
             Screening::open(&self.replica, &bound.table, &source, rule, &options, async { Ok(None) }).await?;
         let mut listing = source.data_files()?;
         let mut files = Vec::new();
         while let Some(file) = listing.next().await? {
+            if screening.holds_back(&file).await? {
+                continue;
+            }
             let taken = u32::try_from(files.len()).unwrap_or(u32::MAX);
             match screening.screen(&file, taken).await?.outcome {
                 ClaimOutcome::Claimed(_) => {}
