@@ -1,6 +1,5 @@
 //! Lists local files under a prefix, streaming results while the walk continues.
 
-use std::ffi::OsString;
 use std::fs::{DirEntry, Metadata};
 use std::io::ErrorKind as IoKind;
 use std::path::{Path, PathBuf};
@@ -71,12 +70,9 @@ impl Walk<'_> {
         let has_protected = protected::is_parent(real);
         for entry in entries {
             let entry = entry.map_err(|e| explain(e, name.trim_end_matches('/')))?;
-            let child = entry.file_name().into_string().map_err(|raw: OsString| {
-                Error::not_supported(format!(
-                    "the file name '{}' in '/{name}', which is not UTF-8",
-                    raw.display()
-                ))
-            })?;
+            // A name that is not UTF-8 fails only the statements that read the file.
+            let child =
+                entry.file_name().into_string().unwrap_or_else(|raw| raw.to_string_lossy().into_owned());
             let path = format!("{name}{child}");
             let wanted = path.starts_with(self.prefix) || self.prefix.starts_with(&format!("{path}/"));
             let asked_for = self.prefix.get(name.len()..).is_some_and(|rest| rest.starts_with(UNFINISHED));

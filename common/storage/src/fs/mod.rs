@@ -162,6 +162,9 @@ fn read_in(folder: &File, name: &str, version: &FileVersion) -> Option<Bytes> {
 
 fn explain(e: std::io::Error, path: &str) -> Error {
     match e.kind() {
+        IoKind::NotFound if is_lossy(path) => {
+            Error::not_supported(format!("the file name '/{path}', which is not UTF-8")).hint("rename it")
+        }
         IoKind::NotFound | IoKind::NotADirectory => {
             Error::not_found(format!("file '/{path}' does not exist"))
         }
@@ -173,6 +176,15 @@ fn explain(e: std::io::Error, path: &str) -> Error {
         IoKind::StorageFull => Error::exhausted(format!("no space left for '/{path}'")),
         _ => Error::storage(format!("'/{path}': {e}")).retryable(true),
     }
+}
+
+/// Whether the path is how a listing shows an existing one that is not UTF-8.
+fn is_lossy(path: &str) -> bool {
+    let Some((start, _)) = path.split_once(char::REPLACEMENT_CHARACTER) else { return false };
+    let (folder, rest) = path.split_at(start.rfind('/').map_or(0, |slash| slash + 1));
+    let entries = std::fs::read_dir(format!("/{folder}")).into_iter().flatten().flatten();
+    let mut names = entries.filter_map(|entry| entry.file_name().into_string().err());
+    names.any(|name| rest.split('/').next() == Some(&*name.to_string_lossy()))
 }
 
 fn version_of(meta: &Metadata) -> FileVersion {
