@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
-use stevedore_types::location::refuse_table_directory;
+use stevedore_types::location::{is_hidden, refuse_table_directory};
 use stevedore_types::{Error, Result};
 
 use crate::source::FileSource;
@@ -20,12 +20,20 @@ pub(crate) struct LocalFile {
     pub(crate) modified_ms: i64,
 }
 
+impl LocalFile {
+    /// Whether the file still exists, with this size and modification time.
+    pub(crate) fn is_unchanged(&self) -> bool {
+        described(self.path.clone()).is_ok_and(|now| now.as_ref() == Some(self))
+    }
+}
+
 /// Returns a function that adds the file's path to an I/O error.
 pub(crate) fn about(path: &Path) -> impl Fn(std::io::Error) -> Error {
     let path = path.display().to_string();
     move |error| Error::from(error).context(format!("local file '{path}'"))
 }
 
+/// Returns `None` for anything but a regular file.
 fn described(path: PathBuf) -> Result<Option<LocalFile>> {
     let metadata = std::fs::metadata(&path).map_err(about(&path))?;
     let modified_ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
@@ -38,7 +46,7 @@ fn described(path: PathBuf) -> Result<Option<LocalFile>> {
 /// # Errors
 /// Not found for a missing path or directory; invalid input for a source that is not local.
 pub(crate) fn find(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
-    find_where(source, most, |_| Ok(true))
+    find_where(source, most, |_| Ok(true), Err)
 }
 
 /// Like [`find`], but skips files and directories that start with `_` or `.`, unless the source names them explicitly.
@@ -46,23 +54,28 @@ pub(crate) fn find(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
 /// # Errors
 /// As [`find`]; not supported for a directory that is or contains a table directory.
 pub(crate) fn find_data(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
-    find_where(source, most, |below| {
-        if source.pattern.is_none() {
-            // `below` may be a file or a directory.
-            let (prefix, path) = (&source.url, format!("{}{below}", source.url));
-            refuse_table_directory(prefix, &path).and(refuse_table_directory(prefix, &format!("{path}/")))?;
-        }
-        let rest = below.strip_prefix(source.path.as_str()).unwrap_or(below);
-        let spelled = usize::from(!source.path.is_empty());
-        Ok(!rest.split('/').skip(spelled).any(|part| part.starts_with(['_', '.'])))
-    })
+    find_where(source, most, |below| is_data(source, below), Err)
 }
 
-/// `may` filters files and directories by their path relative to the source's directory.
-fn find_where(
+/// The filter of [`find_data`].
+pub(crate) fn is_data(source: &FileSource, below: &str) -> Result<bool> {
+    if source.pattern.is_none() {
+        // `below` may be a file or a directory.
+        let (prefix, path) = (&source.url, format!("{}{below}", source.url));
+        refuse_table_directory(prefix, &path).and(refuse_table_directory(prefix, &format!("{path}/")))?;
+    }
+    let is_directory = || source.local.as_ref().is_some_and(|folder| folder.join(below).is_dir());
+    // Partition directories such as `_day=1/` are not hidden.
+    Ok(!is_hidden(&source.path, below) || (!is_hidden(&source.path, &format!("{below}/")) && is_directory()))
+}
+
+/// `may` filters files and directories by their path relative to the source's directory. `on_error` decides whether to
+/// continue without a file or directory that cannot be read.
+pub(crate) fn find_where(
     source: &FileSource,
     most: usize,
     may: impl Fn(&str) -> Result<bool>,
+    mut on_error: impl FnMut(Error) -> Result<()>,
 ) -> Result<Vec<LocalFile>> {
     let folder = source
         .local
@@ -88,15 +101,20 @@ fn find_where(
     let mut waiting = BTreeSet::from([folder.to_path_buf()]);
     while let Some(at) = waiting.pop_first() {
         if at != folder && !at.is_dir() {
-            found.extend(described(at)?);
+            found.extend(described(at).or_else(|error| on_error(error).map(|()| None))?);
             if found.len() >= most {
                 break;
             }
             continue;
         }
-        for entry in std::fs::read_dir(&at).map_err(about(&at))? {
-            let path = entry.map_err(about(&at))?.path();
-            let Some(below) = path.strip_prefix(folder).ok().and_then(Path::to_str) else { continue };
+        let paths =
+            std::fs::read_dir(&at).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+        for path in paths.or_else(|error| on_error(about(&at)(error)).map(|()| Vec::<PathBuf>::new()))? {
+            let Some(below) = path.strip_prefix(folder).ok().and_then(Path::to_str) else {
+                // Never fatal, because the source may not match the name.
+                let _ = on_error(Error::invalid(format!("'{}': the name is not UTF-8", path.display())));
+                continue;
+            };
             // Skip links to directories, which could form a cycle, and dangling links.
             let wanted = match std::fs::metadata(&path) {
                 Ok(metadata) if metadata.is_dir() => deep && !path.is_symlink(),

@@ -7,6 +7,7 @@ mod process;
 mod rejects;
 mod routes;
 mod verify;
+mod watch;
 
 use stevedore::client::Client;
 use stevedore::load::{Header, Load, run};

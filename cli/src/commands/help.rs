@@ -22,6 +22,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "load exports/ --into orders --on-error continue --rejects rejects.csv",
             "load exports/ --into orders --on-change replace",
             "load exports/ --into orders --dry-run",
+            "load incoming/ --into orders --watch",
         ],
     ),
     ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --format csv --output report.csv"]),

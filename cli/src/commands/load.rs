@@ -1,14 +1,16 @@
 //! `stevedore load`: loads files into a table with one command.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::location::is_marker_name;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
-use crate::client::Client;
+use crate::load::watch::{self, Watch};
 use crate::load::{self, Header, Load};
 use crate::shell::Options;
 
@@ -39,6 +41,15 @@ pub(super) struct LoadArgs {
     /// Print the table definition, the files to load and their first bad rows, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Keep running until Ctrl-C, and load the files that arrive in one local directory or quoted glob.
+    #[arg(long, conflicts_with_all = ["dry_run", "idempotency_key", "name", "force", "connection"])]
+    watch: bool,
+    /// With --watch: how long a file must stay unchanged before it is loaded, such as 0, 500ms, 30s, 5m or 1h.
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration, requires = "watch")]
+    settle_time: Duration,
+    /// With --watch: load a directory and those below it only when it contains a file of this name, such as _SUCCESS.
+    #[arg(long, value_name = "NAME", value_parser = marker_name, requires = "watch")]
+    marker_file: Option<String>,
     /// Run the load only once per key. A repeat reports the outcome of the first run.
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -68,7 +79,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
     /// How to handle a file that has changed since it was loaded: skip, replace, append or error [default: append if both
-    /// versions are uploaded, otherwise skip]
+    /// versions are uploaded without --watch, otherwise skip]
     #[arg(long, value_name = "MODE", value_parser = on_change)]
     on_change: Option<OnChange>,
     /// Also load files that are already loaded. This duplicates their rows, unless --on-change is replace.
@@ -90,7 +101,29 @@ fn on_change(name: &str) -> std::result::Result<OnChange, String> {
     mode.ok_or_else(|| format!("allowed: {}", OnChange::ALL.map(OnChange::as_str).join(", ")))
 }
 
+/// Parses a whole number with a unit. The default unit is seconds.
+fn duration(text: &str) -> std::result::Result<Duration, &'static str> {
+    [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("", 1_000)]
+        .into_iter()
+        .find_map(|(unit, ms)| Duration::from_millis(ms).checked_mul(text.strip_suffix(unit)?.parse().ok()?))
+        .ok_or("expected a duration such as 500ms, 30s, 5m or 1h")
+}
+
+fn marker_name(name: &str) -> std::result::Result<String, &'static str> {
+    is_marker_name(name)
+        .then(|| name.to_owned())
+        .ok_or("expected a file name without a directory or wildcards")
+}
+
 impl LoadArgs {
+    fn watch(&self) -> Option<Watch> {
+        self.watch.then(|| Watch {
+            settle_time: self.settle_time,
+            marker_file: self.marker_file.clone(),
+            outputs: self.server.own_directories().chain(self.rejects.clone()).collect(),
+        })
+    }
+
     fn load(&self) -> Load {
         Load {
             sources: self.sources.clone(),
@@ -124,9 +157,25 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     }
     // Naming files on the command line allows an embedded instance to read their directories.
     let folders = load::local_folders(&load.sources, &std::env::current_dir()?)?;
-    args.server.run(folders, async |client| speak(&load, client).await).await
+    let (options, out) = (Options::default(), &mut std::io::stdout());
+    let run = async |client| match args.watch() {
+        Some(watch) => watch::run(&client, &load, watch, &options, out).await,
+        None => load::run(&client, &load, &options, out).await,
+    };
+    args.server.run(folders, run).await
 }
 
-async fn speak(load: &Load, client: Client) -> Result<()> {
-    load::run(&client, load, &Options::default(), &mut std::io::stdout()).await
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_is_a_whole_number_with_a_unit() {
+        let ms = |text| duration(text).ok().map(|duration| duration.as_millis());
+        assert_eq!(
+            ["0", "2", "2ms", "2s", "2m", "2h"].map(ms),
+            [0, 2_000, 2, 2_000, 120_000, 7_200_000].map(Some)
+        );
+        assert_eq!(["", "s", "-1", "1.5s", "2d", "99999999999h"].map(ms), [None; 6]);
+    }
 }

@@ -169,6 +169,15 @@ async fn connect(
 }
 
 impl ServerArgs {
+    /// The local directories that an embedded instance writes to.
+    pub(super) fn own_directories(&self) -> impl Iterator<Item = PathBuf> {
+        let warehouse = self
+            .warehouse
+            .as_deref()
+            .map(|url| url.trim_start_matches("fs://").trim_start_matches("file://"));
+        self.data_dir.clone().into_iter().chain(warehouse.map(PathBuf::from))
+    }
+
     /// Calls `run` with a client of the server, or of an embedded instance that is stopped afterwards. An embedded instance may
     /// also read `folders`.
     pub(super) async fn run(

@@ -24,6 +24,30 @@ impl Interrupt {
         Self { asked, job, _listener: AbortOnDropHandle::new(listener) }
     }
 
+    /// For `--watch`, which runs many jobs or none, and also stops at SIGTERM.
+    pub(super) fn listen_for_stop() -> std::io::Result<Self> {
+        let (mut interrupts, mut terminations) =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let asked = CancellationToken::new();
+        let stop = asked.clone();
+        let listener = tokio::spawn(async move {
+            tokio::select! {
+                _ = interrupts.recv() => {}
+                _ = terminations.recv() => {}
+            }
+            print_message("stopping; press Ctrl-C to exit immediately");
+            stop.cancel();
+            interrupts.recv().await;
+            print_message("exiting: a job may still be running; SHOW JOBS shows its outcome");
+            std::process::exit(EXIT_INTERRUPTED);
+        });
+        Ok(Self { asked, job: Arc::default(), _listener: AbortOnDropHandle::new(listener) })
+    }
+
+    pub(super) fn is_asked(&self) -> bool {
+        self.asked.is_cancelled()
+    }
+
     /// Records the job to report if a second Ctrl-C exits.
     pub(super) fn begins(&self, job_id: &str) {
         // If the load is submitted again, the first id is kept.

@@ -57,7 +57,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
 }
 
 /// Whether the server failed to report the outcome of a request.
-fn is_lost(error: &Error) -> bool {
+pub(super) fn is_lost(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Cancelled)
 }
 

@@ -25,12 +25,11 @@ mod report;
 mod scratch;
 mod sources;
 mod upload;
+pub(crate) mod watch;
 mod work;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::time::Instant;
 
 use arrow::array::RecordBatch;
 use interrupt::Interrupt;
@@ -129,6 +128,12 @@ impl Load {
         self.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"))
     }
 
+    /// The error of `--no-create`.
+    fn missing_table(&self) -> Error {
+        Error::not_found(format!("table '{}' does not exist", self.table))
+            .hint("create it first, or omit --no-create")
+    }
+
     /// The user's arguments, for messages.
     fn display_sources(&self) -> String {
         match self.sources.as_slice() {
@@ -190,23 +195,9 @@ pub async fn run(
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let interrupt = Interrupt::listen();
-    let work = Work {
-        client,
-        load,
-        table: &table,
-        options,
-        scratch: &scratch,
-        uploads: &uploads,
-        interrupt: &interrupt,
-        started: Instant::now(),
-        created: AtomicBool::new(false),
-        sends: AtomicBool::new(false),
-    };
+    let work = Work::new(client, load, &table, options, &scratch, &uploads, &interrupt);
     let result = work.run(out).await;
-    work.clear_scratch().await;
-    if let Err(error) = uploads.clear().await {
-        print_message(&format!("note: failed to remove the uploaded files from your stage: {error}"));
-    }
+    work.clean_up().await;
     result
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::compute::{filter_record_batch, is_not_null};
 use arrow::datatypes::{Schema, SchemaRef};
+use futures::future::OptionFuture;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1;
 use stevedore_types::rejects::COLUMNS;
@@ -51,10 +52,11 @@ impl Rejects<'_> {
 
     /// # Errors
     /// Always of the kind storage, after which a load is not retried.
-    pub(super) async fn save(&self, job: &v1::Job, interrupt: &Interrupt) -> Result<()> {
+    pub(super) async fn save(&self, job: &v1::Job, interrupt: Option<&Interrupt>) -> Result<()> {
+        let interrupted = OptionFuture::from(interrupt.map(Interrupt::asked));
         let saved = tokio::select! {
             saved = self.fetch_and_append(job) => saved,
-            () = interrupt.asked() => Err(Error::cancelled("interrupted")),
+            Some(()) = interrupted => Err(Error::cancelled("interrupted")),
         };
         saved.map_err(|error| {
             let (path, cause) = (self.path.display(), error.message_with_context());

@@ -11,6 +11,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
+use super::job::is_lost;
 use super::{rows_of, without_position};
 use crate::client::Client;
 use crate::sql_text::literal;
@@ -65,7 +66,7 @@ impl<'a> Scratch<'a> {
     /// Drops this load's objects and those abandoned by other loads.
     ///
     /// # Errors
-    /// The first failure, after trying to drop all objects.
+    /// The first failure, after trying to drop all objects. If the server is unreachable, the next call tries again.
     pub(super) async fn clear(&self) -> Result<()> {
         let made = std::mem::take(&mut *self.made.lock().unwrap_or_else(PoisonError::into_inner));
         if made.is_empty() {
@@ -73,7 +74,11 @@ impl<'a> Scratch<'a> {
         }
         let mut result = Ok(());
         for (kind, name) in made.iter().rev() {
-            result = result.and(self.drop_object(kind, name).await);
+            let dropped = self.drop_object(kind, name).await;
+            if dropped.as_ref().is_err_and(is_lost) {
+                self.made.lock().unwrap_or_else(PoisonError::into_inner).push((kind, name.clone()));
+            }
+            result = result.and(dropped);
         }
         result.and(self.drop_abandoned().await)
     }

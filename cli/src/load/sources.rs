@@ -44,6 +44,8 @@ pub(super) struct LocalSources {
     pub(super) target: StageFiles,
     /// A sample of the files.
     pub(super) sample: Vec<LocalFile>,
+    /// The files of a batch of `--watch`, which has no `sources`.
+    settled: Vec<LocalFile>,
 }
 
 impl Sources {
@@ -91,7 +93,7 @@ impl LocalSources {
             // A path that does not exist here may exist on the server's machine.
             return Ok(match sample.is_empty() {
                 true => Sources::Server(target),
-                false => Sources::Local(Self { sources, target, sample }),
+                false => Sources::Local(Self { sources, target, sample, settled: Vec::new() }),
             });
         }
         let mut files = Vec::new();
@@ -113,14 +115,22 @@ impl LocalSources {
             choice: named(names, "quote the glob, or specify the directory")?,
             spelled: None,
         };
-        let step = files.len().div_ceil(COMPARED).max(1);
-        let sample = files.into_iter().step_by(step).collect();
-        Ok(Sources::Local(Self { sources, target, sample }))
+        let sample = sample_of(&files);
+        Ok(Sources::Local(Self { sources, target, sample, settled: Vec::new() }))
+    }
+
+    /// Some files of a watched source. Their names, and so their partition columns, are those of a load of the whole source.
+    pub(super) fn of_settled(source: &FileSource, files: &[LocalFile]) -> Result<Self> {
+        let folder = source.local.clone().unwrap_or_default();
+        let names = files.iter().map(|file| text_of(file.path.strip_prefix(&folder).unwrap_or(&file.path)));
+        let choice = named(names.collect::<Result<_>>()?, "use shorter names")?;
+        let target = StageFiles { url: source.url.clone(), path: String::new(), choice, spelled: None };
+        Ok(Self { sources: Vec::new(), target, sample: sample_of(files), settled: files.to_vec() })
     }
 
     /// Lists all the files, sorted by path.
     pub(super) fn files(&self) -> Result<Vec<LocalFile>> {
-        let mut files = Vec::new();
+        let mut files = self.settled.clone();
         for source in &self.sources {
             files.extend(find_data(source, usize::MAX)?);
         }
@@ -128,6 +138,10 @@ impl LocalSources {
         files.dedup();
         Ok(files)
     }
+}
+
+fn sample_of(files: &[LocalFile]) -> Vec<LocalFile> {
+    files.iter().step_by(files.len().div_ceil(COMPARED).max(1)).cloned().collect()
 }
 
 /// Returns the existing local directories that the arguments refer to.

@@ -24,6 +24,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::changes::{ChangeRule, changed_error};
 use super::files::{Choice, Files, MAX_NAMES};
+use super::job::is_lost;
 use super::loaded_files::LoadedFiles;
 use super::{rows_of, without_position};
 use crate::client::Client;
@@ -201,12 +202,20 @@ impl<'a> Uploads<'a> {
         }
     }
 
-    /// Removes this load's uploads and those abandoned by other loads.
+    /// Removes this load's uploads and those abandoned by other loads. If the server is unreachable, the next call tries again.
     pub(super) async fn clear(&self) -> Result<()> {
         let brought = std::mem::take(&mut *self.brought.lock().unwrap_or_else(PoisonError::into_inner));
         if brought.is_empty() {
             return Ok(());
         }
+        let removed = self.remove(brought.clone()).await;
+        if removed.as_ref().is_err_and(is_lost) {
+            self.brought.lock().unwrap_or_else(PoisonError::into_inner).extend(brought);
+        }
+        removed
+    }
+
+    async fn remove(&self, brought: BTreeSet<String>) -> Result<()> {
         let old = format!(
             "SELECT name FROM list_stage(location => '@~/{FOLDER}') WHERE last_modified < now() - INTERVAL '1 day'"
         );

@@ -6,6 +6,7 @@
 
 use std::io::Write;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,7 @@ use super::{Load, blocking, job, known_columns, print_message, rejects_file, row
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::Options;
-use crate::source::format_of;
+use crate::source::{FileSource, format_of};
 use crate::sql_text::literal;
 use crate::transfer::Progress;
 
@@ -49,15 +50,19 @@ pub(super) struct Work<'a> {
     pub(super) load: &'a Load,
     /// The table, as a SQL name.
     pub(super) table: &'a str,
-    pub(super) options: &'a Options,
-    pub(super) scratch: &'a Scratch<'a>,
-    pub(super) uploads: &'a Uploads<'a>,
+    options: &'a Options,
+    scratch: &'a Scratch<'a>,
+    uploads: &'a Uploads<'a>,
     pub(super) interrupt: &'a Interrupt,
-    pub(super) started: Instant,
+    started: Instant,
     /// Whether the table was created for this load.
-    pub(super) created: AtomicBool,
+    created: AtomicBool,
     /// Whether to upload local files that the coordinator can see, because its workers cannot.
-    pub(super) sends: AtomicBool,
+    sends: AtomicBool,
+    /// The files of a batch of `--watch`. Only these versions are known to be complete.
+    settled: &'a [LocalFile],
+    /// The job, once it has committed.
+    pub(super) committed: OnceLock<v1::Job>,
 }
 
 /// The outcome of an attempt.
@@ -68,9 +73,51 @@ enum Tried {
     Gone(Error),
 }
 
-impl Work<'_> {
+impl<'a> Work<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        load: &'a Load,
+        table: &'a str,
+        options: &'a Options,
+        scratch: &'a Scratch<'a>,
+        uploads: &'a Uploads<'a>,
+        interrupt: &'a Interrupt,
+    ) -> Self {
+        Self {
+            client,
+            load,
+            table,
+            options,
+            scratch,
+            uploads,
+            interrupt,
+            started: Instant::now(),
+            created: AtomicBool::new(false),
+            sends: AtomicBool::new(false),
+            settled: &[],
+            committed: OnceLock::new(),
+        }
+    }
+
+    /// A new load with the same settings, for [`Self::run_batch`].
+    pub(super) fn for_batch(&self, settled: &'a [LocalFile]) -> Self {
+        let Self { client, load, table, options, scratch, uploads, interrupt, .. } = *self;
+        Self { settled, ..Self::new(client, load, table, options, scratch, uploads, interrupt) }
+    }
+
+    /// Loads the files that the arguments name.
     pub(super) async fn run(&self, out: &mut (dyn Write + Send)) -> Result<()> {
-        match self.load_sources(out).await {
+        self.undo_if_failed(self.load_sources(out).await).await
+    }
+
+    /// Loads the settled files of a watched source.
+    pub(super) async fn run_batch(&self, source: &FileSource, out: &mut (dyn Write + Send)) -> Result<()> {
+        let sources = Sources::Local(LocalSources::of_settled(source, self.settled)?);
+        self.undo_if_failed(self.attempts(&sources, None, out).await).await
+    }
+
+    async fn undo_if_failed(&self, result: Result<()>) -> Result<()> {
+        match result {
             Err(error)
                 if self.created.load(Ordering::Relaxed) && error.kind() != ErrorKind::OutcomeUnknown =>
             {
@@ -99,11 +146,21 @@ impl Work<'_> {
             Sources::Input => Some(self.unless_interrupted(Input::read(self.load.name.as_deref())).await?),
             _ => None,
         };
+        self.attempts(&sources, input.as_ref(), out).await
+    }
+
+    async fn attempts(
+        &self,
+        sources: &Sources,
+        input: Option<&Input>,
+        out: &mut (dyn Write + Send),
+    ) -> Result<()> {
         let mut attempt = 1;
         loop {
-            match self.attempt(&sources, input.as_ref(), out).await? {
+            match self.attempt(sources, input, out).await? {
                 Tried::Done => return Ok(()),
                 Tried::Gone(_) if attempt < ATTEMPTS => {
+                    self.check_settled().await?;
                     sleep(PAUSE * attempt).await;
                     attempt += 1;
                 }
@@ -112,8 +169,18 @@ impl Work<'_> {
         }
     }
 
+    /// Fails if a writer has continued a file that seemed complete.
+    async fn check_settled(&self) -> Result<()> {
+        let files = self.settled.to_vec();
+        blocking(move || match files.iter().find(|file| !file.is_unchanged()) {
+            Some(file) => Err(Error::conflict(format!("'{}' has changed", file.path.display()))),
+            None => Ok(()),
+        })
+        .await
+    }
+
     /// Runs `work` unless Ctrl-C interrupts it. `work` may have side effects only in [`Scratch`] and [`Uploads`].
-    async fn unless_interrupted<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn unless_interrupted<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             result = work => result,
             () = self.interrupt.asked() => {
@@ -130,8 +197,7 @@ impl Work<'_> {
     ) -> Result<Tried> {
         let known = known_columns(self.client, self.table).await?;
         if known.is_none() && !self.load.create {
-            return Err(Error::not_found(format!("table '{}' does not exist", self.load.table))
-                .hint("create it first, or omit --no-create"));
+            return Err(self.load.missing_table());
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, known.is_some())).await?;
         if ready.is_all_skipped() {
@@ -149,6 +215,7 @@ impl Work<'_> {
             && ready.names.is_empty()
             && is_unseen(&error, local)
         {
+            self.check_fallback(local)?;
             self.sends.store(true, Ordering::Relaxed);
             return Ok(Tried::Gone(error));
         }
@@ -177,7 +244,7 @@ impl Work<'_> {
             }
             (Sources::Local(local), _) => {
                 if !self.sends.load(Ordering::Relaxed)
-                    && let Some(stage) = self.common_stage(local).await
+                    && let Some(stage) = self.common_stage(local).await?
                 {
                     return Ok((files_of(&local.target, None, &stage, shown), Ready::default()));
                 }
@@ -206,19 +273,43 @@ impl Work<'_> {
 
     /// Returns a stage through which the server sees these same local files. Returns `None` if it has no access or sees
     /// different files.
-    async fn common_stage(&self, local: &LocalSources) -> Option<String> {
-        let stage = self.stage(&local.target, &Connection::default()).await.ok()?;
-        let folder = local.target.url.strip_prefix("fs://")?;
+    async fn common_stage(&self, local: &LocalSources) -> Result<Option<String>> {
+        // An outage says nothing about what the server can see.
+        let unseen = |error| if job::is_lost(&error) { Err(error) } else { Ok(None) };
+        let stage = match self.stage(&local.target, &Connection::default()).await {
+            Ok(stage) => stage,
+            Err(error) => return unseen(error),
+        };
+        let folder = local.target.url.trim_start_matches("fs://");
         for file in &local.sample {
-            let path = file.path.strip_prefix(folder).ok()?.to_str()?.to_owned();
-            let file_there = Some(v1::StagePath { stage: stage.clone(), path });
+            let Some(path) = file.path.strip_prefix(folder).ok().and_then(Path::to_str) else {
+                return Ok(None);
+            };
+            let file_there = Some(v1::StagePath { stage: stage.clone(), path: path.to_owned() });
             let request = v1::DescribeStageFileRequest { file: file_there, with_sha256: false };
-            let there = self.client.stages().describe_stage_file(request).await.ok()?.into_inner();
-            if (there.size, there.last_modified_ms) != (file.size, file.modified_ms) {
-                return None;
+            match self.client.stages().describe_stage_file(request).await.map(tonic::Response::into_inner) {
+                Ok(there) if (there.size, there.last_modified_ms) == (file.size, file.modified_ms) => {}
+                Ok(_) => return self.check_fallback(local).map(|()| None),
+                Err(status) => {
+                    unseen(error_of_status(&status))?;
+                    return self.check_fallback(local).map(|()| None);
+                }
             }
         }
-        Some(stage)
+        Ok(Some(stage))
+    }
+
+    /// Uploads have no partition columns. So that one file that the server cannot read does not cost the others theirs, such a
+    /// batch fails, and the watch splits it.
+    fn check_fallback(&self, local: &LocalSources) -> Result<()> {
+        let is_partitioned =
+            |name: &String| name.rsplit_once('/').is_some_and(|(folder, _)| folder.contains('='));
+        match &local.target.choice {
+            Choice::Named(names) if self.settled.len() > 1 && names.iter().any(is_partitioned) => {
+                Err(Error::conflict("the server cannot read some of the files in place"))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn send(&self, files: &[Sending], exists: bool, shown: String) -> Result<(Files, Ready)> {
@@ -375,6 +466,7 @@ impl Work<'_> {
             rejects.check_server().await?;
         }
         self.uploads.confirm(ready, self.table).await?;
+        self.check_settled().await?;
         let own_key = Uuid::new_v4().to_string();
         let (key, mark) = match &self.load.idempotency_key {
             Some(key) => (key, self.load.mark()),
@@ -397,15 +489,25 @@ impl Work<'_> {
             self.clear_scratch().await;
         }
         let job = self.finish(&job_id, ready, out).await?;
+        let job = self.committed.get_or_init(|| job);
         // After the commit, no error may drop the table.
         self.created.store(false, Ordering::Relaxed);
         match rejects {
-            Some(rejects) => rejects.save(&job, self.interrupt).await,
+            // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
+            Some(rejects) => rejects.save(job, self.settled.is_empty().then_some(self.interrupt)).await,
             None => Ok(()),
         }
     }
 
-    pub(super) async fn clear_scratch(&self) {
+    /// Removes the temporary objects and the uploads.
+    pub(super) async fn clean_up(&self) {
+        self.clear_scratch().await;
+        if let Err(error) = self.uploads.clear().await {
+            print_message(&format!("note: failed to remove the uploaded files from your stage: {error}"));
+        }
+    }
+
+    async fn clear_scratch(&self) {
         if let Err(error) = self.scratch.clear().await {
             print_message(&format!("note: {error}"));
         }

@@ -1,0 +1,103 @@
+//! Scans a watched directory. It is polled, because network file systems send no change notifications.
+//!
+//! These functions block.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use stevedore_types::location::is_temporary;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::Watch;
+use crate::local_files::{LocalFile, about, find_where, is_data};
+use crate::source::FileSource;
+
+#[derive(Debug, Clone)]
+pub(super) struct Directory {
+    pub(super) source: FileSource,
+    path: PathBuf,
+    marker_file: Option<String>,
+    /// What the command itself writes, relative to `path`.
+    outputs: Vec<PathBuf>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Scan {
+    pub(super) files: Vec<LocalFile>,
+    /// Why other files are not being loaded.
+    pub(super) notes: Vec<String>,
+}
+
+impl Directory {
+    /// # Errors
+    /// Unless the arguments are one existing local directory, or a glob in one.
+    pub(super) fn open(arguments: &[String], watch: &Watch) -> Result<Self> {
+        let not_a_directory = || {
+            Error::invalid("--watch needs one directory or one glob")
+                .hint("quote a glob, so that the shell does not expand it: 'incoming/*.csv'")
+        };
+        let source = match arguments {
+            [argument] if argument != "-" => FileSource::parse(argument, &std::env::current_dir()?)?,
+            _ => return Err(not_a_directory()),
+        };
+        let Some(path) = source.local.clone() else {
+            return Err(Error::invalid("--watch needs a local directory")
+                .hint("CREATE PIPE loads from a bucket continuously"));
+        };
+        if source.pattern.as_deref() == Some("") {
+            let file = path.join(&source.path);
+            return Err(file.metadata().map_or_else(about(&file), |_| not_a_directory()));
+        }
+        let real = path.canonicalize().map_err(about(&path))?;
+        let below = |output: &PathBuf| Some(resolved(output)?.strip_prefix(&real).ok()?.to_owned());
+        let outputs: Vec<PathBuf> = watch.outputs.iter().filter_map(below).collect();
+        if outputs.contains(&PathBuf::new()) {
+            return Err(Error::invalid("--watch cannot load from the directory that the command writes to"));
+        }
+        Ok(Self { source, path, marker_file: watch.marker_file.clone(), outputs })
+    }
+
+    /// Finds the files that may be loaded once they have settled.
+    ///
+    /// # Errors
+    /// If the directory is missing, or contains a table of Delta Lake, Hudi or Iceberg.
+    pub(super) fn scan(&self) -> Result<Scan> {
+        self.path.read_dir().map_err(about(&self.path))?;
+        let mut notes = Vec::new();
+        let is_wanted = |below: &str| {
+            let is_output = self.outputs.iter().any(|output| output == Path::new(below));
+            Ok(!is_output && !is_temporary(below) && is_data(&self.source, below)?)
+        };
+        let mut files = find_where(&self.source, usize::MAX, is_wanted, |error| {
+            notes.extend((error.kind() != ErrorKind::NotFound).then(|| format!("skipping {error}")));
+            Ok(())
+        })?;
+        files.retain(|file| file.size > 0);
+        if let Some(marker) = &self.marker_file {
+            let mut marked = HashMap::new();
+            files.retain(|file| {
+                let Some(parent) = file.path.parent().filter(|_| !file.path.ends_with(marker)) else {
+                    return false;
+                };
+                *marked.entry(parent.to_owned()).or_insert_with(|| {
+                    let mut above = parent.ancestors().take_while(|above| above.starts_with(&self.path));
+                    above.any(|above| above.join(marker).is_file())
+                })
+            });
+            let unmarked = marked.into_iter().filter(|(_, is_marked)| !is_marked);
+            notes.extend(unmarked.map(|(path, _)| format!("waiting for '{marker}' in '{}'", path.display())));
+        }
+        Ok(Scan { files, notes })
+    }
+
+    /// The name of a file in messages.
+    pub(super) fn name_of<'a>(&self, file: &'a LocalFile) -> std::path::Display<'a> {
+        file.path.strip_prefix(&self.path).unwrap_or(&file.path).display()
+    }
+}
+
+/// The absolute path without symbolic links. Its last component need not exist yet.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
+}

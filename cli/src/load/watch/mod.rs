@@ -1,0 +1,278 @@
+//! `stevedore load --watch`: loads the files that arrive in a local directory, until Ctrl-C.
+//!
+//! Each batch of settled files is an ordinary load. A batch that fails is split until the bad files are found. Nothing is stored
+//! locally, because the table's ledger knows which files are loaded. While no file is due, the server receives no statement.
+//! Only the checks at the start can fail the command.
+
+mod directory;
+mod tracker;
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use directory::{Directory, Scan};
+use stevedore_proto::v1::{self, LocalFileStatus};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::{Error, ErrorKind, Result};
+use tracker::Tracker;
+
+use super::changes::ChangeRule;
+use super::format::FormatOptions;
+use super::interrupt::Interrupt;
+use super::loaded_files::LoadedFiles;
+use super::scratch::Scratch;
+use super::sources::Sources;
+use super::upload::Uploads;
+use super::work::Work;
+use super::{Load, blocking, counted, job, rejects_file, table_name, without_position};
+use crate::client::Client;
+use crate::local_files::LocalFile;
+use crate::shell::{Options, print_message};
+use crate::sql_text::literal;
+
+/// The maximum number of files in a load, which is also the limit of a ledger lookup.
+const BATCH_SIZE: usize = 1_000;
+const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(100);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a scan is at least this many times as long as the scan.
+const PAUSE_FACTOR: u32 = 20;
+/// The longest delay before a retry, while nothing can be loaded.
+const MAX_STALL_DELAY: Duration = Duration::from_secs(30);
+/// The longest delay before a retry of one file.
+const MAX_FILE_DELAY: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Watch {
+    /// How long a file's size and modification time must stay the same.
+    pub(crate) settle_time: Duration,
+    pub(crate) marker_file: Option<String>,
+    /// Files and directories that the command writes, and must not load.
+    pub(crate) outputs: Vec<PathBuf>,
+}
+
+/// Prints the report of each batch to `out`, and problems to standard error.
+pub(crate) async fn run(
+    client: &Client,
+    load: &Load,
+    watch: Watch,
+    options: &Options,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    check_options(load)?;
+    let table = table_name(&load.table, load.database.as_deref())?;
+    let (settle_time, arguments, rejects) = (watch.settle_time, load.sources.clone(), load.rejects.clone());
+    let directory = blocking(move || {
+        // Scans skip this file, so there are no sources to compare it with.
+        rejects.map_or(Ok(()), |path| rejects_file::check(&path, &Sources::Input))?;
+        let directory = Directory::open(&arguments, &watch)?;
+        directory.scan().map(|_| directory)
+    })
+    .await?;
+    // Only the table can be created, not its database.
+    match client.query(&format!("DESC TABLE {table}")).await {
+        Err(error) if !is_missing(&error, "table ") => return Err(without_position(error)),
+        Err(_) if !load.create => return Err(load.missing_table()),
+        _ => {}
+    }
+    // Appending each version of a growing file would repeat its rows.
+    let rule = ChangeRule { on_change: load.on_change.or(Some(OnChange::Skip)), force: false };
+    let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, rule));
+    let interrupt = Interrupt::listen_for_stop()?;
+    let work = Work::new(client, load, &table, options, &scratch, &uploads, &interrupt);
+    let mut watcher = Watcher {
+        work,
+        directory,
+        tracker: Tracker::new(settle_time),
+        notes: BTreeSet::new(),
+        stalled_by: None,
+    };
+    print_message(&format!(
+        "watching {} for files to load into {}; press Ctrl-C to stop",
+        load.display_sources(),
+        load.table
+    ));
+    while !interrupt.is_asked() {
+        let started = Instant::now();
+        let due = watcher.due_files().await;
+        let pause = settle_time.clamp(MIN_SCAN_INTERVAL, SCAN_INTERVAL).max(started.elapsed() * PAUSE_FACTOR);
+        watcher.load(&due, out).await;
+        let _ = tokio::time::timeout(pause, interrupt.asked()).await;
+    }
+    watcher.work.clean_up().await;
+    Ok(())
+}
+
+/// Finds the mistakes that would otherwise be reported only when a file arrives.
+fn check_options(load: &Load) -> Result<()> {
+    load.check()?;
+    let parse = |flag: &str, sql: String| {
+        stevedore_sql::parse(&sql).map(drop).map_err(|error| without_position(error).context(flag))
+    };
+    if let Some(mode) = &load.on_error {
+        parse("--on-error", format!("COPY INTO t FROM @s ON_ERROR = {}", literal(mode)))?;
+    }
+    let Some(text) = &load.format_options else { return Ok(()) };
+    let check_as = |kind| match FormatOptions::parse(text, load.format.or(Some(kind)))? {
+        Some(format) => parse("--format-options", format!("CREATE FILE FORMAT f {}", format.shown())),
+        None => Ok(()),
+    };
+    // Without --format, the files decide the type.
+    match FormatKind::ALL.iter().any(|kind| check_as(*kind).is_ok()) {
+        true => Ok(()),
+        false => check_as(FormatKind::Csv),
+    }
+}
+
+struct Watcher<'a> {
+    /// The settings that all batches share.
+    work: Work<'a>,
+    directory: Directory,
+    tracker: Tracker,
+    /// The notes of the previous scan, which are not repeated.
+    notes: BTreeSet<String>,
+    /// The kind of error that has been reported to prevent all loading.
+    stalled_by: Option<ErrorKind>,
+}
+
+impl Watcher<'_> {
+    async fn due_files(&mut self) -> Vec<LocalFile> {
+        let directory = self.directory.clone();
+        let (due, notes) = match blocking(move || directory.scan()).await {
+            Ok(Scan { files, notes }) => (self.tracker.observe(files, Instant::now()), notes),
+            Err(error) => (Vec::new(), vec![format!("loading is delayed: {error}")]),
+        };
+        let earlier = std::mem::replace(&mut self.notes, notes.into_iter().collect());
+        for note in self.notes.difference(&earlier) {
+            print_message(&format!("note: {note}"));
+        }
+        due
+    }
+
+    async fn load(&mut self, due: &[LocalFile], out: &mut (dyn Write + Send)) {
+        let (mut new, mut loaded) = (Vec::new(), 0);
+        for files in due.chunks(BATCH_SIZE) {
+            match self.work.unless_interrupted(self.statuses(files)).await {
+                Ok(statuses) => {
+                    for (file, status) in files.iter().zip(statuses) {
+                        if matches!(status, LocalFileStatus::Loaded | LocalFileStatus::PartiallyLoaded) {
+                            self.tracker.finish(std::slice::from_ref(file));
+                            loaded += 1;
+                        } else {
+                            new.push(file.clone());
+                        }
+                    }
+                }
+                Err(error) => self.stall(files, &error),
+            }
+        }
+        if loaded > 0 {
+            self.stalled_by = None;
+            print_message(&format!("skipped: {} already loaded", counted(loaded, "file")));
+        }
+        let mut batches: Vec<_> = new.chunks(BATCH_SIZE).rev().map(<[_]>::to_vec).collect();
+        while let Some(files) = batches.pop().filter(|_| !self.work.interrupt.is_asked()) {
+            let mut files = self.loadable(files).await;
+            let Err(error) = self.load_batch(&files, out).await else { continue };
+            if affects_all_files(&error) {
+                self.stall(&[files, batches.concat()].concat(), &error);
+                return;
+            }
+            if files.len() > 1 {
+                batches.extend([files.split_off(files.len() / 2), files]);
+            } else if let [file] = self.loadable(files).await.as_slice() {
+                self.fail(file, &error);
+            }
+        }
+    }
+
+    /// Looks files up without reading them, which recognizes those that the server has read in place.
+    async fn statuses(&self, files: &[LocalFile]) -> Result<Vec<LocalFileStatus>> {
+        let described = |file: &LocalFile| v1::LocalFile {
+            path: file.path.to_string_lossy().into_owned(),
+            size: file.size,
+            last_modified_ms: file.modified_ms,
+            sha256: vec![0; 32],
+            ..Default::default()
+        };
+        let files: Vec<_> = files.iter().map(described).collect();
+        match LoadedFiles::new(self.work.client, Some(self.work.table)).statuses(&files).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(vec![LocalFileStatus::New; files.len()]),
+            statuses => statuses,
+        }
+    }
+
+    /// Drops the files that have changed or vanished since the scan, and reports those that cannot be opened.
+    async fn loadable(&mut self, files: Vec<LocalFile>) -> Vec<LocalFile> {
+        let opened = blocking(move || {
+            let opened = files.into_iter().map(|file| (std::fs::File::open(&file.path).map(drop), file));
+            Ok(opened.filter(|(_, file)| file.is_unchanged()).collect::<Vec<_>>())
+        });
+        let mut loadable = Vec::new();
+        for (opened, file) in opened.await.unwrap_or_default() {
+            match opened {
+                Ok(()) => loadable.push(file),
+                Err(error) => self.fail(&file, &error.into()),
+            }
+        }
+        loadable
+    }
+
+    async fn load_batch(&mut self, files: &[LocalFile], out: &mut (dyn Write + Send)) -> Result<()> {
+        if files.is_empty() {
+            return Ok(());
+        }
+        let work = self.work.for_batch(files);
+        let result = work.run_batch(&self.directory.source, out).await;
+        work.clean_up().await;
+        let job = work.committed.get();
+        match result {
+            Err(error) if job.is_some() => print_message(&format!("error: {error}")),
+            result => result?,
+        }
+        self.stalled_by = None;
+        // The other job that is loading some of the files may still fail.
+        match job.and_then(|job| job.skipped.get("claimed")) {
+            Some(1..) => self.tracker.retry(files, MAX_STALL_DELAY, Instant::now()),
+            _ => self.tracker.finish(files),
+        }
+        Ok(())
+    }
+
+    fn stall(&mut self, files: &[LocalFile], error: &Error) {
+        self.tracker.retry(files, MAX_STALL_DELAY, Instant::now());
+        if self.stalled_by.replace(error.kind()) != Some(error.kind()) {
+            let state = if self.work.interrupt.is_asked() { "" } else { "loading is delayed: " };
+            print_message(&format!("note: {state}{}", error.message_with_context()));
+        }
+    }
+
+    fn fail(&mut self, file: &LocalFile, error: &Error) {
+        use ErrorKind::{BadData, InvalidInput, NotFound, Unsupported};
+        let files = std::slice::from_ref(file);
+        let when = if matches!(error.kind(), BadData | InvalidInput | NotFound | Unsupported)
+            && !error.is_retryable()
+        {
+            self.tracker.finish(files);
+            "when it changes"
+        } else {
+            self.tracker.retry(files, MAX_FILE_DELAY, Instant::now());
+            "later"
+        };
+        let name = self.directory.name_of(file);
+        print_message(&format!("error: '{name}' was not loaded, and is tried again {when}: {error}"));
+    }
+}
+
+/// Whether any other batch would have failed in the same way.
+fn affects_all_files(error: &Error) -> bool {
+    job::is_lost(error)
+        || matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied)
+        || ["table ", "database ", "catalog "].iter().any(|object| is_missing(error, object))
+}
+
+fn is_missing(error: &Error, object: &str) -> bool {
+    error.kind() == ErrorKind::NotFound && error.message().starts_with(object)
+}
