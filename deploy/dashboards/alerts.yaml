@@ -96,6 +96,53 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} runs of scheduled tasks failed in the last 15 minutes"
           description: SHOW TASKS and system.task_history show the errors.
+      - alert: StevedorePipeStalled
+        expr: >-
+          max by (namespace, job, pipe) (stevedore_pipe_stalled) == 1
+          unless max by (namespace, job, pipe) (stevedore_pipe_paused) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Pipe {{ $labels.pipe }} cannot load files
+          description: SHOW PIPES shows the cause in `state_reason`. The pipe continues once that is fixed.
+      - alert: StevedorePipeBehind
+        expr: >-
+          max by (namespace, job, pipe) (stevedore_pipe_oldest_wait_seconds) > 3600
+          unless max by (namespace, job, pipe) (stevedore_pipe_paused + stevedore_pipe_stalled) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A file has waited in pipe {{ $labels.pipe }} for {{ $value | humanizeDuration }}
+          description: system.pipe_files shows what it waits for. If the backlog is growing, add workers or raise BATCH_SIZE.
+      - alert: StevedorePipeFilesFail
+        expr: max by (namespace, job, pipe) (stevedore_pipe_failed_files) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Pipe {{ $labels.pipe }} has {{ $value | humanize }} failed files
+          description: system.pipe_files shows the errors. Correct the files, or fix the table and run ALTER PIPE … RETRY.
+      - alert: StevedorePipeIdle
+        expr: >-
+          max by (namespace, job, pipe) (stevedore_pipe_idle) == 1
+          unless max by (namespace, job, pipe) (stevedore_pipe_paused) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: No file has reached pipe {{ $labels.pipe }} within its IDLE_ALERT_AFTER
+          description: Check the system that writes the files.
+      - alert: StevedorePipeMissesEvents
+        expr: sum by (namespace, job, pipe) (increase(stevedore_pipe_missed_files_total[2h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Pipe {{ $labels.pipe }} found {{ $value | humanize }} files without an event in the last two hours
+          description: These files load late. Check that the bucket sends all object creation events, including multipart uploads.
+      - alert: StevedoreEventSourceDown
+        expr: max by (namespace, job, integration) (stevedore_event_source_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue of integration {{ $labels.integration }} cannot be read, so its pipes find files only by listing
+          description: SHOW PIPES shows the error. Check the queue, the network and the keys of the connection.
       - alert: StevedoreStoreRefuses
         expr: sum by (namespace, job, code) (rate(stevedore_store_request_seconds_count{code=~"4(01|03|29)|5..|none"}[5m])) > 1
         for: 10m

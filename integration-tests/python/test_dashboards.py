@@ -23,6 +23,7 @@ import pytest
 import yaml
 from adbc_driver_flightsql import DatabaseOptions, dbapi
 
+from fake_sqs import FakeSqs, object_created
 from stevedore_server import binary, free_port
 
 DASHBOARDS = Path(__file__).resolve().parents[2] / "deploy/dashboards"
@@ -129,8 +130,8 @@ class ScrapedCluster:
 
 @pytest.fixture
 def cluster(tmp_path):
-    """It has loaded a file, and a store has refused it once."""
-    with ExitStack() as stack, refusing_store() as store:
+    """It has loaded a file with COPY and with a pipe, and received an event. A store has refused it once."""
+    with ExitStack() as stack, refusing_store() as store, FakeSqs() as queue:
         cluster = ScrapedCluster(tmp_path.resolve(), stack)
         # A rate needs a sample from before the load.
         cluster.wait_for("stevedore_workers == 1")
@@ -145,6 +146,19 @@ def cluster(tmp_path):
         assert loaded.returncode == 0, loaded.stderr
         assert cluster.sql("LIST @closed").returncode != 0
         cluster.wait_for("stevedore_rows_loaded_total == 3")
+        queue.send([object_created("other", "a.csv")])
+        piped = cluster.sql(f"""
+            CREATE TABLE piped (id INT);
+            CREATE PIPE p AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO piped FROM @files SETTLE_TIME = 0;
+            CREATE CONNECTION aws STORAGE_TYPE = 's3'
+              ENDPOINT_URL = '{store}' ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b' REGION = 'us-east-1';
+            CREATE NOTIFICATION INTEGRATION q TYPE = SQS ENABLED = TRUE
+              SQS = (url = '{queue.url}', connection_name = 'aws');
+            CREATE PIPE paused AUTO_INGEST = TRUE INTEGRATION = 'q' PIPE_EXECUTION_PAUSED = TRUE
+              AS COPY INTO piped FROM @closed;
+        """)
+        assert piped.returncode == 0, piped.stderr
+        cluster.wait_for("stevedore_pipe_loaded_rows_total == 3")
         yield cluster
 
 

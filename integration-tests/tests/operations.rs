@@ -143,7 +143,22 @@ fn queries() -> Vec<(String, String)> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
-    let (cluster, _s3) = cluster_with_files(1).await;
+    let (cluster, s3) = cluster_with_files(1).await;
+    let (keys, url) =
+        (s3.connection().map(|(key, value)| format!("{key} = '{value}'")).join(" "), s3.endpoint());
+    for sql in [
+        "CREATE TABLE piped LIKE t",
+        &format!("CREATE CONNECTION c STORAGE_TYPE = 's3' {keys}"),
+        // The queue does not exist, so the pipe finds its files by listing.
+        &format!(
+            "CREATE NOTIFICATION INTEGRATION q TYPE = SQS ENABLED = TRUE \
+             SQS = (url = '{url}/1/q', connection_name = 'c')"
+        ),
+        "CREATE PIPE p AUTO_INGEST = TRUE INTEGRATION = 'q' WAREHOUSE = 'etl' MAX_DELAY = 0 \
+         AS COPY INTO piped FROM @s/in/",
+    ] {
+        cluster.client(0).await.query(sql).await.unwrap();
+    }
     submit_copy(&cluster).await;
     cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     // This load stays pending, because the default warehouse has no worker.
