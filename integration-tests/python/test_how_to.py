@@ -153,6 +153,28 @@ def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samp
     assert run(connection, last_load)[0]["last_load"] is not None
 
 
+def test_a_pipe_loads_the_good_files_and_then_the_corrected_one(connection, samples):
+    page = HOW_TO / "continuous-loads.md"
+    bad = (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
+    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
+    progress, bad_files = (sql for _, sql, *_ in statements(page) if sql.startswith("SELECT"))
+    wait_until(lambda: [row["file"] for row in run(connection, bad_files)] == [bad.name])
+    wait_until(lambda: count(connection, "orders") == 300)
+    bad.write_bytes(ORDERS)
+    wait_until(lambda: list(run(connection, progress)[0].values()) == ["RUNNING", None, 4, 0, 0])
+    assert count(connection, "orders") == 310
+
+
+def test_the_watch_command_loads_a_directory(server, connection, samples):
+    command = example("continuous-loads.md", "Watch a local directory", "sh", {"/data/": f"{samples}/"})
+    with subprocess.Popen([binary(), *command.split()[1:]], env={"STEVEDORE_ADDR": server.address}) as watch:
+        try:
+            wait_until(lambda: run(connection, "SHOW TABLES") and count(connection, "orders") == 300)
+        finally:
+            watch.terminate()
+    assert watch.returncode == 0
+
+
 def test_the_commands_keep_a_bad_row_and_replace_the_corrected_file(server, connection, samples, tmp_path):
     def run_example(*where):
         shell(f"cd {tmp_path}\n" + example(*where, {"/data/": f"{samples}/"}), {"STEVEDORE_ADDR": server.address})
