@@ -14,6 +14,7 @@ pub mod context;
 pub mod engine;
 pub mod jobs;
 pub mod node;
+mod pipes;
 pub mod security;
 pub mod tables;
 

@@ -258,6 +258,7 @@ impl Coordinator {
             driving.await;
             Ok(())
         });
+        tasks.spawn(crate::pipes::driver::run(engine.clone(), stores.clone(), shutdown.clone()).map(Ok));
         let scheduled = cron.run(shutdown.clone());
         tasks.spawn(async move {
             scheduled.await;
@@ -413,10 +414,13 @@ impl Coordinator {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
                 let catalog = iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
+                let pipes =
+                    crate::api::pipes::routes(engine.clone(), authenticator.clone(), stores.clone(), &config);
                 let sql = databend::routes(engine.clone(), authenticator, &config, closing.clone());
                 let routes = http_port::routes(readiness.probes(&replica), metrics)
                     .merge(scaling)
                     .merge(sql)
+                    .merge(pipes)
                     .merge(catalog);
                 Some(http_port::serve(listen, config.tls.clone(), routes, closing.clone()).await?)
             }

@@ -24,6 +24,17 @@ pub(crate) async fn blocking<T: Send + 'static>(
         .ok_or_else(|| stevedore_types::Error::unavailable("the coordinator is shutting down"))
 }
 
+/// A panic in a statement fails only that statement, as it does for a client. Otherwise a task or pipe would crash
+/// every leader.
+pub(crate) async fn panic_as_error<T>(
+    statement: impl Future<Output = stevedore_types::Result<T>>,
+) -> stevedore_types::Result<T> {
+    let ended = AssertUnwindSafe(statement).catch_unwind().await;
+    ended.unwrap_or_else(|_| {
+        Err(stevedore_types::Error::internal("the statement panicked; the leader's log has the details"))
+    })
+}
+
 /// Watches tasks that nothing joins.
 #[derive(Default)]
 pub(crate) struct Supervisor {

@@ -7,3 +7,4 @@ pub mod progress;
 pub mod schedule;
 pub mod scheduler;
 pub(crate) mod statement_timeout;
+pub(crate) mod webhooks;

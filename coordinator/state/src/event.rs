@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::ids::{JobId, SliceIndex, TableId};
 
 use crate::jobs::JobPhase;
+use crate::pipes::PipeId;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -19,7 +20,7 @@ pub enum Event {
     SliceChanged { job: JobId, slice: SliceIndex },
     /// A table was created, dropped, renamed or committed to.
     TableChanged { table: TableId },
-    /// A database, connection, stage, file format or notification integration changed.
+    /// A database, connection, stage, file format, pipe or notification integration changed.
     CatalogChanged,
     /// A scheduled task changed, or one of its runs started or ended.
     TasksChanged,
@@ -27,4 +28,6 @@ pub enum Event {
     MembersChanged,
     /// The sealing key changed, or an older key was retired.
     SealingKeysChanged,
+    /// The files or the progress of a pipe changed.
+    PipeChanged { pipe: PipeId },
 }

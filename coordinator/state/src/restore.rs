@@ -112,6 +112,7 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
         for link in external_catalogs::links(writes.view())? {
             writes.put(keys::link(link.table), &Link { open: None, ..link })?;
         }
+        crate::pipes::list_all_again(writes)?;
         // Passwords may have changed after the backup, and sessions may have been closed.
         accounts::end_all_sessions(writes, GAP)?;
         Ok(writes.count(Counters::leave_gap)?)

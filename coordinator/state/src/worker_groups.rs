@@ -11,6 +11,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
+use crate::pipes::pipes;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -50,10 +51,13 @@ pub fn require_worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<
     }
 }
 
-/// Describes a task or live job that prevents the group from being removed, whether or not it has workers.
+/// Describes a task, pipe or live job that prevents the group from being removed, whether or not it has workers.
 pub fn user_of(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<String>> {
     if let Some(task) = tasks::tasks(view)?.iter().find(|task| task.definition.warehouse == *group) {
         return Ok(Some(format!("task '{}' names it", task.name)));
+    }
+    if let Some(pipe) = pipes(view)?.iter().find(|pipe| pipe.definition.warehouse == *group) {
+        return Ok(Some(format!("pipe '{}' uses it", pipe.name)));
     }
     for id in jobs::live_jobs(view)? {
         if jobs::job(view, id)?.is_some_and(|job| job.group == *group) {

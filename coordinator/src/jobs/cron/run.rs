@@ -4,11 +4,10 @@
 //! again. The interrupted statement runs again under the same id, which lets it find its earlier effects. Transient failures
 //! are retried for a limited time.
 
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use stevedore_sql::ast::{CatalogStatement, Statement, TransactionControl};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal};
 use stevedore_state::command::Command;
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::cluster::pause_point::pause_point;
+use crate::cluster::supervisor::panic_as_error;
 use crate::engine::{
     Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
     first_database,
@@ -356,12 +356,6 @@ impl<'a> Attempt<'a> {
         let job = jobs::job(&*self.engine.replica().local(), JobId(id)).ok().flatten();
         job.is_some_and(|job| job.phase.is_ended())
     }
-}
-
-/// A panic in a statement fails only that statement, as it does for a client. Otherwise every tick would crash a leader.
-async fn panic_as_error<T>(statement: impl Future<Output = Result<T>>) -> Result<T> {
-    let ended = AssertUnwindSafe(statement).catch_unwind().await;
-    ended.unwrap_or_else(|_| Err(Error::internal("the statement panicked; the leader's log has the details")))
 }
 
 fn may_pass(error: &Error) -> bool {

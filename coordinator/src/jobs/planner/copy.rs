@@ -17,9 +17,11 @@ use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadedBy, StoreLedger};
+use stevedore_state::pipes::{BatchFile, PipeId, batch_files};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
-use stevedore_types::file_identity::OnChange;
+use stevedore_storage::DataFiles;
+use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
@@ -27,6 +29,7 @@ use stevedore_types::{Error, Result};
 use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
 use crate::cluster::replica::Replica;
+use crate::cluster::supervisor::blocking;
 use crate::tables::stores::ResolvedSource;
 
 /// The limit per statement.
@@ -82,6 +85,40 @@ pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
 /// Proposes a chunk of the listing.
 async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOutcome>> {
     replica.propose_for(chunk).await
+}
+
+/// The files that a job tries to claim.
+enum Candidates {
+    Listing(Box<DataFiles>),
+    /// A pipe has selected the files and knows their versions.
+    Batch(std::vec::IntoIter<BatchFile>),
+}
+
+impl Candidates {
+    async fn of(
+        replica: &Replica,
+        job: JobId,
+        pipe: Option<PipeId>,
+        source: &ResolvedSource,
+    ) -> Result<Self> {
+        let Some(pipe) = pipe else { return Ok(Self::Listing(Box::new(source.data_files()?))) };
+        let view = replica.local();
+        Ok(Self::Batch(blocking(move || batch_files(&*view, pipe, job)).await??.into_iter()))
+    }
+
+    async fn next(&mut self) -> Result<Option<FileEntry>> {
+        match self {
+            Self::Listing(files) => files.next().await,
+            Self::Batch(files) => Ok(files.next().map(|file| file.entry)),
+        }
+    }
+
+    fn notes(&self, source: &ResolvedSource) -> Vec<String> {
+        match self {
+            Self::Listing(files) => source.notes(files),
+            Self::Batch(_) => Vec::new(),
+        }
+    }
 }
 
 /// Files that need no claim, because the local ledger already shows that they would be skipped.
@@ -183,7 +220,7 @@ async fn claim(
         }
     }
     let (mut unsent, mut findings) = (Unsent::default(), Findings::default());
-    let mut listing = source.data_files()?;
+    let mut listing = Candidates::of(replica, job, options.pipe, source).await?;
     let counted = metrics::counter!("stevedore_listed_files_total");
     let mut proposed = FuturesOrdered::new();
     let mut chunk: Vec<ListedFile> = Vec::new();
@@ -205,6 +242,9 @@ async fn claim(
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
+            if screening.holds_back(&file).await? {
+                continue;
+            }
             let Screened { skip, earlier_load, comparisons, .. } = screening.screen(&file, taken).await?;
             findings.add(&file.path, earlier_load, comparisons);
             if findings.bytes >= CHUNK_BYTES {
@@ -283,5 +323,5 @@ async fn claim(
             if options.on_change == Some(OnChange::Replace) { "" } else { " (FORCE = TRUE loads each path)" };
         format!("{files} skipped because a symbolic link and its target are one file{hint}")
     });
-    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(source.notes(&listing)).collect())
+    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(listing.notes(source)).collect())
 }

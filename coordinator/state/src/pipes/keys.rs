@@ -1,0 +1,67 @@
+//! The keys of pipes, under the tags `I` and `i`.
+
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::JobId;
+
+use super::{FileState, PipeId};
+use crate::keys::Key;
+
+pub(super) fn last_id() -> Key {
+    Key::new(b"In")
+}
+
+pub(super) fn pipes() -> Key {
+    Key::new(b"Ip")
+}
+
+pub(super) fn pipe(name: &str) -> Key {
+    pipes().text(name)
+}
+
+/// Dropped pipes whose details are still being deleted.
+pub(super) fn dropped() -> Key {
+    Key::new(b"Ix")
+}
+
+/// Everything else about a pipe is under this prefix.
+pub(super) fn details(pipe: PipeId) -> Key {
+    Key::new(b"i").u64(pipe.0)
+}
+
+pub(super) fn alerts(pipe: PipeId) -> Key {
+    details(pipe).u8(b'a')
+}
+
+pub(super) fn batches(pipe: PipeId) -> Key {
+    details(pipe).u8(b'b')
+}
+
+pub(super) fn batch(pipe: PipeId, job: JobId) -> Key {
+    batches(pipe).job(job)
+}
+
+pub(super) fn baseline(pipe: PipeId) -> Key {
+    details(pipe).u8(b'e')
+}
+
+pub(super) fn file(pipe: PipeId, path: &str) -> Key {
+    details(pipe).u8(b'f').text(path)
+}
+
+/// Ended jobs that have not expired, oldest first.
+pub(super) fn jobs(pipe: PipeId) -> Key {
+    details(pipe).u8(b'j')
+}
+
+pub(super) fn progress(pipe: PipeId) -> Key {
+    details(pipe).u8(b'p')
+}
+
+/// The paths of the files in a state, in the order in which they are due.
+pub(super) fn queue(pipe: PipeId, state: FileState) -> Key {
+    details(pipe).u8(b'q').u8(state as u8)
+}
+
+pub(super) fn queued(pipe: PipeId, state: FileState, due_ms: UnixMillis, path: &str) -> Key {
+    queue(pipe, state).u64(due_ms.max(0).unsigned_abs()).text(path)
+}

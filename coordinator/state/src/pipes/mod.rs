@@ -1,0 +1,132 @@
+//! Pipes: their definitions, the files that they have yet to load, and their progress. Feature level 2.
+//!
+//! A pipe's file records are a to-do list. They never decide whether a file is loaded: each batch is an ordinary COPY job,
+//! which claims its files in the table's ledger. A record that is lost or repeated therefore only costs time.
+
+mod alerts;
+mod baseline;
+mod batch;
+mod command;
+mod define;
+mod files;
+mod keys;
+mod progress;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+pub use self::alerts::{Alert, AlertKind, alerts};
+pub use self::baseline::{Baseline, baseline_hashes};
+pub use self::batch::{BatchFile, BatchTotals, batch_files};
+pub(crate) use self::command::run;
+pub use self::command::{PipeChange, PipeCommand};
+pub use self::define::dropped_pipes;
+pub use self::files::{
+    FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
+};
+pub(crate) use self::progress::list_all_again;
+pub use self::progress::{Listing, Progress, Stall, StallCause, progress};
+use crate::catalog::objects::missing;
+use crate::keys::{read, read_all};
+use crate::view::ReadView;
+
+/// Never reused. CREATE OR REPLACE keeps the id, and with it the pending files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PipeId(pub u64);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pipe {
+    pub id: PipeId,
+    pub name: String,
+    /// The user who wrote the statement. Privileges are those of the pipe's owner.
+    pub user: String,
+    pub definition: PipeDefinition,
+    pub scope: Scope,
+    /// Starts at 1 and is incremented by each change of the definition.
+    pub version: u64,
+    /// When it was created or last replaced.
+    pub created_on_ms: UnixMillis,
+}
+
+/// What CREATE PIPE and ALTER PIPE specify. `None` selects an option's default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PipeDefinition {
+    /// The COPY statement, as written.
+    pub statement: String,
+    /// The default database and the settings of the session that created the pipe.
+    pub database: String,
+    pub settings: BTreeMap<String, String>,
+    pub warehouse: WorkerGroup,
+    pub auto_ingest: bool,
+    pub integration: Option<String>,
+    pub error_integration: Option<String>,
+    /// START_WITH = NEW.
+    pub only_new_files: bool,
+    pub max_delay_ms: Option<u64>,
+    /// In files, from 1 to [`PipeDefinition::MAX_BATCH_SIZE`].
+    pub batch_size: Option<u32>,
+    pub list_interval_ms: Option<u64>,
+    pub idle_alert_after_ms: Option<u64>,
+    pub is_paused: bool,
+    pub comment: String,
+}
+
+impl PipeDefinition {
+    pub const MAX_BATCH_SIZE: u32 = 50_000;
+
+    pub fn max_delay_ms(&self) -> u64 {
+        self.max_delay_ms.unwrap_or(5_000)
+    }
+
+    pub fn batch_size(&self) -> u32 {
+        self.batch_size.unwrap_or(5_000)
+    }
+}
+
+/// The files that a pipe's statement selected when it was last bound. Events are matched against it, also while the statement
+/// cannot be bound.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    /// The UUID and ledger generation of the table. A new ledger makes all files new.
+    pub ledger: (Uuid, u64),
+    pub store: StoreIdentity,
+    /// The directory that file names are relative to.
+    pub folder: String,
+    pub prefix: String,
+    pub pattern: Option<String>,
+    pub marker_file: Option<String>,
+}
+
+impl Scope {
+    /// The name that users see for a path of the store.
+    pub fn name_of<'a>(&self, path: &'a str) -> &'a str {
+        path.strip_prefix(&self.folder).unwrap_or(path)
+    }
+}
+
+pub fn pipe(view: &dyn ReadView, name: &str) -> Result<Option<Pipe>> {
+    read(view, &keys::pipe(name))
+}
+
+/// Sorted by name.
+pub fn pipes(view: &dyn ReadView) -> Result<Vec<Pipe>> {
+    read_all(view, &keys::pipes())
+}
+
+/// # Errors
+/// Not found.
+pub fn require_pipe(view: &dyn ReadView, name: &str) -> Result<Pipe> {
+    pipe(view, name)?.ok_or_else(|| missing_pipe(name))
+}
+
+fn missing_pipe(name: &str) -> Error {
+    missing("pipe", name).hint("SHOW PIPES lists them")
+}
