@@ -82,6 +82,8 @@ fn directory_of(path: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use stevedore_types::file_identity::StoreIdentity;
 
     use super::*;
@@ -100,7 +102,7 @@ mod tests {
     #[test]
     fn only_finished_data_files_in_the_location_are_selected() {
         let scope = scope(None);
-        let selection = Selection::of(&scope).expect("a valid pattern");
+        let selection = Selection::of(&scope).unwrap();
         assert!(selection.is_data_file("landing/orders/day=1/a b+c%.csv"));
         for name in
             ["a.csv.part", "a.TMP", "_SUCCESS", "_temporary/a.csv", "day=1/DONE", "day=1/", "x/../../a.csv"]
@@ -113,7 +115,7 @@ mod tests {
     #[test]
     fn a_marker_is_relevant_regardless_of_the_pattern() {
         let scope = scope(Some(".*[.]csv"));
-        let selection = Selection::of(&scope).expect("a valid pattern");
+        let selection = Selection::of(&scope).unwrap();
         assert!(!selection.is_relevant("landing/orders/a.json"));
         assert!(!selection.is_relevant("landing/DONE"));
         assert_eq!(selection.marked_directory("landing/orders/day=1/DONE"), Some("landing/orders/day=1/"));
@@ -122,9 +124,9 @@ mod tests {
     #[test]
     fn names_are_relative_to_the_stage_or_to_the_location() {
         let scope = scope(None);
-        let selection = Selection::of(&scope).expect("a valid pattern");
+        let selection = Selection::of(&scope).unwrap();
         for name in ["orders/a.csv", "a.csv", "/a.csv"] {
-            assert_eq!(selection.path_of_file(name).expect("a valid name"), "landing/orders/a.csv");
+            assert_eq!(selection.path_of_file(name).unwrap(), "landing/orders/a.csv");
         }
         assert!(selection.path_of_file("../secret.csv").is_err());
     }

@@ -138,6 +138,8 @@ impl Transition {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     fn version(size: u64) -> FileVersion {
@@ -175,7 +177,7 @@ mod tests {
         assert_eq!((retrying.file.state, retrying.now_ms), (FileState::Retrying, 10_000));
 
         let same = after_failures(3, &error).observe(&version(1));
-        let failed = when_due(same.obstacle(LedgerStatus::Attempted, 0, None).expect("an obstacle"));
+        let failed = when_due(same.obstacle(LedgerStatus::Attempted, 0, None).unwrap());
         assert_eq!((failed.file.state, failed.file.reason.as_str()), (FileState::Failed, "not a number"));
         assert_eq!(failed.observe(&version(2)).obstacle(LedgerStatus::New, 0, None), None);
     }
@@ -189,8 +191,8 @@ mod tests {
     fn a_growing_file_settles_again() {
         let examine =
             |file: Transition, size| file.observe(&version(size)).obstacle(LedgerStatus::New, 5_000, None);
-        let first = when_due(examine(announced(Origin::Listing), 1).expect("an obstacle"));
-        let second = when_due(examine(first, 2).expect("an obstacle"));
+        let first = when_due(examine(announced(Origin::Listing), 1).unwrap());
+        let second = when_due(examine(first, 2).unwrap());
         assert_eq!((second.file.state, second.now_ms), (FileState::Settling, 10_000));
         assert_eq!(examine(second, 2), None);
     }
