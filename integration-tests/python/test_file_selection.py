@@ -68,7 +68,7 @@ def test_a_manifest_on_the_server_is_checked_against_its_files(loads: Loads) -> 
         return loads.server.load(f"fs://{loads.folder}/manifest", "--into", loads.table).stderr
 
     assert "'gone' does not exist" in load(manifest(*PARTS, "gone", mandatory=True))
-    assert "has 7 bytes, but is listed with 9" in load(manifest(*PARTS, meta={"content_length": 9}))
+    assert "has 7 bytes, but its content_length is 9" in load(manifest(*PARTS, meta={"content_length": 9}))
     assert "'../x' is not a file in" in load(manifest(*PARTS, "../x"))
     load(manifest("0001_part_00"))
     assert loads.rows() == ROWS[1:]

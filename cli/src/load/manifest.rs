@@ -10,6 +10,7 @@ use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
 use stevedore_status::error_of_status;
 use stevedore_storage::FileTally;
+use stevedore_storage::manifests::check_entry;
 use stevedore_types::manifest::{self, MAX_BYTES, ManifestEntry};
 use stevedore_types::{Error, Result};
 
@@ -155,18 +156,9 @@ fn existing(
 ) -> Result<Vec<String>> {
     let (mut found, mut missing) = (Vec::new(), FileTally::default());
     for (entry, name) in entries.iter().zip(names) {
-        match (size(&name), entry.content_length) {
-            (None, _) if entry.mandatory => {
-                return Err(Error::not_found(format!("the listed file '{name}' does not exist")));
-            }
-            (None, _) => missing.add(&name),
-            (Some(size), Some(listed)) if size != listed => {
-                return Err(Error::bad_data(format!(
-                    "'{name}' has {size} bytes, but is listed with {listed}"
-                )));
-            }
-            _ => found.push(name),
-        }
+        let size = size(&name);
+        check_entry(entry, &name, size)?;
+        if size.is_some() { found.push(name) } else { missing.add(&name) }
     }
     if let Some(note) = missing.note("of the manifest not found", str::to_owned) {
         print_message(&format!("note: {note}"));

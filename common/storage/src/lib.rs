@@ -19,7 +19,7 @@ mod hub;
 mod iceberg;
 mod ipfs;
 mod list;
-mod manifests;
+pub mod manifests;
 mod markers;
 mod object;
 mod pinned;

@@ -147,15 +147,23 @@ async fn existing(store: &Store, path: &str) -> Result<Option<FileEntry>> {
 
 async fn look_up(store: Store, path: String, entry: ManifestEntry) -> Result<Lookup> {
     let file = existing(&store, &path).await?;
-    match (&file, entry.content_length) {
+    check_entry(&entry, &path, file.as_ref().map(|file| file.version.size))?;
+    Ok((path, file))
+}
+
+/// Checks the file at `path` against its entry. `size` is `None` if the file does not exist.
+///
+/// # Errors
+/// A mandatory file is missing, or the size differs from the listed one.
+pub fn check_entry(entry: &ManifestEntry, path: &str, size: Option<u64>) -> Result<()> {
+    match (size, entry.content_length) {
         (None, _) if entry.mandatory => {
             Err(Error::not_found(format!("the mandatory file '{path}' does not exist")))
         }
-        (Some(file), Some(expected)) if file.version.size != expected => Err(Error::bad_data(format!(
-            "'{path}' has {} bytes, but its content_length is {expected}",
-            file.version.size
-        ))
-        .hint("the file is incomplete or was replaced; export it again")),
-        _ => Ok((path, file)),
+        (Some(size), Some(expected)) if size != expected => {
+            Err(Error::bad_data(format!("'{path}' has {size} bytes, but its content_length is {expected}"))
+                .hint("the file is incomplete or was replaced; export it again"))
+        }
+        _ => Ok(()),
     }
 }
