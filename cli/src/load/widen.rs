@@ -5,6 +5,7 @@ use stevedore_types::merged_type::{MAX_DIGITS, merged};
 use stevedore_types::schema::{converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 
+use super::detect::remembered::table_definition;
 use super::files::Files;
 use super::format::FormatOptions;
 use super::plan::{Depth, infer_columns};
@@ -46,6 +47,8 @@ impl Widening<'_> {
         let whole = infer_columns(self.scratch, &files.only([file]), self.format, Depth::Whole).await;
         let sampled = infer_columns(self.scratch, &files, self.format, Depth::Sample).await;
         let (whole, sampled) = (whole.unwrap_or_default(), sampled.unwrap_or_default());
+        let definition = table_definition(self.client, self.table).await.ok().flatten();
+        let partitions = definition.map(|table| table.partition_by).unwrap_or_default();
         let mut changed = Vec::new();
         for (position, column) in self.known.iter().enumerate() {
             let inferred = |columns: &[Column]| {
@@ -69,6 +72,13 @@ impl Widening<'_> {
             let mut ty = wider(&old, &new);
             if ty == SqlType::Float64 && old.is_integer() && self.has_large_integers(column).await {
                 ty = SqlType::Decimal(MAX_DIGITS, WIDE_SCALE);
+            }
+            if !widens_to(&old, &ty) && partitions.iter().any(|field| field.column == column.name) {
+                return Some(format!(
+                    "column '{}' would need the type {ty}, but the table is partitioned by it; if the value is \
+                     correct, load all files into a new table",
+                    column.name
+                ));
             }
             let is_possible = ty != old && (widens_to(&old, &ty) || converts_to(&old, &ty));
             changed.extend(is_possible.then(|| Column { name: column.name.clone(), ty: ty.to_string() }));

@@ -93,6 +93,9 @@ impl Detector<'_> {
                 && self.has_split_times(files).await?
             {
                 format = format.without("BRACKET_QUOTES");
+                if !is_asked("NULL_IF") {
+                    format = format.without("NULL_IF");
+                }
             }
             if format.allows_ragged_rows()
                 && !format.has_header()
@@ -118,20 +121,26 @@ impl Detector<'_> {
                 }
             }
         }
+        if self.known.is_none() {
+            for note in REGIONAL_OPTIONS.iter().filter_map(|option| notes::disagreement(files, option)) {
+                print_message(&format!("note: {note}"));
+            }
+        }
         if !first.is_empty() {
             notes::print(&format, &first, header, self.load.dry_run);
         }
         Ok(Detected { to_remember: remembered::updated(earlier.as_ref(), &format, files), format })
     }
 
-    /// Whether an earlier version created the table, with two text columns for a log's `[time zone]`.
+    /// Whether the table has two text columns for a log's `[time zone]`.
     async fn has_split_times(&self, files: &[FileReport]) -> Result<bool> {
         let columns = super::known_columns(self.client, self.table).await?.unwrap_or_default();
-        Ok(files.iter().all(|file| file.field_count < columns.len())
-            && columns
-                .iter()
-                .zip(1..)
-                .all(|(column, n)| column.name == format!("c{n}") && column.ty != "TIMESTAMP"))
+        let is_generated = columns.iter().zip(1..).all(|(column, n)| column.name == format!("c{n}"));
+        Ok(files.iter().filter(|file| !file.is_empty()).all(|file| {
+            let time = file.first_record.iter().position(|field| field.starts_with('['));
+            time.and_then(|time| columns.get(time)).is_some_and(|column| column.ty == "VARCHAR")
+                && (file.field_count + 1 == columns.len() || is_generated && file.field_count < columns.len())
+        }))
     }
 
     async fn examine(&self, asked: Option<&FormatOptions>) -> Result<Examined> {

@@ -7,6 +7,8 @@ use crate::load::format::FormatOptions;
 use crate::load::hints::with_flags;
 use crate::load::print_message;
 
+const RELOAD: &str = " and load again with --force --on-change replace";
+
 /// Prints the format and the notes of the files that it was detected from. `header` is `None` for JSON.
 pub(super) fn print(
     format: &FormatOptions,
@@ -34,6 +36,7 @@ pub(super) fn print(
             || RECORDS
                 .iter()
                 .any(|option| note.contains(option) && format.get(option) != file.format.get(option))
+            || note.starts_with("'-' is read as NULL") && !format.has_option("NULL_IF")
             || note.contains("stay text; DECIMAL_SEPARATOR") && format.has_option("THOUSANDS_SEPARATOR")
             || super::REGIONAL_OPTIONS.iter().chain(&["FOOTER_PATTERN"]).any(|option| {
                 format.get(option).is_some_and(|value| {
@@ -43,10 +46,23 @@ pub(super) fn print(
             });
         let is_reported_by_job =
             !is_dry_run && note.starts_with("only sheet ") && !format.has_option("SHEET");
-        if !notes.contains(note) && !is_settled && !is_reported_by_job {
-            notes.push(note.clone());
+        let is_loaded_total = !is_dry_run && note.contains("if it is a total, use ");
+        let note = format!("{note}{}", if is_loaded_total { RELOAD } else { "" });
+        if !notes.contains(&note) && !is_settled && !is_reported_by_job {
+            notes.push(note);
         }
     }
     notes.iter().for_each(|note| print_message(&format!("note: {}", with_flags(note))));
     print_message(&format!("format: {}", format.shown()));
+}
+
+/// The note for files of a new table that require different values of `option`.
+pub(super) fn disagreement(files: &[FileReport], option: &str) -> Option<String> {
+    let mut required = files.iter().filter_map(|file| Some((&file.name, file.required(option)?)));
+    let (first, value) = required.next()?;
+    let (other, other_value) = required.find(|(_, other)| *other != value)?;
+    Some(format!(
+        "'{first}' requires {option} {value} and '{other}' requires {other_value}, so columns with both stay \
+         text; to avoid that, load one kind at a time into a new table"
+    ))
 }

@@ -4,6 +4,7 @@
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
 
 use stevedore_sql::Statement;
+use stevedore_sql::ast::CreateTable;
 use stevedore_types::{ErrorKind, Result};
 
 use super::compare::require_agreement;
@@ -22,10 +23,15 @@ pub(super) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
 /// Options that apply only together. The first of each group is the one that a file's values can prove.
 const GROUPS: [&[&str]; 5] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER];
 
-pub(super) async fn read(client: &Client, table: &str) -> Result<Option<FormatOptions>> {
+pub(in crate::load) async fn table_definition(client: &Client, table: &str) -> Result<Option<CreateTable>> {
     let batches = client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(without_position)?;
     let sql = rows_of(&batches)?.pop().and_then(|mut row| row.pop()).unwrap_or_default();
     let Ok(Statement::CreateTable(create)) = stevedore_sql::parse(&sql) else { return Ok(None) };
+    Ok(Some(*create))
+}
+
+pub(super) async fn read(client: &Client, table: &str) -> Result<Option<FormatOptions>> {
+    let Some(create) = table_definition(client, table).await? else { return Ok(None) };
     let Some((_, text)) = create.options.iter().find(|(name, _)| name == TABLE_OPTION) else {
         return Ok(None);
     };
