@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
+use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_proto::MAX_MESSAGE_BYTES;
@@ -42,6 +43,7 @@ use crate::api::probes::Readiness;
 use crate::api::raft_service::RaftMessages;
 use crate::api::sessions::Sessions;
 use crate::api::stage_service::StageFiles;
+use crate::api::web::Backend;
 use crate::api::worker_service::WorkerSessions;
 use crate::api::{databend, iceberg, scaling};
 use crate::cluster::backup::Backups;
@@ -92,6 +94,8 @@ pub struct StartOptions {
     pub vends_credentials: bool,
     /// The role that is assumed for them on S3.
     pub vending_role_arn: Option<String>,
+    /// Builds further routes for the HTTP port, such as those of the web console.
+    pub web_routes: Option<fn(Backend) -> Router>,
 }
 
 /// A running coordinator.
@@ -308,7 +312,12 @@ impl Coordinator {
         }
         let addresses = config.join.as_ref().map(|joining| joining.addresses.clone()).unwrap_or_default();
         tasks.spawn(members::presence::keep(replica.clone(), addresses, shutdown.clone()));
-        tasks.spawn(found_cluster(replica.clone(), stores.clone(), config.clone(), shutdown.clone()));
+        let readiness = Readiness::default();
+        let bootstrap = found_cluster(replica.clone(), stores.clone(), config.clone(), shutdown.clone());
+        tasks.spawn({
+            let readiness = readiness.clone();
+            async move { bootstrap.await.inspect_err(|error| readiness.fail(error)) }
+        });
 
         let needs_users = first_admin.is_some();
         let sign_in = SignIn::new(replica.clone(), keys.clone(), issuer, needs_users);
@@ -369,6 +378,14 @@ impl Coordinator {
             .build_v1()
             .map_err(|e| Error::internal(format!("gRPC reflection: {e}")))?;
         let authenticator = Authenticator { sign_in, audit: audit.clone(), replica: replica.clone() };
+        let admin = Admin::new(
+            replica.clone(),
+            workers,
+            directory,
+            vitals.clone(),
+            config.clone(),
+            (backups, sealing, audit.clone()),
+        );
         let client_server = Server::builder()
             .http2_keepalive_interval(Some(Duration::from_secs(20)))
             .layer(tls_interceptor(config.tls.as_ref()))
@@ -392,14 +409,7 @@ impl Coordinator {
                 StageServiceServer::new(StageFiles::new(engine.clone(), sessions))
                     .max_decoding_message_size(config.limits.message_bytes),
             )
-            .add_service(AdminServiceServer::new(Admin::new(
-                replica.clone(),
-                workers,
-                directory,
-                vitals.clone(),
-                config.clone(),
-                (backups, sealing, audit.clone()),
-            )))
+            .add_service(AdminServiceServer::new(admin.clone()))
             .serve_with_incoming_shutdown(
                 Incoming::new(client_listener, config.tls.as_ref())?,
                 closing.clone().cancelled_owned(),
@@ -408,7 +418,6 @@ impl Coordinator {
             client_server.await.map_err(|e| Error::internal(format!("the client port: {e}")))
         });
 
-        let readiness = Readiness::default();
         tasks.spawn(readiness.clone().reach(replica.clone(), needs_users, shutdown.clone()));
         let http_address = match config.http_listen {
             Some(listen) => {
@@ -416,12 +425,16 @@ impl Coordinator {
                 let catalog = iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
                 let pipes =
                     crate::api::pipes::routes(engine.clone(), authenticator.clone(), stores.clone(), &config);
+                let web = options.web_routes.map(|routes| {
+                    routes(Backend::new(engine.clone(), authenticator.clone(), admin, &config))
+                });
                 let sql = databend::routes(engine.clone(), authenticator, &config, closing.clone());
                 let routes = http_port::routes(readiness.probes(&replica), metrics)
                     .merge(scaling)
                     .merge(sql)
                     .merge(pipes)
-                    .merge(catalog);
+                    .merge(catalog)
+                    .merge(web.unwrap_or_default());
                 Some(http_port::serve(listen, config.tls.clone(), routes, closing.clone()).await?)
             }
             None => None,

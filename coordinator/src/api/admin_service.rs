@@ -68,6 +68,64 @@ impl Admin {
         }
     }
 
+    /// The status of the cluster, also while it has no leader. It checks no privilege.
+    pub(super) async fn status(&self, only_workers: bool) -> Result<v1::ClusterStatusResponse> {
+        let status = self.replica.status().borrow().clone();
+        let (members, answers, workers) = match only_workers {
+            // The caller is a coordinator that considers this one the leader, so no other node is queried.
+            true => (Vec::new(), BTreeMap::new(), self.workers.statuses()),
+            false => {
+                let all = tokio::join!(
+                    members(&self.replica),
+                    self.replica.peers().hello(),
+                    self.directory.listed(),
+                    self.vitals.warehouse.check(Probe::Read)
+                );
+                (all.0, all.1, all.2.unwrap_or_default())
+            }
+        };
+        let workers = workers.into_iter().map(|worker| v1::WorkerStatus {
+            incarnation: String::new(),
+            token_key: String::new(),
+            ..worker
+        });
+        let space = self.vitals.disk.space();
+        let own = v1::HelloResponse {
+            applied_index: status.applied,
+            disk_free: space.map(|space| space.free),
+            trouble: self.vitals.trouble(),
+            ..Default::default()
+        };
+        let said = |id: NodeId| if id == self.replica.id() { Some(&own) } else { answers.get(&id) };
+        let coordinators = members
+            .into_iter()
+            .map(|member| v1::CoordinatorStatus {
+                applied_index: said(member.peer.id).map_or(0, |said| said.applied_index),
+                disk_free: said(member.peer.id).and_then(|said| said.disk_free),
+                trouble: said(member.peer.id).map(|said| said.trouble.clone()).unwrap_or_default(),
+                node_id: member.peer.id.0,
+                cluster_address: member.peer.cluster_address,
+                client_address: member.peer.client_address,
+                reachable: member.is_reachable,
+                version: member.version,
+                feature_level: member.level,
+                role: member.role.to_owned(),
+                name: member.peer.name,
+            })
+            .collect();
+        Ok(v1::ClusterStatusResponse {
+            cluster_id: self.config.cluster_id.clone(),
+            node_id: self.replica.id().0,
+            leader_id: status.leader.map_or(0, |leader| leader.0),
+            term: status.term,
+            commit_index: status.commit,
+            applied_index: status.applied,
+            coordinators,
+            workers: workers.collect(),
+            feature_level: self.replica.level()?,
+        })
+    }
+
     /// A note for the operator about a new backup.
     fn note(&self) -> String {
         match self.config.sealing_key {
@@ -119,60 +177,7 @@ impl AdminService for Admin {
         // Use the local state: the status is needed most when there is no leader.
         let allowed = require_super(self.replica.local(), &caller, &mut entry);
         entry.end(allowed).map_err(status_of)?;
-        let status = self.replica.status().borrow().clone();
-        let (members, answers, workers) = match only_workers {
-            // The caller is a coordinator that considers this one the leader, so no other node is queried.
-            true => (Vec::new(), BTreeMap::new(), self.workers.statuses()),
-            false => {
-                let all = tokio::join!(
-                    members(&self.replica),
-                    self.replica.peers().hello(),
-                    self.directory.listed(),
-                    self.vitals.warehouse.check(Probe::Read)
-                );
-                (all.0, all.1, all.2.unwrap_or_default())
-            }
-        };
-        let workers = workers.into_iter().map(|worker| v1::WorkerStatus {
-            incarnation: String::new(),
-            token_key: String::new(),
-            ..worker
-        });
-        let space = self.vitals.disk.space();
-        let own = v1::HelloResponse {
-            applied_index: status.applied,
-            disk_free: space.map(|space| space.free),
-            trouble: self.vitals.trouble(),
-            ..Default::default()
-        };
-        let said = |id: NodeId| if id == self.replica.id() { Some(&own) } else { answers.get(&id) };
-        let coordinators = members
-            .into_iter()
-            .map(|member| v1::CoordinatorStatus {
-                applied_index: said(member.peer.id).map_or(0, |said| said.applied_index),
-                disk_free: said(member.peer.id).and_then(|said| said.disk_free),
-                trouble: said(member.peer.id).map(|said| said.trouble.clone()).unwrap_or_default(),
-                node_id: member.peer.id.0,
-                cluster_address: member.peer.cluster_address,
-                client_address: member.peer.client_address,
-                reachable: member.is_reachable,
-                version: member.version,
-                feature_level: member.level,
-                role: member.role.to_owned(),
-                name: member.peer.name,
-            })
-            .collect();
-        Ok(Response::new(v1::ClusterStatusResponse {
-            cluster_id: self.config.cluster_id.clone(),
-            node_id: self.replica.id().0,
-            leader_id: status.leader.map_or(0, |leader| leader.0),
-            term: status.term,
-            commit_index: status.commit,
-            applied_index: status.applied,
-            coordinators,
-            workers: workers.collect(),
-            feature_level: self.replica.level().map_err(status_of)?,
-        }))
+        self.status(only_workers).await.map(Response::new).map_err(status_of)
     }
 
     async fn remove_member(

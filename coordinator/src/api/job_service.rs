@@ -88,9 +88,6 @@ impl Jobs {
         caller: &Caller,
         traceparent: String,
     ) -> Result<v1::SubmitJobResponse> {
-        if request.idempotency_key.len() > 256 {
-            return Err(Error::invalid("an idempotency key must be at most 256 bytes"));
-        }
         let database = if request.database.is_empty() { "default".to_owned() } else { request.database };
         let user = caller.user().unwrap_or(DEFAULT_USER).to_owned();
         let handle = StatementHandle {

@@ -16,6 +16,8 @@ pub mod scaling;
 pub mod sessions;
 pub mod stage_service;
 mod transfers;
+mod uploads;
+pub mod web;
 mod withheld;
 pub mod worker_service;
 pub use crate::compat::in_api::*;

@@ -29,12 +29,13 @@ pub struct Readiness(Arc<watch::Sender<State>>);
 struct State {
     answer: ProbeResponse,
     has_ended: bool,
+    failure: Option<Error>,
 }
 
 impl Default for Readiness {
     fn default() -> Self {
         let answer = Err("the coordinator is starting".to_owned());
-        Self(Arc::new(watch::Sender::new(State { answer, has_ended: false })))
+        Self(Arc::new(watch::Sender::new(State { answer, has_ended: false, failure: None })))
     }
 }
 
@@ -75,15 +76,20 @@ impl Readiness {
         self.0.send_modify(|state| state.has_ended = true);
     }
 
+    /// Records why the coordinator will never be ready.
+    pub(crate) fn fail(&self, error: &Error) {
+        self.0.send_modify(|state| state.failure = Some(error.clone()));
+    }
+
     /// Waits until the coordinator is ready.
     ///
     /// # Errors
-    /// Unavailable, with the reason, if that takes longer than `patience`.
+    /// The error that ended the start; unavailable, with the reason, if it takes longer than `patience`.
     pub async fn wait(&self, patience: Duration) -> Result<()> {
         let mut changes = self.0.subscribe();
-        let reached = tokio::time::timeout(patience, changes.wait_for(|state| state.answer.is_ok())).await;
-        match reached {
-            Ok(_) => Ok(()),
+        let decided = changes.wait_for(|state| state.answer.is_ok() || state.failure.is_some());
+        match tokio::time::timeout(patience, decided).await {
+            Ok(state) => state.ok().and_then(|state| state.failure.clone()).map_or(Ok(()), Err),
             Err(_) => self.0.borrow().answer.clone().map_err(Error::unavailable),
         }
     }

@@ -1,4 +1,4 @@
-//! Per-user idempotency keys of JobService.
+//! Per-user idempotency keys of submitted jobs.
 //!
 //! The state has a single key namespace. The first user of a key stores it unchanged; other users store it together with their
 //! name.
@@ -7,6 +7,7 @@ use stevedore_state::accounts::Rights;
 use stevedore_state::jobs;
 use stevedore_types::{Error, Result};
 
+const MAX_BYTES: usize = 256;
 /// Separates a key from the user name.
 const SEPARATOR: char = '\u{1f}';
 
@@ -16,6 +17,9 @@ fn with_user(rights: &Rights, key: &str) -> String {
 
 /// The key under which this user's job is or will be stored.
 pub(crate) fn stored_key(rights: &Rights, key: &str) -> Result<String> {
+    if key.len() > MAX_BYTES {
+        return Err(Error::invalid(format!("an idempotency key must be at most {MAX_BYTES} bytes")));
+    }
     if !rights.has_accounts() {
         return Ok(key.to_owned());
     }

@@ -16,6 +16,7 @@ mod history;
 pub(crate) mod job_keys;
 mod jobs;
 mod listing;
+pub mod monitor;
 mod names;
 mod parse;
 mod query;

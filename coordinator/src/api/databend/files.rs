@@ -12,13 +12,11 @@ use axum::response::IntoResponse;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use bytes::Bytes;
-use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http::Uri;
 use serde_json::json;
 use stevedore_storage::ReadAhead;
 use stevedore_types::ids::derived_id;
-use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -30,7 +28,7 @@ use super::middleware::query_id;
 use super::session::{SentSession, Session};
 use super::statement::Statement;
 use crate::api::http::{Call, discard, json_response, next_chunk, task_failed};
-use crate::tables::stores::ResolvedSource;
+use crate::api::uploads::{IfExists, Pieces, pieces_of};
 
 /// The header that carries the session of a streaming load, in both directions.
 const QUERY_CONTEXT: &str = "x-databend-query-context";
@@ -38,16 +36,6 @@ const QUERY_CONTEXT: &str = "x-databend-query-context";
 const MAX_BETWEEN_FILES: usize = 4 << 20;
 /// The first boundary must appear within this many bytes.
 const HEAD_BYTES: usize = 4 << 10;
-
-type Pieces<'a> = BoxStream<'a, Result<Bytes>>;
-
-fn pieces_of(body: &mut BodyDataStream) -> Pieces<'_> {
-    futures::stream::try_unfold(
-        body,
-        |body| async move { Ok(next_chunk(body).await?.map(|piece| (piece, body))) },
-    )
-    .boxed()
-}
 
 /// A body of `multipart/form-data`.
 struct Form<'a> {
@@ -108,57 +96,6 @@ impl<'a> Form<'a> {
 }
 
 impl AppState {
-    /// Returns the size of the file.
-    async fn write(
-        &self,
-        user: Option<&str>,
-        target: &ResolvedSource,
-        mut pieces: Pieces<'_>,
-    ) -> Result<usize> {
-        let path = target.file()?;
-        let _transfer = self.transfers.begin(user).await;
-        let mut writer = target.store.writer(path).await?;
-        let mut size = 0;
-        let received = async {
-            while let Some(piece) = pieces.try_next().await? {
-                size += piece.len();
-                writer.write(piece).await?;
-            }
-            Ok(())
-        };
-        if let Err(error) = received.await {
-            if let Err(left) = writer.abort().await {
-                tracing::debug!(path, %left, "failed to clean up an unfinished upload");
-            }
-            return Err(error);
-        }
-        writer.finish().await.map(|()| size)
-    }
-
-    /// Performs a PUT, including the privilege check and the audit record.
-    async fn put(
-        &self,
-        call: &Call,
-        stage: &str,
-        path: &str,
-        pieces: Pieces<'_>,
-    ) -> Result<(ResolvedSource, usize)> {
-        let mut entry = self.engine.audit().begin(call.caller.user());
-        entry.action("PUT");
-        entry.touch("file", &format!("@{stage}/{path}"));
-        let put = async {
-            let who = call.caller.who();
-            let target = self
-                .engine
-                .place_in_stage((&call.user, &who), stage, path, None, Privilege::Write, &mut entry)
-                .await?;
-            let size = self.write(call.caller.user(), &target, pieces).await?;
-            Ok((target, size))
-        };
-        let put = put.await;
-        entry.end(put)
-    }
-
     async fn put_all(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
         // Old drivers use the fallback header names.
         let stage = call.header("x-databend-stage-name").or(call.header("stage_name"));
@@ -170,7 +107,7 @@ impl AppState {
         let (id, mut form, mut files) = (query_id(call)?, Form::new(call, body).await?, Vec::new());
         while let Some((name, pieces)) = form.next_file().await? {
             let path = format!("{}/{name}", folder.trim_end_matches('/')).trim_start_matches('/').to_owned();
-            self.put(call, &stage, &path, pieces).await?;
+            self.uploads.put(call, &stage, &path, IfExists::Replace, pieces).await?;
             files.push(path);
         }
         if files.is_empty() {
@@ -191,7 +128,7 @@ impl AppState {
         let sql = with_sent_file(sql, &path)?;
         let mut form = Form::new(call, body).await?;
         let (_, pieces) = form.next_file().await?.ok_or_else(no_file)?;
-        let (file, bytes) = self.put(call, "~", &path, pieces).await?;
+        let (file, bytes) = self.uploads.put(call, "~", &path, IfExists::Replace, pieces).await?;
         let sql =
             form.next_file().await.and_then(|more| match more {
                 None => Ok(sql),
@@ -252,7 +189,7 @@ pub(super) async fn streaming_load(
 pub(super) async fn upload_by_link(State(app): State<Arc<AppState>>, uri: Uri, body: Body) -> ApiResult {
     let mut body = body.into_data_stream();
     let written = match app.engine.follow_link(uri.query().unwrap_or_default(), true).await {
-        Ok((target, entry)) => entry.end(app.write(None, &target, pieces_of(&mut body)).await),
+        Ok((target, entry)) => entry.end(app.uploads.write(None, &target, pieces_of(&mut body)).await),
         Err(error) => Err(error),
     };
     discard(&mut body).await;
@@ -266,7 +203,7 @@ pub(super) async fn download_by_link(State(app): State<Arc<AppState>>, uri: Uri)
         Ok((source.store.open(&found.path, &found.version).await?, found.version.size))
     };
     let (file, size) = entry.end(opened.await)?;
-    let transfer = app.transfers.begin(None).await;
+    let transfer = app.uploads.transfers.begin(None).await;
     let pieces = file.chunks(0..size, ReadAhead::default()).inspect(move |_| {
         let _held_until_the_end = &transfer;
     });

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::open_queries::OpenQueries;
 use super::auth::Authenticator;
-use super::transfers::Transfers;
+use super::uploads::Uploads;
 use crate::api::databend::errors::ApiError;
 use crate::api::http::{OriginPolicy, check_origin};
 use crate::config::CoordinatorConfig;
@@ -40,7 +40,7 @@ struct AppState {
     engine: Arc<Engine>,
     authenticator: Authenticator,
     queries: Arc<OpenQueries>,
-    transfers: Transfers,
+    uploads: Uploads,
     cluster_id: String,
     /// Clients send this back with page requests, so that a proxy can route by it.
     node_id: String,
@@ -56,10 +56,10 @@ pub fn routes(
     closing: CancellationToken,
 ) -> Router {
     let app = Arc::new(AppState {
+        uploads: Uploads::new(engine.clone()),
         engine,
         authenticator,
         queries: Arc::default(),
-        transfers: Transfers::default(),
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id.to_string(),
         request_bytes: config.limits.message_bytes,

@@ -15,10 +15,10 @@ pub(crate) const MAX_NAME_BYTES: usize = 100;
 
 /// An authenticated request.
 #[derive(Clone)]
-pub(crate) struct Call {
-    pub(crate) caller: Caller,
+pub struct Call {
+    pub caller: Caller,
     /// Without accounts, this is whatever name the client supplies.
-    pub(crate) user: String,
+    pub user: String,
     /// The owner of open results. It differs from that of an earlier user with the same name.
     pub(crate) account: String,
     remote: Remote,
@@ -48,18 +48,17 @@ impl Call {
         Ok(Self { caller, user, account, remote, headers })
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         header(&self.headers, name)
     }
 
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
-        let mut pairs = self.header("cookie")?.split(';').filter_map(|pair| pair.trim().split_once('='));
-        pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
+        cookie(&self.headers, name)
     }
 
     /// The URL of `path` on this port, as this client reaches it.
-    pub(crate) fn url_of(&self, path: &str) -> Option<String> {
-        let is_secured = self.remote.is_secured || self.header("x-forwarded-proto") == Some("https");
+    pub fn url_of(&self, path: &str) -> Option<String> {
+        let is_secured = is_https(&self.headers, self.remote);
         Some(format!("{}://{}{path}", if is_secured { "https" } else { "http" }, self.header("host")?))
     }
 
@@ -73,8 +72,19 @@ impl Call {
 }
 
 /// Reads a header as UTF-8, which clients do send.
-pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     std::str::from_utf8(headers.get(name)?.as_bytes()).ok().filter(|value| !value.is_empty())
+}
+
+/// The value of a cookie.
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let mut pairs = header(headers, "cookie")?.split(';').filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
+}
+
+/// Whether the client uses TLS, with this port or with a proxy.
+pub fn is_https(headers: &HeaderMap, remote: Remote) -> bool {
+    remote.is_secured || header(headers, "x-forwarded-proto") == Some("https")
 }
 
 /// The `authorization` header without its scheme.

@@ -8,17 +8,18 @@ mod origin;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 pub(crate) use body::{JSON, discard, json_response, next_chunk, parse_json, read_bytes, read_json};
-pub(crate) use call::{Call, MAX_NAME_BYTES, credential, header};
+pub use call::{Call, cookie, header, is_https};
+pub(crate) use call::{MAX_NAME_BYTES, credential};
 use http::{StatusCode, Uri};
-pub(crate) use origin::{OriginPolicy, check_origin};
+pub(crate) use origin::{OriginPolicy, check_origin, host_name};
 use stevedore_types::{Error, ErrorKind};
 use tokio::task::JoinError;
 
 /// A failed request.
 #[derive(Debug)]
-pub(crate) struct HttpError {
-    pub(crate) status: StatusCode,
-    pub(crate) error: Error,
+pub struct HttpError {
+    pub status: StatusCode,
+    pub error: Error,
 }
 
 impl From<Error> for HttpError {
@@ -40,7 +41,7 @@ impl From<Error> for HttpError {
 }
 
 /// Responds to a request without running its route.
-pub(crate) async fn reject(request: Request, error: impl IntoResponse) -> Response {
+pub async fn reject(request: Request, error: impl IntoResponse) -> Response {
     discard(&mut request.into_body().into_data_stream()).await;
     error.into_response()
 }

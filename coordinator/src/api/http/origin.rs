@@ -1,7 +1,7 @@
 //! Decides which requests the HTTP port accepts at all, before authentication.
 //!
-//! It must never accept a request from a web page: a server without users obeys anyone who reaches it, and a browser
-//! reaches loopback.
+//! The protocols of drivers must never accept a request from a web page: a server without users obeys anyone who reaches it,
+//! and a browser reaches loopback.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -40,6 +40,10 @@ impl OriginPolicy {
             return Err(Error::denied("the request has an Origin header, and web pages may not send SQL")
                 .hint("connect with a driver"));
         }
+        self.check_address(headers)
+    }
+
+    pub(crate) fn check_address(self, headers: &HeaderMap) -> Result<()> {
         let why = match self {
             Self::Anywhere => return Ok(()),
             Self::ThisMachine if is_local(headers) => return Ok(()),
@@ -50,13 +54,17 @@ impl OriginPolicy {
     }
 }
 
+/// The `host` header in lower case and without its port. Empty if it is invalid.
+pub(crate) fn host_name(headers: &HeaderMap) -> String {
+    let authority = header(headers, "host").and_then(|host| host.parse::<Authority>().ok());
+    authority.as_ref().map_or("", |authority| authority.host().trim_matches(['[', ']'])).to_ascii_lowercase()
+}
+
 fn is_local(headers: &HeaderMap) -> bool {
     let is_forwarded =
         ["forwarded", "x-forwarded-for", "x-real-ip"].iter().any(|name| headers.contains_key(*name));
-    let authority = header(headers, "host").and_then(|host| host.parse::<Authority>().ok());
-    let host = authority.as_ref().map_or("", |authority| authority.host().trim_matches(['[', ']']));
-    !is_forwarded
-        && (host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
+    let host = host_name(headers);
+    !is_forwarded && (host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
 }
 
 /// Middleware for all routes of a protocol, whose error type is `E`.

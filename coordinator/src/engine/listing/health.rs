@@ -2,10 +2,9 @@
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::Operation;
-use stevedore_state::view::ReadView;
+use stevedore_state::catalog::Table;
 use stevedore_types::{Error, Result};
 
-use super::system_tables::all_tables;
 use crate::engine::core::Engine;
 use crate::engine::results::Value;
 use crate::tables::maintenance::compaction::{Candidates, CompactionMode};
@@ -15,12 +14,12 @@ use crate::tables::maintenance::history;
 const CONCURRENCY: usize = 8;
 
 impl Engine {
-    /// The rows of `system.table_health`.
-    pub(crate) async fn health_rows(&self, view: &dyn ReadView) -> Result<Vec<Vec<Value>>> {
+    /// The rows of `system.table_health` for tables, each with its database.
+    pub(crate) async fn health_rows(&self, tables: Vec<(String, Table)>) -> Result<Vec<Vec<Value>>> {
         let context = self.context();
         let context = &context;
         let moment = history::moment(context).await?;
-        futures::stream::iter(all_tables(view)?)
+        futures::stream::iter(tables)
             .map(|(database, table)| async move {
                 let metadata = self.committer.load(&table.metadata_location).await?;
                 let totals = self.committer.totals(&metadata).await?;

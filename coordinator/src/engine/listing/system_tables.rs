@@ -8,7 +8,7 @@ use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_sql::completion::keywords;
-use stevedore_state::accounts::{Object, Seen};
+use stevedore_state::accounts::{Object, Rights, Seen};
 use stevedore_state::catalog::views::View;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::view::ReadView;
@@ -267,7 +267,7 @@ impl Engine {
                 }
             }
             ("system", "table_health") => {
-                self.health_rows(view).await?.into_iter().try_for_each(&mut push)?
+                self.health_rows(all_tables(view)?).await?.into_iter().try_for_each(&mut push)?
             }
             ("system", "tables") => {
                 for table in all_tables(view)? {
@@ -326,10 +326,8 @@ impl Engine {
                 }
             }
             ("system", "workers") => {
-                for worker in self.workers.listed().await? {
-                    if rights.sees(&Object::Warehouse(group_of(&worker)))? {
-                        push(worker_row(worker))?;
-                    }
+                for worker in self.visible_workers(&rights).await? {
+                    push(worker_row(worker))?;
                 }
             }
             ("information_schema", "schemata") => {
@@ -363,6 +361,17 @@ impl Engine {
             _ => return Err(Error::internal(format!("'{database}.{name}' has columns but no row source"))),
         }
         rows.finish()
+    }
+
+    /// The workers of the warehouses that a user may see.
+    pub(crate) async fn visible_workers(&self, rights: &Rights) -> Result<Vec<WorkerStatus>> {
+        let mut visible = Vec::new();
+        for worker in self.workers.listed().await? {
+            if rights.sees(&Object::Warehouse(group_of(&worker)))? {
+                visible.push(worker);
+            }
+        }
+        Ok(visible)
     }
 
     /// The columns of all tables and views, each with database and name.

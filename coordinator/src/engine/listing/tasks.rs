@@ -154,6 +154,27 @@ pub(crate) fn all_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<Rec
     history_rows(view, &HistoryFilter::default(), u64::MAX, awaited)
 }
 
+/// The newest runs of a task.
+pub(crate) fn runs_of(view: &dyn ReadView, task: &str, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
+    let filter = HistoryFilter { name: Some(task.to_owned()), ..HistoryFilter::default() };
+    history_rows(view, &filter, DEFAULT_LIMIT, awaited)
+}
+
+/// The run of each task that ended last.
+pub(crate) fn last_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
+    let mut rows = RowBuffer::new(TASK_HISTORY, MAX_ROWS);
+    for task in tasks::tasks(view)? {
+        // The newest ones may be scheduled or executing.
+        let newest = tasks::task_runs(view, Some(&task.name), None, 4)?;
+        if let Some(run) = newest.iter().find(|run| run.state.is_ended())
+            && !rows.push(run_row(run, NotLoaded::of(view, run)?, awaited))?
+        {
+            return Err(too_long());
+        }
+    }
+    rows.finish()
+}
+
 /// Resolves a task name given in a string: by exact match, or else case-insensitively.
 fn name_of(view: &dyn ReadView, text: &str) -> Result<String> {
     GivenName::Text(text.to_owned()).resolve(|text| tasks::task(view, text).map(|task| task.is_some()))
