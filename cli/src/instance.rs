@@ -154,6 +154,7 @@ impl Instance {
         // Other local users can reach loopback too, and workers receive credentials, so the cluster port needs a token.
         let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
         options.cluster_token = Some(token.clone());
+        options.web_routes = Some(stevedore_console::routes);
         let coordinator = Coordinator::start_with_options(
             CoordinatorConfig {
                 node_id,

@@ -62,7 +62,7 @@ pub(super) struct CoordinatorArgs {
     /// Listen address of the HTTP port [default: disabled]
     #[arg(long, env = "STEVEDORE_HTTP")]
     http: Option<String>,
-    /// Accept SQL from Databend clients on the HTTP port [default: only if it listens on loopback]
+    /// Serve the web console and SQL clients on the HTTP port [default: only if it listens on loopback]
     #[arg(long, env = "STEVEDORE_HTTP_SQL", num_args = 0..=1, default_missing_value = "true")]
     http_sql: Option<bool>,
     /// The location of table data [default: warehouse/ in the data directory]
@@ -278,6 +278,7 @@ fn host_name() -> Result<String> {
 
 pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     let mut options = StartOptions::default();
+    options.web_routes = Some(stevedore_console::routes);
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
     let file = args.config.as_deref().map(read).transpose()?.unwrap_or_default();

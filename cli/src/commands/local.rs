@@ -26,10 +26,10 @@ pub(super) struct LocalArgs {
     /// Listen address of the client port (Flight SQL, jobs, health and reflection).
     #[arg(long, env = "STEVEDORE_LISTEN", default_value = "127.0.0.1:8900")]
     listen: String,
-    /// Listen address of the HTTP port (/health, /ready, /metrics and Databend clients).
+    /// Listen address of the HTTP port (web console, /health, /ready, /metrics and Databend clients).
     #[arg(long, env = "STEVEDORE_HTTP", default_value = "127.0.0.1:8902")]
     http: String,
-    /// Accept SQL from Databend clients on the HTTP port [default: only if it listens on loopback]
+    /// Serve the web console and SQL clients on the HTTP port [default: only if it listens on loopback]
     #[arg(long, env = "STEVEDORE_HTTP_SQL", num_args = 0..=1, default_missing_value = "true")]
     http_sql: Option<bool>,
     /// A local directory that fs:// URLs may access. May be repeated.
@@ -106,7 +106,8 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
     let mut instance = Instance::start_with(config, warehouse_options, options, metrics()?).await?;
     println!("Stevedore is ready: {scheme}://{}", instance.client_address);
     if let Some(http) = instance.http_address.filter(|http| http_sql.unwrap_or(http.ip().is_loopback())) {
-        eprint!("{}", catalog_lines(&format!("http{}://{http}/iceberg", if has_tls { "s" } else { "" })));
+        let url = format!("http{}://{http}", if has_tls { "s" } else { "" });
+        eprint!("Web console: {url}/\n{}", catalog_lines(&format!("{url}/iceberg")));
     }
     tokio::select! {
         () = asked_to_stop() => instance.stop().await,

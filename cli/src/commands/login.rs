@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::util::display::array_value_to_string;
 use clap::Args;
+use stevedore_sql::quote::literal;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -13,7 +14,6 @@ use super::account::{AccountArgs, secret_in};
 use super::server::{ServerAddress, connect_as};
 use crate::client::Client;
 use crate::profile::{DEFAULT_PROFILE, Profile, Profiles};
-use crate::sql_text::literal;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArgs {

@@ -1,13 +1,13 @@
 //! `stevedore put` and `stevedore get`: transfer files between this machine and stages.
 
 use clap::Args;
+use stevedore_sql::quote::literal;
 use stevedore_types::Result;
 
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::shell::{self, Options};
 use crate::source::absolute;
-use crate::sql_text::literal;
 
 #[derive(Debug, Args)]
 pub(super) struct PutArgs {

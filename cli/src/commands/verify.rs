@@ -7,6 +7,7 @@ use arrow::array::RecordBatch;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::HumanCount;
+use stevedore_sql::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
@@ -15,7 +16,6 @@ use crate::load::environment::Connection;
 use crate::load::{counted, rows_of, table_name, without_position};
 use crate::shell::{self, Options};
 use crate::source::FileSource;
-use crate::sql_text::literal;
 
 /// Maximum number of discrepancies printed.
 const MAX_SHOWN: usize = 20;

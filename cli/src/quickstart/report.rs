@@ -44,6 +44,7 @@ Other engines can read the table from that file:
 Start a server on the same data, and connect a shell to it:
   {program} local --data-dir {instance} --allow-fs {files}
   {program} sql
+The server's web console shows the loads of this tour: http://127.0.0.1:8902/
 Or run the shell without a server:
   {program} sql --data-dir {instance} --allow-fs {files}
 From Python, with the server running (pip install adbc-driver-flightsql pyarrow):

@@ -1,12 +1,12 @@
 //! The tour's SQL statements, written as a user would write them.
 
-use crate::sql_text;
+use stevedore_sql::quote;
 
 pub(super) const CREATE_CONNECTION: &str = "CREATE CONNECTION road_tests STORAGE_TYPE = 'fs'";
 
 /// The stage over the generated files; `folder` is absolute.
 pub(super) fn create_stage(folder: &str) -> String {
-    let url = sql_text::literal(&format!("fs://{folder}/"));
+    let url = quote::literal(&format!("fs://{folder}/"));
     format!("CREATE STAGE drive_data\n    URL = {url}\n    CONNECTION = (CONNECTION_NAME = 'road_tests')")
 }
 

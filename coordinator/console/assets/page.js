@@ -1,0 +1,96 @@
+// Fetches pages from the server, and updates the open page with their parts. No script builds HTML from text.
+
+/** @type {Intl.DateTimeFormatOptions} */
+const DAY = { month: "short", day: "numeric" };
+/** @type {Intl.DateTimeFormatOptions} */
+const MINUTE = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
+/** @type {Record<string, Intl.DateTimeFormat>} */
+const FORMATS = {
+  day: new Intl.DateTimeFormat("en", DAY),
+  minute: new Intl.DateTimeFormat("en", MINUTE),
+  thisYear: new Intl.DateTimeFormat("en", { ...DAY, ...MINUTE, second: "2-digit" }),
+  otherYear: new Intl.DateTimeFormat("en", { ...DAY, ...MINUTE, year: "numeric" }),
+};
+
+/** @param {Document} page */
+export function localizeTimes(page) {
+  for (const element of page.querySelectorAll("time")) {
+    const time = new Date(element.dateTime);
+    const unit = element.dataset.unit ?? (time.getFullYear() === new Date().getFullYear() ? "thisYear" : "otherYear");
+    element.textContent = FORMATS[unit]?.format(time) ?? element.dateTime;
+  }
+}
+
+/**
+ * Rejects unless a page of the console arrives. A proxy may send its own.
+ * @param {string} url
+ * @param {RequestInit} [options]
+ * @returns {Promise<{ response: Response, page: Document }>}
+ */
+export async function fetchPage(url, options) {
+  const response = await fetch(url, options);
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (!page.getElementById("content")) throw new Error(`status ${response.status}`);
+  localizeTimes(page);
+  return { response, page };
+}
+
+/**
+ * Makes the element with this id equal to that of another page.
+ * @param {string} id
+ * @param {Document} page
+ */
+export function update(id, page) {
+  const [current, next] = [document.getElementById(id), page.getElementById(id)];
+  if (current && next) patch(current, next);
+}
+
+/**
+ * Changes only what differs, which preserves focus, selection and scroll positions.
+ * @param {ChildNode} current
+ * @param {ChildNode} next
+ */
+function patch(current, next) {
+  if (current.isEqualNode(next)) return;
+  if (!(current instanceof Element && next instanceof Element) || !isSameElement(current, next)) {
+    current.replaceWith(next);
+    return;
+  }
+  for (const name of current.getAttributeNames()) {
+    if (!next.hasAttribute(name)) current.removeAttribute(name);
+  }
+  for (const { name, value } of next.attributes) current.setAttribute(name, value);
+  const [children, nextChildren] = [[...current.childNodes], [...next.childNodes]];
+  children.forEach((child, index) => {
+    const nextChild = nextChildren[index];
+    if (nextChild) patch(child, nextChild);
+    else child.remove();
+  });
+  current.append(...nextChildren.slice(children.length));
+}
+
+/**
+ * A focused button must never become that of another object, and an edited text area ignores new content.
+ * @param {Element} current
+ * @param {Element} next
+ */
+function isSameElement(current, next) {
+  /** @param {Element} element */
+  const object = (element) => element.getAttribute("action")?.replace(/[^/]*$/, "");
+  return current.tagName === next.tagName && current.tagName !== "TEXTAREA" && object(current) === object(next);
+}
+
+/**
+ * Shows a message above the page, or removes it.
+ * @param {"connection" | "messages"} id
+ * @param {string | Element | null} message
+ */
+export function showMessage(id, message) {
+  const area = document.getElementById(id);
+  if (typeof message !== "string") {
+    area?.replaceChildren(...(message?.children ?? []));
+  } else if (area?.textContent !== message) {
+    const box = Object.assign(document.createElement("div"), { className: "message warning", textContent: message });
+    area?.replaceChildren(box);
+  }
+}

@@ -1,0 +1,94 @@
+//! Plots as SVG. Positions are percentages and labels are HTML, so a plot fits any width without a script.
+
+use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::activity::{Activity, Period, Volume};
+use stevedore_coordinator::engine::monitor::load_details::PhaseTime;
+
+use super::format::{duration, label};
+
+fn percent(part: f64, whole: f64) -> String {
+    format!("{:.3}%", 100.0 * part / whole.max(1.0))
+}
+
+/// The top of an axis: a round number whose half is a whole number.
+fn axis_top(largest: u64) -> u64 {
+    let power = 10_u64.pow(largest.max(1).ilog10());
+    let tops = [1, 2, 3, 4, 6, 8, 10].map(|digit| power.saturating_mul(digit));
+    tops.into_iter().find(|top| *top >= largest && top % 2 == 0).unwrap_or(largest)
+}
+
+/// One quantity of the loads over time.
+pub(crate) struct Series {
+    pub(crate) name: &'static str,
+    pub(crate) value: fn(&Volume) -> u64,
+    pub(crate) format_value: fn(u64) -> String,
+    pub(crate) format_axis: fn(u64) -> String,
+}
+
+pub(crate) fn bars(activity: &Activity, series: &Series) -> Markup {
+    let Series { name, value, format_value, format_axis } = series;
+    let buckets = &activity.buckets;
+    let largest = buckets.iter().map(|bucket| value(&bucket.volume)).max().unwrap_or(0);
+    let (top, width) = (axis_top(largest), buckets.len() as f64);
+    let (unit, pattern) = match activity.period {
+        Period::Hour | Period::Day => ("minute", "%H:%M UTC"),
+        Period::Week | Period::Month => ("day", "%b %-d"),
+    };
+    let ticks = (0..=4).filter_map(|tick| buckets.get(buckets.len().saturating_sub(1) * tick / 4));
+    html! {
+        div.chart {
+            div.y aria-hidden="true" { @for tick in [top, top / 2, 0] { span { (format_axis(tick)) } } }
+            svg role="img" aria-label={ (name) ": " (format_value(value(&activity.total))) " in total" } {
+                @for y in ["0", "50%", "100%"] { line x2="100%" y1=(y) y2=(y) {} }
+                @for (index, bucket) in buckets.iter().enumerate() {
+                    @let amount = value(&bucket.volume);
+                    @if amount > 0 {
+                        // A small load stays visible beside large ones.
+                        @let height = (amount as f64 / top as f64).max(0.015);
+                        rect x=(percent(index as f64 + 0.1, width)) width=(percent(0.8, width))
+                            y=(percent(1.0 - height, 1.0)) height=(percent(height, 1.0)) rx="1" {
+                            title { (format_value(amount)) " from " (bucket.started_on.format("%b %-d, %H:%M UTC")) }
+                        }
+                    }
+                }
+            }
+            div.x aria-hidden="true" {
+                @for tick in ticks {
+                    time datetime=(tick.started_on.to_rfc3339()) data-unit=(unit) { (tick.started_on.format(pattern)) }
+                }
+            }
+        }
+    }
+}
+
+/// The phases of a load, each as a bar that begins where the previous one ends.
+pub(crate) fn timeline(phases: &[PhaseTime]) -> Markup {
+    let sum = |phases: &[PhaseTime]| phases.iter().map(|phase| phase.duration_ms).sum::<u64>() as f64;
+    html! {
+        dl.timeline {
+            @for (index, phase) in phases.iter().enumerate() {
+                dt { (label(phase.phase.as_str())) }
+                dd {
+                    svg aria-hidden="true" {
+                        rect x=(percent(sum(&phases[..index]), sum(phases))) height="100%" rx="3"
+                            width=(percent(phase.duration_ms as f64, sum(phases))) {}
+                    }
+                }
+                dd.number { (duration(phase.duration_ms)) }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_axis_ends_at_a_round_number_above_the_data() {
+        assert_eq!(
+            [0, 1, 3, 10, 11, 250, 8_001, u64::MAX].map(axis_top),
+            [2, 2, 4, 10, 20, 300, 10_000, u64::MAX]
+        );
+    }
+}

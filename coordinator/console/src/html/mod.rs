@@ -1,0 +1,8 @@
+//! The parts that pages are made of. maud escapes every value; nothing here may use `PreEscaped`.
+
+pub(crate) mod charts;
+mod control_characters;
+pub(crate) mod format;
+pub(crate) mod layout;
+pub(crate) mod url;
+pub(crate) mod widgets;

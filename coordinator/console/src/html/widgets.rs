@@ -1,0 +1,211 @@
+//! Cards, tables, badges, messages and form fields.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use maud::{Markup, Render, html};
+use stevedore_coordinator::engine::monitor::ErrorDetails;
+use stevedore_types::Result;
+
+use super::format::{count, counted, label};
+use super::url::{Url, url};
+use crate::rows::Rows;
+
+/// An outline on a grid of 20 by 20.
+pub(crate) fn icon(path: &str) -> Markup {
+    html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(path) {} } }
+}
+
+pub(crate) fn card(title: &str, content: Markup) -> Markup {
+    card_with(title, html! {}, content)
+}
+
+/// A card with links or buttons beside its title.
+pub(crate) fn card_with(title: &str, tools: Markup, content: Markup) -> Markup {
+    html! { section.card aria-label=(title) { header { h2 { (title) } div.actions { (tools) } } (content) } }
+}
+
+pub(crate) fn empty(message: impl Render) -> Markup {
+    html! { p.empty { (message) } }
+}
+
+/// A table with the cells that `row` returns. A heading that begins with `#` is that of a column of numbers.
+pub(crate) fn table<T>(
+    headings: &[&str],
+    items: impl IntoIterator<Item = T>,
+    if_empty: impl Render,
+    row: impl Fn(T) -> Markup,
+) -> Markup {
+    let rows: Vec<Markup> = items.into_iter().map(row).collect();
+    if rows.is_empty() {
+        return empty(if_empty);
+    }
+    html! {
+        div.scroll tabindex="0" {
+            table {
+                thead { tr { @for name in headings { th.number[name.starts_with('#')] { (name.trim_start_matches('#')) } } } }
+                tbody { @for cells in rows { tr { (cells) } } }
+            }
+        }
+    }
+}
+
+/// The rows of a query.
+pub(crate) fn result_table(result: &Rows) -> Markup {
+    html! {
+        div.scroll.result tabindex="0" {
+            table {
+                thead { tr { @for column in &result.columns { th { (column.name) small { (column.data_type) } } } } }
+                tbody {
+                    @for row in &result.rows {
+                        tr {
+                            @for value in row {
+                                @match value { Some(value) => td { div { (value) } }, None => td.null { "NULL" } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        footer { @if result.truncated { "The first " } (counted(result.rows.len() as u64, "row")) }
+    }
+}
+
+pub(crate) fn or_dash(value: Option<impl Render>) -> Markup {
+    html! { @if let Some(value) = value { (value) } @else { span.muted { "–" } } }
+}
+
+pub(crate) fn number_cell(number: impl Into<Option<u64>>) -> Markup {
+    html! { td.number { (or_dash(number.into().map(count))) } }
+}
+
+/// A number of rejected rows or failed files.
+pub(crate) fn problem_cell(number: u64) -> Markup {
+    html! { td.number.problem[number > 0] { (or_dash((number > 0).then(|| count(number)))) } }
+}
+
+/// A time in UTC, which the browser converts to its own zone.
+pub(crate) fn time(time: impl Into<Option<DateTime<Utc>>>) -> Markup {
+    or_dash(time.into().map(|time| {
+        let text = time.format("%Y-%m-%d %H:%M:%S UTC").to_string();
+        html! { time datetime=(time.to_rfc3339_opts(SecondsFormat::Secs, true)) title=(text) { (text) } }
+    }))
+}
+
+/// The state of a load, file, pipe, task, stream or process.
+pub(crate) fn badge(state: &str) -> Markup {
+    let tone = match state.to_lowercase().as_str() {
+        "committed" | "loaded" | "ok" | "succeeded" | "started" | "healthy" | "leader" | "current" => "good",
+        "claiming" | "running" | "committing" | "purging" | "loading" | "read" | "executing" => "active",
+        "partially_loaded" | "paused" | "suspended" | "in_doubt" | "stopping" | "changed"
+        | "missing_in_stage" => "warning",
+        "aborted" | "failed" | "rejected" | "unreachable" | "disconnected" | "unreadable" | "degraded"
+        | "rows_differ" | "stalled" | "stopped" => "bad",
+        _ => "neutral",
+    };
+    html! { span.badge.(tone) { @if state == "ok" { "OK" } @else { (label(state)) } } }
+}
+
+pub(crate) fn table_link(database: Option<&str>, table: Option<&str>) -> Markup {
+    or_dash(database.zip(table).map(|(database, table)| {
+        html! { a href=(url(&["tables", database, table])) { @if database != "default" { (database) "." } (table) } }
+    }))
+}
+
+/// The end of a load's id. Its beginning is a time, which many loads share.
+pub(crate) fn short_id(id: &str) -> &str {
+    id.get(id.len().saturating_sub(8)..).unwrap_or(id)
+}
+
+pub(crate) fn load_link(id: &str) -> Markup {
+    html! { a.id href=(url(&["loads", id])) title=(id) { (short_id(id)) } }
+}
+
+/// Large figures in a row.
+pub(crate) fn figures(figures: &[(&str, String)]) -> Markup {
+    html! { dl.figures { @for (name, value) in figures { div { dt { (name) } dd { (value) } } } } }
+}
+
+pub(crate) fn error_message(error: &ErrorDetails) -> Markup {
+    html! { div.message.bad { p { (error.message) } @if let Some(hint) = &error.hint { p.hint { "Hint: " (hint) } } } }
+}
+
+pub(crate) fn warnings(messages: impl IntoIterator<Item = impl Render>) -> Markup {
+    html! { @for message in messages { div.message.warning { p { (message) } } } }
+}
+
+/// Shows the error of one part of a page in its place, so that the other parts remain.
+pub(crate) fn or_error<T>(result: Result<T>, render: impl FnOnce(T) -> Markup) -> Markup {
+    result.map_or_else(|error| error_message(&(&error).into()), render)
+}
+
+/// A card with text to copy.
+pub(crate) fn code_card(title: &str, code: &str) -> Markup {
+    card_with(
+        title,
+        html! { button type="button" data-copy=(code) { "Copy" } },
+        html! { pre { code { (code) } } },
+    )
+}
+
+pub(crate) fn post_button(action: Url, text: &str) -> Markup {
+    html! { form method="post" action=(action) { button { (text) } } }
+}
+
+/// Links that set a query parameter. The default choice has the empty value.
+pub(crate) fn tabs(
+    name: &str,
+    base: &Url,
+    parameter: &str,
+    current: &str,
+    choices: &[(&str, &str)],
+) -> Markup {
+    html! {
+        nav.tabs aria-label=(name) {
+            @for (value, text) in choices {
+                a href=(base.with(parameter, value)) aria-current=[(*value == current).then_some("true")] { (text) }
+            }
+        }
+    }
+}
+
+/// Links to the first and the next page of a list.
+pub(crate) fn pager(here: &Url, parameter: &str, next_token: Option<&str>) -> Markup {
+    let is_first = here.get(parameter).is_empty();
+    html! {
+        @if !is_first || next_token.is_some() {
+            footer.actions {
+                @if !is_first { a.button href=(here.with(parameter, "")) { "First page" } }
+                @if let Some(token) = next_token { a.button href=(here.with(parameter, token)) { "Next page" } }
+            }
+        }
+    }
+}
+
+pub(crate) fn text_field(text: &str, name: &str, value: &str, placeholder: &str) -> Markup {
+    html! {
+        div.field {
+            label for=(name) { (text) }
+            input id=(name) name=(name) value=(value) placeholder=(placeholder) spellcheck="false" autocomplete="off";
+        }
+    }
+}
+
+pub(crate) fn select_field(
+    text: &str,
+    name: &str,
+    current: &str,
+    choices: impl IntoIterator<Item = (impl AsRef<str>, impl Render)>,
+) -> Markup {
+    html! {
+        div.field.narrow {
+            label for=(name) { (text) }
+            select id=(name) name=(name) {
+                @for (value, text) in choices { option value=(value.as_ref()) selected[value.as_ref() == current] { (text) } }
+            }
+        }
+    }
+}
+
+/// Passes query parameters on through a form.
+pub(crate) fn hidden_fields(here: &Url, names: &[&str]) -> Markup {
+    html! { @for name in names { input type="hidden" name=(name) value=(here.get(name)); } }
+}

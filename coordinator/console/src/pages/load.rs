@@ -1,0 +1,217 @@
+//! One load: its statement, phases, workers, files and rejected rows.
+
+use maud::{Markup, html};
+use serde::Deserialize;
+use stevedore_coordinator::engine::monitor::load_details::{LoadDetails, RevertState};
+use stevedore_coordinator::engine::monitor::load_files::{LoadFileFilter, LoadFilePage};
+use stevedore_coordinator::engine::monitor::loads::LoadKind;
+
+use super::loads::{cancel_button, has_errors, load_status, progress};
+use super::{ActionResult, PAGE_SIZE, PageResult};
+use crate::html::charts::timeline;
+use crate::html::format::{bytes, count, counted, duration, label};
+use crate::html::layout::{Page, Section};
+use crate::html::url::{Url, url};
+use crate::html::widgets::{
+    badge, card, card_with, code_card, empty, error_message, figures, load_link, number_cell, or_dash,
+    or_error, pager, post_button, problem_cell, short_id, table, table_link, tabs, time, warnings,
+};
+use crate::request::{Path, Query};
+use crate::resources::loads::{self, Retried};
+use crate::resources::rejected_rows::{self, RejectedRowFilter, RejectedRowPage, Span};
+use crate::user::User;
+
+#[derive(Deserialize)]
+pub(super) struct Parameters {
+    /// Shows only this file's rejected rows.
+    file: Option<String>,
+    rows_token: Option<String>,
+}
+
+pub(super) async fn show(
+    user: User,
+    here: Url,
+    Path(id): Path<String>,
+    Query(files): Query<LoadFileFilter>,
+    Query(Parameters { file, rows_token }): Query<Parameters>,
+) -> PageResult {
+    let (engine, who, id) = (user.engine(), user.who(), id.parse()?);
+    let details = engine.load(&who, id).await?;
+    let load = &details.load;
+    let is_copy = load.kind == LoadKind::Copy;
+    let files = engine.load_files(&who, id, &LoadFileFilter { limit: PAGE_SIZE, ..files }).await?;
+    let mut rejected = None;
+    if is_copy && load.ended && has_errors(load) {
+        let filter = RejectedRowFilter { file, page_token: rows_token, limit: Some(10) };
+        rejected = Some(rejected_rows::list(&user, id, &filter).await);
+    }
+    let all_files = html! {
+        @if !here.get("file").is_empty() { a href=(url(&["loads", &load.id])) { "Show those of all files" } }
+    };
+    let content = html! {
+        @if let Some(error) = &load.error { (error_message(error)) }
+        (warnings(&details.notes))
+        @if !load.ended { div.card.stack { (progress(load)) } }
+        (totals(&details))
+        @if let Some(rejected) = rejected {
+            (card_with("Rejected rows", all_files, or_error(rejected, |page| rejected_list(&page, &here))))
+        }
+        div.columns {
+            (code_card("Statement", &details.statement))
+            (card("Details", facts(&details)))
+            @if !details.phases.is_empty() {
+                (card("Time per phase", timeline(&details.phases)))
+                (card("Workers", worker_table(&details)))
+            }
+        }
+        @if is_copy { (file_card(&files, &here)) }
+    };
+    let status = html! {
+        (load_status(load))
+        @if matches!(details.revert, RevertState::Reverted | RevertState::PartlyReverted) { (badge(details.revert.as_str())) }
+    };
+    let kind = label(if is_copy { "load" } else { load.kind.as_str() });
+    let page = Page::within(Section::LOADS, &format!("{kind} {}", short_id(&load.id)));
+    Ok(page
+        .status(status)
+        .actions(actions(&details))
+        .refresh((!load.ended).then_some(1))
+        .render(&user, content))
+}
+
+pub(super) async fn cancel(user: User, Path(id): Path<String>) -> ActionResult {
+    loads::cancel(&user, id.parse()?).await?;
+    Ok(url(&["loads", &id]).redirect())
+}
+
+pub(super) async fn retry(user: User, Path(id): Path<String>) -> ActionResult {
+    Ok(match loads::retry(&user, id.parse()?).await? {
+        Retried::Id(id) => url(&["loads", &id]).redirect(),
+        Retried::Pipe(pipe) => url(&["pipes", &pipe]).redirect(),
+    })
+}
+
+fn actions(details: &LoadDetails) -> Markup {
+    let load = &details.load;
+    html! {
+        @if !load.ended { (cancel_button(load)) }
+        @if details.retry.is_some() { (post_button(url(&["loads", &load.id, "retry"]), "Retry")) }
+        @if let (true, Some(database), Some(name)) = (details.revert.is_possible(), &load.database, &load.table) {
+            a.button href=(url(&["tables", database, name, "revert"]).with("load", &load.id)) { "Revert…" }
+        }
+    }
+}
+
+fn totals(LoadDetails { load, .. }: &LoadDetails) -> Markup {
+    let mut shown = Vec::new();
+    if load.kind != LoadKind::Revert {
+        shown.push(("Rows", count(load.rows)));
+    }
+    if load.kind == LoadKind::Revert || load.rows_deleted > 0 {
+        shown.push(("Deleted rows", count(load.rows_deleted)));
+    }
+    if load.kind == LoadKind::Copy {
+        shown.extend([
+            ("Rejected", count(load.rejected_rows)),
+            ("Files", count(load.files_total)),
+            ("Size", bytes(load.bytes_total)),
+        ]);
+    }
+    shown.push(("Duration", duration(load.duration_ms)));
+    figures(&shown)
+}
+
+fn facts(details: &LoadDetails) -> Markup {
+    let load = &details.load;
+    html! {
+        dl.facts {
+            dt { "Table" } dd { (table_link(load.database.as_deref(), load.table.as_deref())) }
+            @if let Some(pipe) = &load.pipe { dt { "Pipe" } dd { a href=(url(&["pipes", pipe])) { (pipe) } } }
+            dt { "Started" } dd { (time(load.created_on)) @if let Some(user) = &load.user { " by " (user) } }
+            dt { "Warehouse" } dd { (load.warehouse) }
+            dt { "Job ID" } dd { code { (load.id) } }
+            @if let Some(snapshot) = &details.snapshot_id { dt { "Snapshot" } dd { code { (snapshot) } } }
+            @for skipped in &details.skipped {
+                dt { "Skipped" } dd { (label(skipped.reason.as_str())) ": " (counted(skipped.files, "file")) }
+            }
+            @if let Some(reason) = details.no_retry_reason.as_ref().filter(|_| load.ended && has_errors(load)) {
+                dt { "No retry" } dd { (reason) }
+            }
+        }
+    }
+}
+
+fn worker_table(details: &LoadDetails) -> Markup {
+    table(
+        &["Worker", "#Slices", "#Read", "#Rows"],
+        &details.workers,
+        "No worker has finished a slice.",
+        |worker| {
+            html! {
+                td { (worker.name) }
+                td.number { (count(worker.slices)) @if worker.running_slices > 0 { ", " (worker.running_slices) " running" } }
+                td.number { (bytes(worker.bytes)) }
+                (number_cell(worker.rows))
+            }
+        },
+    )
+}
+
+fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
+    let rows = table(&["File", "Status", "#Size", "#Rows", "#Rejected"], &page.files, "No files.", |file| {
+        html! {
+            td.text {
+                a href=(url(&["files"]).with("name", &file.name)) { (file.name) }
+                @if let Some(error) = &file.first_error {
+                    small { @if let Some(line) = file.first_error_line { "Line " (count(line)) ": " } (error) }
+                }
+            }
+            td {
+                (badge(file.status.as_str()))
+                @if let Some(reason) = file.skip_reason { " " span.muted { (label(reason.as_str())) } }
+                @if let Some(other) = &file.claimed_by { " " (load_link(other)) }
+                @if file.purged { " " span.muted { "Purged" } }
+            }
+            td.number { (or_dash(file.bytes.map(bytes))) }
+            (number_cell(file.rows))
+            (problem_cell(file.rejected_rows))
+        }
+    });
+    let choices = [("", "All"), ("true", "With errors")];
+    let filter =
+        tabs("File filter", &here.with("page_token", ""), "only_errors", here.get("only_errors"), &choices);
+    card_with("Files", filter, html! { (rows) (pager(here, "page_token", page.next_page_token.as_deref())) })
+}
+
+fn marked(text: &str, span: Option<Span>) -> Markup {
+    match span.map(|span| span.split(text)) {
+        Some((before, value, after)) => html! { (before) mark { (value) } (after) },
+        None => html! { (text) },
+    }
+}
+
+fn rejected_list(page: &RejectedRowPage, here: &Url) -> Markup {
+    html! {
+        @if page.rows.is_empty() && page.next_page_token.is_none() { (empty("No rejected rows are stored for this load.")) }
+        @for row in &page.rows {
+            article.rejected {
+                h3 {
+                    (row.file)
+                    span.muted {
+                        @if let Some(line) = row.line { " · line " (count(line)) }
+                        @else if let Some(number) = row.row { " · row " (count(number)) }
+                        @if let Some(column) = &row.column { " · column " (column) }
+                    }
+                }
+                @if let Some(record) = &row.raw_record { pre tabindex="0" { (marked(record, row.bad_value)) } }
+                p { (marked(&row.message, row.message_value.filter(|_| row.bad_value.is_none()))) }
+            }
+        }
+        @if let Some(reason) = page.reason {
+            footer { "Only the first error of each file is shown. " (reason.explanation()) }
+        } @else if let Some(rejects) = &page.table {
+            footer { "These rows are in the table " (table_link(Some(&rejects.database), Some(&rejects.name))) "." }
+        }
+        (pager(here, "rows_token", page.next_page_token.as_deref()))
+    }
+}

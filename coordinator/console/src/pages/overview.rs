@@ -1,0 +1,166 @@
+//! The first page: what was loaded, what is loading, and what needs attention.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter};
+use stevedore_coordinator::engine::monitor::loads::Load;
+use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
+
+use super::loads::{cancel_button, load_status, progress};
+use super::pipes::pipe_table;
+use super::{PageResult, REFRESH_SECONDS};
+use crate::html::charts::{Series, bars};
+use crate::html::format::{bytes, compact, count, counted, duration, seconds};
+use crate::html::layout::{Page, Section};
+use crate::html::url::{Url, url};
+use crate::html::widgets::{
+    badge, card_with, figures, load_link, number_cell, or_dash, table, table_link, tabs, time, warnings,
+};
+use crate::request::Query;
+use crate::resources::cluster::Cluster;
+use crate::resources::pipes::Pipe;
+use crate::resources::tasks::Task;
+use crate::resources::{cluster, pipes, tasks};
+use crate::user::User;
+
+/// The most rows in each list.
+const MAX_ROWS: usize = 6;
+const PERIODS: [(&str, &str); 4] = [("hour", "Hour"), ("day", "Day"), ("week", "Week"), ("month", "Month")];
+const SERIES: [Series; 2] = [
+    Series { name: "Rows loaded", value: |volume| volume.rows, format_value: count, format_axis: compact },
+    Series { name: "Bytes loaded", value: |volume| volume.bytes, format_value: bytes, format_axis: bytes },
+];
+
+pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFilter>) -> PageResult {
+    let (engine, who) = (user.engine(), user.who());
+    let [running, failed] = [LoadState::Running, LoadState::Failed].map(|state| LoadFilter {
+        state: Some(state),
+        limit: Some(MAX_ROWS),
+        ..LoadFilter::default()
+    });
+    let (activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
+        engine.activity(&who, &filter),
+        engine.loads(&who, &running),
+        engine.loads(&who, &failed),
+        pipes::list(&user),
+        tasks::list(&user),
+        cluster::get(&user)
+    )?;
+    let content = html! {
+        (warnings(&cluster.problems))
+        (volume(&activity))
+        (card_with("Running loads", view_all("/loads?state=running"), running_table(&running.loads)))
+        (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes))))
+        (card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed.loads, &tasks)))
+    };
+    let periods = tabs("Period", &here, "period", activity.period.as_str(), &PERIODS);
+    Ok(Page::of(Section::OVERVIEW)
+        .status(health(&cluster))
+        .actions(periods)
+        .refresh(REFRESH_SECONDS)
+        .render(&user, content))
+}
+
+fn view_all(href: &str) -> Markup {
+    html! { a href=(href) { "View all" } }
+}
+
+fn health(cluster: &Cluster) -> Markup {
+    html! {
+        (badge(if cluster.problems.is_empty() { "healthy" } else { "degraded" }))
+        a.muted href="/cluster" {
+            @if !cluster.coordinators.is_empty() { (counted(cluster.coordinators.len() as u64, "coordinator")) ", " }
+            (counted(cluster.workers.len() as u64, "worker"))
+        }
+    }
+}
+
+fn volume(activity: &Activity) -> Markup {
+    let total = &activity.total;
+    if total.files == 0 && total.rejected_rows == 0 {
+        return html! {
+            div.card.welcome {
+                h2 { "No files were loaded in the last " (activity.period.as_str()) }
+                p { "Upload a file or open a stage. Stevedore detects the format and proposes a table." }
+                div.actions {
+                    a.button.primary href="/stages/~" { "Upload a file" }
+                    a.button href="/stages" { "Open a stage" }
+                }
+            }
+        };
+    }
+    let totals = [
+        ("Rows", count(total.rows)),
+        ("Files", count(total.files)),
+        ("Bytes", bytes(total.bytes)),
+        ("Rejected rows", count(total.rejected_rows)),
+    ];
+    let interval = html! { span.muted { "per " (seconds(activity.bucket_seconds)) } };
+    html! {
+        (figures(&totals))
+        div.columns { @for series in &SERIES { (card_with(series.name, interval.clone(), bars(activity, series))) } }
+    }
+}
+
+fn running_table(loads: &[Load]) -> Markup {
+    let headings = ["Load", "Table", "Status", "Progress", "#Files", "#Rows", "#Duration", "#Actions"];
+    table(&headings, loads, "Nothing is loading.", |load| {
+        html! {
+            td { (load_link(&load.id)) }
+            td { (table_link(load.database.as_deref(), load.table.as_deref())) }
+            td { (load_status(load)) }
+            td { (progress(load)) }
+            td.number { (count(load.files_done)) " of " (count(load.files_total)) }
+            (number_cell(load.rows))
+            td.number { (duration(load.duration_ms)) }
+            td.number { (cancel_button(load)) }
+        }
+    })
+}
+
+/// The pipes that need attention most, in a stable order.
+fn most_urgent(mut pipes: Vec<Pipe>) -> Vec<Pipe> {
+    pipes.sort_by_key(|pipe| {
+        Reverse((pipe.state_reason.is_some(), pipe.failed_files > 0, pipe.oldest_wait_seconds))
+    });
+    pipes.truncate(MAX_ROWS);
+    pipes.sort_by(|a, b| a.name.cmp(&b.name));
+    pipes
+}
+
+fn failure_table(loads: &[Load], tasks: &[Task]) -> Markup {
+    let loads = loads.iter().map(|load| {
+        let cells = html! {
+            td { (load_link(&load.id)) }
+            td { (table_link(load.database.as_deref(), load.table.as_deref())) }
+            td { (load_status(load)) }
+            td.text {
+                @match (&load.error, load.failed_files) {
+                    (Some(error), _) => (error.message),
+                    (None, Some(files @ 1..)) => { (counted(files, "file")) " failed" },
+                    (None, _) => { (counted(load.rejected_rows, "row")) " rejected" },
+                }
+            }
+        };
+        (load.created_on, cells)
+    });
+    let runs = tasks.iter().filter_map(|task| task.last_run.as_ref().filter(|run| run.state == "FAILED"));
+    let runs = runs.map(|run| {
+        let cells = html! {
+            td colspan="2" { a href=(url(&["tasks", &run.name])) { "Task " (run.name) } }
+            td { (badge(&run.state)) }
+            td.text { (or_dash(run.exception_text.as_ref())) }
+        };
+        (run.scheduled_time, cells)
+    });
+    let mut failures: Vec<_> = loads.chain(runs).collect();
+    failures.sort_by_key(|(started_on, _)| Reverse(*started_on));
+    failures.truncate(MAX_ROWS);
+    table(
+        &["Load", "Table", "Status", "Error", "Started"],
+        failures,
+        "No recent failures.",
+        |(started_on, cells)| html! { (cells) td { (time(started_on)) } },
+    )
+}

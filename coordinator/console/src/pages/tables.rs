@@ -1,0 +1,150 @@
+//! The list of tables, and the tabs of one.
+
+use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::files::FileFilter;
+use stevedore_coordinator::engine::monitor::loads::LoadFilter;
+use stevedore_types::Result;
+
+use super::files::file_search;
+use super::loads::load_table;
+use super::{PAGE_SIZE, PageResult};
+use super::{connect, verify};
+use crate::html::format::{bytes, count, label};
+use crate::html::layout::{Page, Section};
+use crate::html::url::{Url, url};
+use crate::html::widgets::{
+    badge, figures, load_link, number_cell, or_dash, or_error, table, tabs, text_field, time,
+};
+use crate::request::Path;
+use crate::resources::tables::TableName;
+use crate::resources::tables::{self, Health, MAX_SNAPSHOTS, Snapshot, TableColumn};
+use crate::user::User;
+
+const MAX_TABLES: usize = 200;
+const TABS: [(&str, &str); 7] = [
+    ("", "Columns"),
+    ("files", "Source files"),
+    ("loads", "Loads"),
+    ("snapshots", "Snapshots"),
+    ("health", "Health"),
+    ("verify", "Verify"),
+    ("connect", "Connect"),
+];
+
+pub(super) async fn list(user: User, here: Url) -> PageResult {
+    let mut tables = tables::list(&user).await?;
+    let wanted = here.get("name").to_lowercase();
+    tables.retain(|table| format!("{}.{}", table.database, table.name).to_lowercase().contains(&wanted));
+    let if_empty = html! { "No tables. To create one, " a href="/stages" { "load a file" } "." };
+    let rows = table(
+        &["Table", "Database", "#Rows", "#Size", "#Changed"],
+        tables.iter().take(MAX_TABLES),
+        if_empty,
+        |entry| {
+            html! {
+                td.text { a href=(url(&["tables", &entry.database, &entry.name])) { (entry.name) } small { (entry.comment) } }
+                td { (entry.database) }
+                (number_cell(entry.num_rows))
+                td.number { (or_dash(entry.data_size.map(bytes))) }
+                td.number { (time(entry.updated_on)) }
+            }
+        },
+    );
+    let content = html! {
+        form.fields role="search" data-instant { (text_field("Table name", "name", here.get("name"), "Any part of a name")) }
+        div #result.card {
+            (rows)
+            @if tables.len() > MAX_TABLES { footer { "The first " (MAX_TABLES) " of " (count(tables.len() as u64)) " tables" } }
+        }
+    };
+    Ok(Page::of(Section::TABLES).render(&user, content))
+}
+
+pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> PageResult {
+    let details = tables::get(&user, &name).await?;
+    let tab = tab(&user, &here, &name, &details.columns).await;
+    // An external catalog maintains and serves its own tables.
+    let choices = TABS
+        .into_iter()
+        .filter(|(tab, _)| details.summary.is_some() || !matches!(*tab, "health" | "connect"));
+    let content = html! {
+        @if let Some(summary) = &details.summary {
+            @if !summary.comment.is_empty() { p.muted { (summary.comment) } }
+            (figures(&[
+                ("Rows", count(summary.num_rows.unwrap_or(0))),
+                ("Size", bytes(summary.data_size.unwrap_or(0))),
+                ("Columns", count(details.columns.len() as u64)),
+            ]))
+        }
+        (tabs("Table", &url(&["tables", &name.database, &name.table]), "tab", here.get("tab"), &choices.collect::<Vec<_>>()))
+        (or_error(tab, |tab| tab))
+    };
+    let query = url(&["sql"]).with("sql", &format!("SELECT * FROM {} LIMIT 100", name.sql()));
+    let page = Page::within(Section::TABLES, &name.table)
+        .parent(&name.database, url(&["tables"]).with("name", &format!("{}.", name.database)));
+    Ok(page.actions(html! { a.button href=(query) { "Query" } }).render(&user, content))
+}
+
+async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn]) -> Result<Markup> {
+    let (database, table) = (Some(name.database.clone()), Some(name.table.clone()));
+    let content = match here.get("tab") {
+        "files" => {
+            let filter = FileFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
+            return Ok(file_search(&user.engine().find_files(&user.who(), &filter).await?, here));
+        }
+        "verify" => return verify::tab(user, name).await,
+        "connect" => return Ok(connect::tab(user, name)),
+        "loads" => {
+            let filter = LoadFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
+            load_table(&user.engine().loads(&user.who(), &filter).await?, here)
+        }
+        "snapshots" => snapshot_table(&tables::snapshots(user, name).await?),
+        "health" => health_facts(&tables::health(user, name).await?),
+        _ => column_table(columns),
+    };
+    Ok(html! { div.card { (content) } })
+}
+
+fn column_table(columns: &[TableColumn]) -> Markup {
+    table(&["Column", "Type", "Nullable", "Default", "Comment"], columns, "No columns.", |column| {
+        html! {
+            td { (column.name) }
+            td.text { code { (column.data_type) } }
+            td { (label(&column.is_nullable)) }
+            td { code { (or_dash(Some(&column.default).filter(|value| *value != "NULL"))) } }
+            td.text { (column.comment) }
+        }
+    })
+}
+
+fn health_facts(health: &Health) -> Markup {
+    html! {
+        dl.facts {
+            dt { "Maintenance" } dd { @match &health.due { Some(due) => (due), None => { (badge("ok")) " Nothing is due." } } }
+            dt { "Data files" } dd { (count(health.files)) }
+            dt { "Small files" } dd { (count(health.small_files)) }
+            dt { "Delete files" } dd { (count(health.delete_files)) }
+            dt { "Snapshots" } dd { (count(health.snapshots)) }
+            dt { "Metadata size" } dd { (bytes(health.metadata_bytes)) }
+            dt { "Last compaction" } dd { (time(health.last_compacted_on)) }
+        }
+    }
+}
+
+fn snapshot_table(snapshots: &[Snapshot]) -> Markup {
+    let headings =
+        ["Snapshot", "Committed", "Operation", "#Added", "#Deleted", "#Rows", "#Data files", "#Size", "Job"];
+    let rows = table(&headings, snapshots, "No snapshots.", |snapshot| {
+        html! {
+            td { code { (snapshot.snapshot_id) } @if snapshot.is_current { " " (badge("current")) } }
+            td { (time(snapshot.timestamp)) }
+            td { (label(&snapshot.operation)) }
+            @for number in [snapshot.added_rows, snapshot.deleted_rows, snapshot.row_count, snapshot.file_count] {
+                (number_cell(number))
+            }
+            td.number { (or_dash(snapshot.bytes.map(bytes))) }
+            td { @for id in snapshot.job_id.iter().flat_map(|ids| ids.split(',')) { div { (load_link(id.trim())) } } }
+        }
+    });
+    html! { (rows) @if snapshots.len() == MAX_SNAPSHOTS { footer { "The newest " (MAX_SNAPSHOTS) " snapshots" } } }
+}

@@ -1,0 +1,67 @@
+//! A table's tab that compares it with a stage.
+
+use axum::response::Html;
+use maud::{Markup, html};
+use stevedore_types::Result;
+
+use crate::html::format::counted;
+use crate::html::layout::{Page, Section};
+use crate::html::url::url;
+use crate::html::widgets::{badge, card_with, number_cell, or_error, select_field, table, text_field};
+use crate::request::{Form, Path};
+use crate::resources::corrections::{Verification, Verify};
+use crate::resources::stages;
+use crate::resources::tables::TableName;
+use crate::user::User;
+
+pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
+    let stages = stages::list(user).await?;
+    let stages =
+        stages.iter().map(|stage| stage.name.as_str()).chain(["~"]).map(|name| (name, format!("@{name}")));
+    Ok(html! {
+        form.fields method="post" action=(url(&["tables", &name.database, &name.table, "verify"])) {
+            (select_field("Stage", "stage", "", stages))
+            (text_field("Path", "path", "", "The whole stage"))
+            (text_field("Pattern", "pattern", "", "All files"))
+            button.primary { "Verify" }
+        }
+        div #result aria-live="polite" {
+            p.muted { "VERIFY compares the files of a stage with the table's rows. It changes nothing." }
+        }
+    })
+}
+
+/// This is a POST although it changes nothing, because it can read every file of a stage.
+pub(super) async fn run(user: User, Path(name): Path<TableName>, Form(verify): Form<Verify>) -> Html<String> {
+    let result = or_error(verify.run(&user, &name).await, |verification| summary(&verification));
+    Page::within(Section::TABLES, &name.table)
+        .render(&user, html! { div #result aria-live="polite" { (result) } })
+}
+
+fn summary(Verification { counts, differences }: &Verification) -> Markup {
+    let totals =
+        html! { @for (status, files) in counts { span { (badge(status)) " " (counted(*files, "file")) } } };
+    let different: u64 = counts.iter().filter(|(status, _)| *status != "ok").map(|(_, files)| files).sum();
+    let if_empty = if counts.is_empty() {
+        "There are no files at this location."
+    } else {
+        "The table has the rows of every file."
+    };
+    let rows = table(
+        &["File", "Status", "#Loaded", "#Rejected", "#In the table"],
+        differences,
+        if_empty,
+        |file| {
+            html! {
+                td.text { (file.file) }
+                td { (badge(&file.status)) }
+                @for number in [file.rows_loaded, file.rows_rejected, file.rows_in_table] { (number_cell(number)) }
+            }
+        },
+    );
+    let content = html! {
+        (rows)
+        @if different > differences.len() as u64 { footer { "The first " (differences.len()) " differences" } }
+    };
+    card_with("Verification", totals, content)
+}

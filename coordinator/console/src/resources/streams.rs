@@ -1,0 +1,27 @@
+//! Streams, as in `system.streams`.
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use stevedore_types::Result;
+
+use crate::user::User;
+
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub(crate) struct Stream {
+    pub(crate) database: String,
+    pub(crate) name: String,
+    pub(crate) table_name: Option<String>,
+    pub(crate) mode: String,
+    /// Why it cannot be read. Empty if it can.
+    pub(crate) invalid_reason: Option<String>,
+    /// Rows that have not been consumed.
+    pub(crate) lag_rows: u64,
+    pub(crate) lag_snapshots: u64,
+    /// When it was created or last consumed.
+    pub(crate) updated_on: DateTime<Utc>,
+}
+
+pub(crate) async fn list(user: &User) -> Result<Vec<Stream>> {
+    user.system_table("streams").await
+}

@@ -1,0 +1,106 @@
+//! Runs the statements of one request in a session that ends with the request.
+
+use futures::TryStreamExt;
+use stevedore_coordinator::api::sessions::ClientSession;
+use stevedore_coordinator::engine::monitor::Statement;
+use stevedore_sql::ast;
+use stevedore_sql::script::{error_in_script, split_script_with_positions};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use crate::rows::{Limit, Rows};
+use crate::user::User;
+
+pub(crate) struct Script {
+    user: User,
+    limit: Limit,
+    session_id: String,
+    /// Whether a final COPY INTO is only started.
+    submits_load: bool,
+    /// The job of that COPY.
+    pub(crate) load: Option<JobId>,
+    /// One for each statement that has succeeded.
+    pub(crate) results: Vec<Rows>,
+    /// The last statement that was reached.
+    pub(crate) last: Option<ast::Statement>,
+}
+
+impl Script {
+    pub(crate) fn new(user: &User, max_rows: usize) -> Self {
+        Self {
+            user: user.clone(),
+            limit: Limit::new(max_rows),
+            session_id: Uuid::new_v4().simple().to_string(),
+            submits_load: false,
+            load: None,
+            results: Vec::new(),
+            last: None,
+        }
+    }
+
+    /// Does not wait for a COPY INTO that ends the script.
+    pub(crate) fn submitting_load(mut self) -> Self {
+        self.submits_load = true;
+        self
+    }
+
+    /// Stops at the first error, whose position refers to the whole text.
+    pub(crate) async fn run(&mut self, script: &Statement) -> Result<()> {
+        stevedore_sql::check_length(&script.sql)?;
+        let statements = split_script_with_positions(&script.sql)?;
+        let count = statements.len();
+        if count == 0 {
+            return Err(Error::invalid("there is no statement to run"));
+        }
+        let mut session = self.user.sql_session(self.session_id.clone(), script).await?;
+        for (index, (position, sql)) in statements.into_iter().enumerate() {
+            let result = self.run_statement(&mut session, sql, index + 1 == count).await;
+            result.map_err(|error| error_in_script(error, position, count))?;
+        }
+        if self.user.engine().transaction_of_session(&session.id).await?.is_some() {
+            self.user.engine().close_session(&session.id).await?;
+            return Err(Error::invalid(
+                "the transaction was rolled back, because the script ends without COMMIT",
+            )
+            .hint("run BEGIN, the statements and COMMIT together"));
+        }
+        Ok(())
+    }
+
+    async fn run_statement(&mut self, session: &mut ClientSession, sql: String, is_last: bool) -> Result<()> {
+        let backend = &self.user.backend;
+        let transaction = backend.engine().transaction_of_session(&session.id).await?;
+        // The engine reports and audits a statement that does not parse.
+        self.last = stevedore_sql::parse_with(&sql, &session.variables).ok();
+        let mut current = session.clone();
+        if current.take_key(&sql) {
+            session.settings.clone_from(&current.settings);
+        }
+        let handle = current.statement(sql, transaction);
+        let is_load = matches!(self.last, Some(ast::Statement::CopyIntoTable(_)));
+        if self.submits_load && is_last && is_load && transaction.is_none() {
+            self.load = Some(backend.submit(&handle, None).await?.job);
+            return Ok(());
+        }
+        let mut execution = backend.execute(&handle).await?;
+        let rows = Rows::read(&mut execution, &mut self.limit).await?;
+        // Other statements, such as REMOVE, may do their work as their rows are read.
+        if rows.truncated && !matches!(self.last, Some(ast::Statement::Query(_))) {
+            while execution.batches.try_next().await?.is_some() {}
+        }
+        if let Some(change) = &execution.session_change {
+            session.change(change);
+        }
+        self.results.push(rows);
+        Ok(())
+    }
+}
+
+impl Drop for Script {
+    /// Rolls back a transaction that an error or a closed connection has left open. If that fails, it times out.
+    fn drop(&mut self) {
+        let (user, id) = (self.user.clone(), std::mem::take(&mut self.session_id));
+        tokio::spawn(async move { user.engine().close_session(&id).await });
+    }
+}
