@@ -15,5 +15,4 @@ pub mod session;
 pub mod shell;
 mod size;
 mod source;
-mod sql_text;
 pub mod transfer;

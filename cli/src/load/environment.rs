@@ -4,11 +4,10 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use stevedore_sql::quote::literal;
 use stevedore_types::error::ResultExt;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
-
-use crate::sql_text::literal;
 
 /// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
 #[derive(Default)]

@@ -1,12 +1,12 @@
 //! The files of a load, as SQL statements refer to them.
 
+use stevedore_sql::quote::literal;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, ErrorKind};
 
 use super::{hints, without_position};
 use crate::source::format_of;
-use crate::sql_text::literal;
 
 /// Maximum total size of the file names in one statement, in bytes.
 pub(super) const MAX_NAMES: usize = 900 << 10;

@@ -3,10 +3,9 @@
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
+use stevedore_sql::load::options;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
-
-use super::format::options;
 
 /// Matches consecutive format options with their values.
 static OPTIONS: LazyLock<Option<Regex>> = LazyLock::new(|| {

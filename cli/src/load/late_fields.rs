@@ -2,9 +2,8 @@
 //!
 //! Such a field fails the COPY, just like a value of a different type, and the table is then recreated from all records.
 
+use stevedore_sql::load::FormatOptions;
 use stevedore_types::{ErrorKind, Result};
-
-use super::format::FormatOptions;
 
 const NAME: &str = "ERROR_ON_UNKNOWN_FIELD";
 const OPTION: &str = " ERROR_ON_UNKNOWN_FIELD = TRUE";

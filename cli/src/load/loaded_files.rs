@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_proto::v1::{self, LocalFileStatus};
+use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER, upload_path, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -10,7 +11,6 @@ use tonic::Code;
 
 use super::{rows_of, without_position};
 use crate::client::Client;
-use crate::sql_text::literal;
 
 /// How many of the newest files in a table's history are searched on a server without LedgerService.
 const HISTORY: usize = 100_000;

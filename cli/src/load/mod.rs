@@ -13,7 +13,6 @@ mod detect;
 mod dry_run;
 pub(crate) mod environment;
 mod files;
-mod format;
 mod hints;
 mod input;
 mod interrupt;
@@ -37,11 +36,14 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use arrow::array::RecordBatch;
-pub(crate) use format::join_options;
 use interrupt::Interrupt;
 pub(crate) use report::counted;
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
+pub use stevedore_sql::load::Header;
+pub(crate) use stevedore_sql::load::join_options;
+use stevedore_sql::load::{Column, Request};
+use stevedore_sql::quote;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -50,17 +52,6 @@ use work::Work;
 
 use crate::client::Client;
 use crate::shell::{self, Options, print_message};
-use crate::sql_text;
-
-/// Whether the first record of CSV and TSV files names the columns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Header {
-    /// Detected from the files.
-    #[default]
-    Auto,
-    Yes,
-    No,
-}
 
 /// What to load.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -139,9 +130,17 @@ impl Load {
         format!("/* stevedore load {digest} */ ")
     }
 
-    /// Whether ON_ERROR lets the load succeed despite bad rows or files.
+    fn request(&self) -> Request<'_> {
+        Request {
+            format: self.format,
+            format_options: self.format_options.as_deref().unwrap_or_default(),
+            header: self.header,
+            on_error: self.on_error.as_deref(),
+        }
+    }
+
     fn tolerates_errors(&self) -> bool {
-        self.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"))
+        self.request().tolerates_errors()
     }
 
     /// The error of `--no-create`.
@@ -163,7 +162,7 @@ impl Load {
 
 /// Converts `[database.]table` to a SQL name: unchanged if it has quotes, otherwise in lower case.
 pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> {
-    let lower = |text: &str| sql_text::name(&text.to_lowercase());
+    let lower = |text: &str| quote::name(&text.to_lowercase());
     let name = match table.contains('"') {
         true => table.to_owned(),
         false => table.split('.').map(lower).collect::<Vec<_>>().join("."),
@@ -213,39 +212,10 @@ pub async fn run(
     result
 }
 
-/// A column of a table, or as `infer_schema` reports it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Column {
-    name: String,
-    ty: String,
-}
-
-impl Column {
-    /// Reads rows that start with a name and a type.
-    fn list(batches: &[RecordBatch]) -> Result<Vec<Self>> {
-        let column = |row: Vec<String>| {
-            let mut cells = row.into_iter();
-            Some(Self { name: cells.next()?, ty: cells.next()? })
-        };
-        Ok(rows_of(batches)?.into_iter().filter_map(column).collect())
-    }
-
-    /// `"a" INT, "b" DATE`.
-    fn in_sql(columns: &[Self]) -> String {
-        let list: Vec<String> =
-            columns.iter().map(|column| format!("{} {}", sql_text::name(&column.name), column.ty)).collect();
-        list.join(", ")
-    }
-
-    fn has_name(&self, name: &str) -> bool {
-        self.name.to_lowercase() == name.to_lowercase()
-    }
-}
-
 /// The columns of a table; `None` if it does not exist.
 async fn known_columns(client: &Client, table: &str) -> Result<Option<Vec<Column>>> {
     match client.query(&format!("DESC TABLE {table}")).await {
-        Ok(batches) => Column::list(&batches).map(Some),
+        Ok(batches) => Ok(Some(Column::list(rows_of(&batches)?))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(without_position(error)),
     }
@@ -285,7 +255,7 @@ mod tests {
         assert_eq!(name("\"My Table\"", None).as_deref(), Some("\"My Table\""));
         assert_eq!(name("\"My.Table\"", Some("Shop")).as_deref(), Some("\"shop\".\"My.Table\""));
         assert_eq!(name("shop.orders", Some("shop")), None);
-        assert_eq!(sql_text::literal("it's [^/]*\\.csv"), "'it''s [^/]*\\\\.csv'");
-        assert_eq!(sql_text::name("a\"b"), "\"a\"\"b\"");
+        assert_eq!(quote::literal("it's [^/]*\\.csv"), "'it''s [^/]*\\\\.csv'");
+        assert_eq!(quote::name("a\"b"), "\"a\"\"b\"");
     }
 }

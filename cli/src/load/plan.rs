@@ -7,17 +7,15 @@
 //! LOSSLESS. If a cast would alter a later value, the COPY fails and the types are inferred from all records
 //! ([`Depth::Whole`]).
 
-use std::collections::HashMap;
-
-use stevedore_types::{Error, Result};
+use stevedore_sql::load::{FormatOptions, check_new_columns};
+use stevedore_sql::quote;
+use stevedore_types::Result;
 
 use super::changes::ChangeRule;
 use super::column_types::ColumnTypes;
 use super::files::Files;
-use super::format::FormatOptions;
 use super::scratch::Scratch;
-use super::{Column, Load};
-use crate::sql_text;
+use super::{Column, Load, rows_of};
 
 /// A limit on records and files that is never reached.
 const ALL: u64 = 1 << 40;
@@ -63,12 +61,14 @@ pub(super) async fn plan(
                 depth = Depth::Whole;
                 columns = infer_columns(scratch, files, format, depth).await?;
             }
-            Some(new_columns(&types.apply(columns)?, &files.shown)?)
+            let columns = types.apply(columns)?;
+            check_new_columns(&columns, &files.shown)?;
+            Some(Column::in_sql(&columns))
         }
         Some(_) => None,
     };
     let on_error = match &load.on_error {
-        Some(mode) => format!(" ON_ERROR = {}", sql_text::literal(mode)),
+        Some(mode) => format!(" ON_ERROR = {}", quote::literal(mode)),
         None => String::new(),
     };
     // For self-describing files, a new table has exactly their types, so LOSSLESS is not needed.
@@ -104,52 +104,5 @@ pub(super) async fn infer_columns(
         )
     };
     let batches = scratch.query_with_format(&format.in_sql(), sql).await;
-    Column::list(&batches.map_err(|error| files.query_error(error))?)
-}
-
-/// Builds the column list for CREATE TABLE.
-fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
-    if columns.is_empty() {
-        return Err(
-            Error::bad_data(format!("the files of '{shown}' have no columns")).hint("create the table first")
-        );
-    }
-    if let Some((first, second)) = find_case_conflict(columns) {
-        return Err(Error::bad_data(format!(
-            "the files of '{shown}' have the columns '{first}' and '{second}', but a table's column names \
-             cannot differ only in case"
-        ))
-        .hint(
-            "create the table first, and load with COPY INTO t FROM (SELECT $1:a, $1:A, … FROM …), where $1 is \
-             the whole row",
-        ));
-    }
-    Ok(Column::in_sql(columns))
-}
-
-/// Finds two columns whose names differ only in case.
-fn find_case_conflict(columns: &[Column]) -> Option<(&str, &str)> {
-    let mut names: HashMap<String, &str> = HashMap::new();
-    columns.iter().find_map(|column| {
-        let before = names.insert(column.name.to_lowercase(), &column.name)?;
-        Some((before, column.name.as_str()))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn columns(columns: &[(&str, &str)]) -> Vec<Column> {
-        columns.iter().map(|(name, ty)| Column { name: (*name).into(), ty: (*ty).into() }).collect()
-    }
-
-    #[test]
-    fn two_columns_of_one_name_are_found() {
-        assert_eq!(
-            find_case_conflict(&columns(&[("a", "INT"), ("b", "INT"), ("A", "INT")])),
-            Some(("a", "A"))
-        );
-        assert_eq!(find_case_conflict(&columns(&[("a", "INT"), ("b", "INT")])), None);
-    }
+    rows_of(&batches.map_err(|error| files.query_error(error))?).map(Column::list)
 }

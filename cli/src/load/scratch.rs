@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arrow::array::RecordBatch;
+use stevedore_sql::quote::literal;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
@@ -16,7 +17,6 @@ use super::files::Files;
 use super::job::is_lost;
 use super::{rows_of, without_position};
 use crate::client::Client;
-use crate::sql_text::literal;
 
 /// The prefix of their names.
 const PREFIX: &str = "load_";

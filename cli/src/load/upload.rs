@@ -15,6 +15,7 @@ use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{self, LocalFileStatus};
+use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::checksum::Checksum;
@@ -29,7 +30,6 @@ use super::loaded_files::LoadedFiles;
 use super::{rows_of, without_position};
 use crate::client::Client;
 use crate::local_files::LocalFile;
-use crate::sql_text::literal;
 use crate::transfer::{self, Progress, Upload};
 
 /// Number of concurrent uploads.

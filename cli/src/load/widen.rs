@@ -1,18 +1,19 @@
 //! Suggests the ALTER TABLE that makes a table's columns fit the files of a failed load. Changes nothing.
 
+use stevedore_sql::Statement;
+use stevedore_sql::load::FormatOptions;
+use stevedore_sql::quote;
 use stevedore_types::Error;
 use stevedore_types::merged_type::{MAX_DIGITS, merged};
 use stevedore_types::schema::{converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 
-use super::detect::remembered::table_definition;
+use super::detect::table_definition;
 use super::files::Files;
-use super::format::FormatOptions;
 use super::plan::{Depth, infer_columns};
 use super::scratch::Scratch;
 use super::{Column, rows_of};
 use crate::client::Client;
-use crate::sql_text;
 
 /// DOUBLE holds every integer up to this magnitude.
 const MAX_EXACT_INTEGER: u64 = 1 << 53;
@@ -47,8 +48,11 @@ impl Widening<'_> {
         let whole = infer_columns(self.scratch, &files.only([file]), self.format, Depth::Whole).await;
         let sampled = infer_columns(self.scratch, &files, self.format, Depth::Sample).await;
         let (whole, sampled) = (whole.unwrap_or_default(), sampled.unwrap_or_default());
-        let definition = table_definition(self.client, self.table).await.ok().flatten();
-        let partitions = definition.map(|table| table.partition_by).unwrap_or_default();
+        let definition = table_definition(self.client, self.table).await;
+        let partitions = match definition.and_then(|sql| stevedore_sql::parse(&sql)) {
+            Ok(Statement::CreateTable(table)) => table.partition_by,
+            _ => Vec::new(),
+        };
         let mut changed = Vec::new();
         for (position, column) in self.known.iter().enumerate() {
             let inferred = |columns: &[Column]| {
@@ -92,7 +96,7 @@ impl Widening<'_> {
     }
 
     async fn has_large_integers(&self, column: &Column) -> bool {
-        let (name, table) = (sql_text::name(&column.name), self.table);
+        let (name, table) = (quote::name(&column.name), self.table);
         let sql = format!(
             "SELECT 1 FROM {table} WHERE {name} > {MAX_EXACT_INTEGER} OR {name} < -{MAX_EXACT_INTEGER} LIMIT 1"
         );

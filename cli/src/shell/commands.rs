@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
+use stevedore_sql::quote;
 use stevedore_sql::script::{Completeness, completeness};
 
 use super::{Format, syntax};
-use crate::sql_text;
 
 /// The output of `help`.
 pub(super) const HELP: &str = "\
@@ -118,7 +118,7 @@ fn show_tables(pattern: Option<&str>) -> String {
     };
     let like = match pattern {
         "" | "*" => String::new(),
-        pattern => format!(" LIKE {}", sql_text::literal(&pattern.replace('*', "%"))),
+        pattern => format!(" LIKE {}", quote::literal(&pattern.replace('*', "%"))),
     };
     format!("SHOW TABLES{database}{like}")
 }

@@ -15,11 +15,11 @@ use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use stevedore_sql::ast::ObjectRef;
 use stevedore_sql::completion::{Names, expected, table_functions};
+use stevedore_sql::quote;
 use stevedore_types::Result;
 use tokio::runtime::Handle;
 
 use crate::client::Client;
-use crate::sql_text;
 
 /// Timeout for fetching names.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -170,7 +170,7 @@ impl Catalog {
 
     /// Some of the files of a stage whose paths begin with `prefix`.
     fn files(&self, stage: &str, prefix: &str) -> Vec<String> {
-        let location = sql_text::literal(&format!("@{stage}/{prefix}"));
+        let location = quote::literal(&format!("@{stage}/{prefix}"));
         self.values(&format!("SELECT name FROM list_stage(location => {location}) LIMIT {MAX_FILES}"), "name")
     }
 
@@ -181,7 +181,7 @@ impl Catalog {
     fn tables(&self, database: Option<&str>) -> Vec<String> {
         let clause = match database {
             Some(database) if !self.is_database(database) => return Vec::new(),
-            Some(database) => format!(" FROM {}", sql_text::name(database)),
+            Some(database) => format!(" FROM {}", quote::name(database)),
             None => String::new(),
         };
         ["TABLES", "VIEWS", "STREAMS"]
@@ -196,7 +196,7 @@ impl Catalog {
             return Vec::new();
         }
         let database =
-            table.database.as_deref().map_or(String::new(), |name| format!("{}.", sql_text::name(name)));
+            table.database.as_deref().map_or(String::new(), |name| format!("{}.", quote::name(name)));
         self.ask(&format!("DESC TABLE {database}{spelled}"), "Field")
     }
 
@@ -242,7 +242,7 @@ async fn read(client: &Client, sql: &str, column: &str) -> Result<Vec<String>> {
 fn spelled(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    if is_plain { name.to_owned() } else { sql_text::name(name) }
+    if is_plain { name.to_owned() } else { quote::name(name) }
 }
 
 impl Validator for Completion {}

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use console::Term;
 use stevedore_proto::v1;
+use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -20,7 +21,7 @@ use super::output::terminal::Escaping;
 use super::pager::Pager;
 use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
-use crate::{sql_text, transfer};
+use crate::transfer;
 
 /// The default row limit, which `\rows` changes.
 const ROWS: usize = 40;
@@ -132,7 +133,7 @@ impl Shell<'_> {
         };
         let tables = match table {
             Some(table) => vec![table],
-            None => first_column("SHOW TABLES", 0).await?.iter().map(|name| sql_text::name(name)).collect(),
+            None => first_column("SHOW TABLES", 0).await?.iter().map(|name| quote::name(name)).collect(),
         };
         for table in tables {
             for definition in first_column(&format!("SHOW CREATE TABLE {table}"), 1).await? {
@@ -164,7 +165,7 @@ impl Shell<'_> {
         let count = statements.len();
         for (place, sql) in statements {
             if let Err(error) = self.run_cancellable(&sql).await {
-                failed(text, &mistakes::in_script(error, place, count));
+                failed(text, &stevedore_sql::script::error_in_script(error, place, count));
                 break;
             }
             self.in_transaction = run::transaction_open_after(&sql, self.in_transaction);

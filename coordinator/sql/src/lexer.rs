@@ -491,6 +491,9 @@ fn utf8(bytes: Vec<u8>) -> Result<String, Failed> {
 
 /// Splits a string literal of the form `'@stage/path'`. The path may contain any character.
 pub(crate) fn at_of_string(text: &str) -> Option<AtPath> {
+    if let Some((name, path)) = crate::quote::split_quoted_stage(text) {
+        return Some(AtPath { name, quoted: true, path: path.to_owned() });
+    }
     let rest = text.strip_prefix('@')?;
     let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
     if name.is_empty()

@@ -221,6 +221,9 @@ pub(super) fn location_of(text: &str, connection: Option<String>) -> Result<Loca
             "a stage has its own connection; connection is allowed only with a 'scheme://…' location",
         ));
     }
+    if let Some((name, path)) = stevedore_sql::quote::split_quoted_stage(text) {
+        return Ok(LocationRef::Stage { name, path: path.to_owned() });
+    }
     let (name, path) = stage.split_once('/').unwrap_or((stage, ""));
     Ok(match name {
         "~" => LocationRef::UserStage { path: path.to_owned() },

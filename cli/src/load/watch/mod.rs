@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 
 use directory::{Directory, Scan};
 use stevedore_proto::v1::{self, LocalFileStatus};
+use stevedore_sql::load::FormatOptions;
+use stevedore_sql::quote::literal;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
 use tracker::Tracker;
 
 use super::changes::ChangeRule;
-use super::format::FormatOptions;
 use super::interrupt::Interrupt;
 use super::loaded_files::LoadedFiles;
 use super::scratch::Scratch;
@@ -32,7 +33,6 @@ use super::{Load, blocking, counted, job, rejects_file, table_name, without_posi
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{Options, print_message};
-use crate::sql_text::literal;
 
 /// The maximum number of files in a load, which is also the limit of a ledger lookup.
 const BATCH_SIZE: usize = 1_000;

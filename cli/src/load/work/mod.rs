@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
+use stevedore_sql::load::{Detected, FormatOptions};
 use stevedore_status::error_of_status;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -21,10 +22,9 @@ use uuid::Uuid;
 
 use super::changes::note_with_flag;
 use super::column_types::ColumnTypes;
-use super::detect::{Detected, Detector, remembered};
+use super::detect::{Detection, remember};
 use super::dry_run::DryRun;
 use super::files::Files;
-use super::format::FormatOptions;
 use super::input::Input;
 use super::interrupt::Interrupt;
 use super::plan::{Depth, Plan, plan};
@@ -263,7 +263,7 @@ impl<'a> Work<'a> {
         {
             print_message(&format!("note: {note}"));
         }
-        let Detected { mut format, mut to_remember } = self.format(files, known).await?;
+        let Detected { mut format, mut to_remember, .. } = self.format(files, known).await?;
         // Fields that first appear beyond a sample would be dropped without an error.
         let needs_all = has_one_try || (format.allows_ragged_rows() && !format.has_header());
         let depth =
@@ -286,7 +286,7 @@ impl<'a> Work<'a> {
                 // Another load created the table first.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                     let known = known_columns(self.client, self.table).await?;
-                    Detected { format, to_remember } = self.format(files, known.as_deref()).await?;
+                    Detected { format, to_remember, .. } = self.format(files, known.as_deref()).await?;
                     plan = self.plan((files, &format), known.as_deref(), Depth::Sample).await?;
                 }
                 Err(error) => return Err(without_position(error)),
@@ -312,7 +312,7 @@ impl<'a> Work<'a> {
             && !is_external
             && let Some(format) = &to_remember
         {
-            remembered::save(self.client, self.table, format).await;
+            remember(self.client, self.table, format).await;
         }
         match (ended, known) {
             (Err(error), Some(known)) if error.kind() == ErrorKind::BadData && !is_external => {
@@ -352,12 +352,9 @@ impl<'a> Work<'a> {
 
     async fn format(&self, files: &Files, known: Option<&[Column]>) -> Result<Detected> {
         let Self { client, scratch, load, table, .. } = *self;
-        let names: Option<Vec<String>> =
-            known.map(|known| known.iter().map(|column| column.name.clone()).collect());
         let may_have_manifests = !self.filters(files) && files.is_listable();
-        let detector =
-            Detector { client, scratch, load, files, table, known: names.as_deref(), may_have_manifests };
-        self.examine(files, detector.format()).await
+        let detection = Detection { client, scratch, files, may_have_manifests };
+        self.examine(files, detection.run(load, known.map(|known| (table, known)))).await
     }
 
     async fn plan(

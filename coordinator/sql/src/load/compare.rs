@@ -4,15 +4,14 @@ use std::collections::{HashMap, HashSet};
 
 use stevedore_types::{Error, Result};
 
-use super::exclude;
+use super::format::FormatOptions;
 use super::report::{FileReport, FoundHeader};
-use crate::load::format::FormatOptions;
-use crate::load::hints::with_flags;
+use super::source::Messages;
 
-// `--exclude` flags follow these two remedies.
-const SELECT_FILES: &str = "select only the data files with a glob, or add";
-const SEPARATELY: &str = "load one kind at a time: select it with a glob, or add";
-const RAGGED_ROWS: &str = "--format-options \"ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE\"";
+// A `selection` follows these two remedies.
+const SELECT_FILES: &str = "select only the data files with";
+const SEPARATELY: &str = "load one kind at a time: select it with";
+const RAGGED_ROWS: &str = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE";
 /// Maximum number of additional files that an error lists.
 const MAX_NAMED: usize = 3;
 
@@ -46,23 +45,23 @@ pub(super) struct Expected<'a> {
 }
 
 /// Fails for the first file that is not a table.
-pub(super) fn reject_non_tabular(files: &[FileReport]) -> Result<()> {
+pub(super) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) -> Result<()> {
     let Some((file, problem)) = files.iter().find_map(|file| Some((file, file.problem.as_ref()?))) else {
         return Ok(());
     };
     let all: Vec<&FileReport> = files.iter().collect();
     let odd = having(&all, |file| file.problem.is_some());
     if odd.len() == all.len() {
-        return Err(Error::bad_data(format!("file '{}': {}", file.name, with_flags(problem))));
+        return Err(Error::bad_data(format!("file '{}': {}", file.name, messages.with_options(problem))));
     }
     // A remedy for this file would not suit the others.
     let finding = problem.split("; ").next().unwrap_or_default();
     Err(Error::bad_data(format!("file '{}': {finding}", file.name))
-        .hint(format!("{SELECT_FILES} {}", exclude::flags(&odd, &all))))
+        .hint(format!("{SELECT_FILES} {}", selection(messages, &odd, &all))))
 }
 
 /// Merges the formats of all files, ignoring files without records. Returns `None` if there are no files.
-pub(super) fn common_format(files: &[FileReport]) -> Result<Option<FormatOptions>> {
+pub(super) fn common_format(messages: &dyn Messages, files: &[FileReport]) -> Result<Option<FormatOptions>> {
     let mut voting: Vec<&FileReport> = files.iter().filter(|file| !file.is_empty()).collect();
     if voting.is_empty() {
         voting.extend(files);
@@ -77,20 +76,25 @@ pub(super) fn common_format(files: &[FileReport]) -> Result<Option<FormatOptions
     if let Some(first) = tables().next()
         && let Some(other) = tables().find(|other| layout(other) != layout(first))
     {
-        return Err(formats_differ(first, other, &voting));
+        return Err(formats_differ(messages, first, other, &voting));
     }
     let Some((first, others)) = voting.split_first() else { return Ok(None) };
     let mut format = first.format.clone();
     for other in others {
         format = format.merged(other.format.clone()).ok_or_else(|| {
             let conflicts = |file: &&&FileReport| file.format.clone().merged(other.format.clone()).is_none();
-            formats_differ(voting.iter().find(conflicts).unwrap_or(first), other, &voting)
+            formats_differ(messages, voting.iter().find(conflicts).unwrap_or(first), other, &voting)
         })?;
     }
     Ok(Some(format))
 }
 
-fn formats_differ(first: &FileReport, other: &FileReport, all: &[&FileReport]) -> Error {
+fn formats_differ(
+    messages: &dyn Messages,
+    first: &FileReport,
+    other: &FileReport,
+    all: &[&FileReport],
+) -> Error {
     let like = |model: &FileReport| having(all, |file| file.format == model.format);
     let odd =
         if first.is_side_file() || like(first).len() < like(other).len() { like(first) } else { like(other) };
@@ -101,11 +105,12 @@ fn formats_differ(first: &FileReport, other: &FileReport, all: &[&FileReport]) -
         other.name,
         other.format.shown()
     ))
-    .hint(format!("{SEPARATELY} {}", exclude::flags(&odd, all)))
+    .hint(format!("{SEPARATELY} {}", selection(messages, &odd, all)))
 }
 
 /// Fails if a file requires another value of `option` than `expected`, while some file `uses` the expected one.
 pub(super) fn require_agreement(
+    messages: &dyn Messages,
     files: &[FileReport],
     option: &str,
     expected: &str,
@@ -113,23 +118,31 @@ pub(super) fn require_agreement(
 ) -> Result<()> {
     let all: Vec<&FileReport> = files.iter().collect();
     let Some(usual) = files.iter().find(|file| uses(file)) else { return Ok(()) };
-    reject_mismatched(&all, &having(&all, |file| !uses(file) && file.required(option).is_some()), |file| {
-        let value = file.required(option).unwrap_or_default();
-        (
-            format!("requires {option} {value}, but '{}' is read with {expected}", usual.name),
-            SEPARATELY.to_owned(),
-        )
-    })
+    reject_mismatched(
+        messages,
+        &all,
+        &having(&all, |file| !uses(file) && file.required(option).is_some()),
+        |file| {
+            let value = file.required(option).unwrap_or_default();
+            (
+                format!("requires {option} {value}, but '{}' is read with {expected}", usual.name),
+                SEPARATELY.to_owned(),
+            )
+        },
+    )
 }
 
 /// Fails for a file whose last fields a detected format would drop without an error.
-pub(super) fn reject_wider(files: &[FileReport], columns: usize) -> Result<()> {
+pub(super) fn reject_wider(messages: &dyn Messages, files: &[FileReport], columns: usize) -> Result<()> {
     let Some(file) = files.iter().find(|file| file.field_count > columns) else { return Ok(()) };
     Err(Error::bad_data(format!(
         "file '{}' has {} fields, but the table has {columns} columns",
         file.name, file.field_count
     ))
-    .hint(format!("add columns to the table, or drop the last fields with {RAGGED_ROWS}")))
+    .hint(format!(
+        "add columns to the table, or drop the last fields with {}",
+        messages.with_options(RAGGED_ROWS)
+    )))
 }
 
 fn lower_case(table: Option<&[String]>) -> HashSet<String> {
@@ -212,14 +225,16 @@ fn unrelated<'f>(
 
 /// Fails with an error about the first of the `odd` files, if any. `describe` returns the finding and the remedy.
 fn reject_mismatched(
+    messages: &dyn Messages,
     all: &[&FileReport],
     odd: &[&FileReport],
     describe: impl Fn(&FileReport) -> (String, String),
 ) -> Result<()> {
     let Some((file, others)) = odd.split_first() else { return Ok(()) };
-    let (finding, mut remedy) = describe(file);
+    let (finding, remedy) = describe(file);
+    let mut remedy = messages.with_options(&remedy);
     if remedy.ends_with(SELECT_FILES) || remedy.ends_with(SEPARATELY) {
-        remedy = format!("{remedy} {}", exclude::flags(odd, all));
+        remedy = format!("{remedy} {}", selection(messages, odd, all));
     }
     let mut message = format!("the files differ: '{}' {finding}", file.name);
     if !others.is_empty() {
@@ -235,27 +250,41 @@ fn reject_mismatched(
     Err(Error::bad_data(message).hint(remedy))
 }
 
+/// How to select all files but the `odd` ones.
+fn selection(messages: &dyn Messages, odd: &[&FileReport], all: &[&FileReport]) -> String {
+    let odd_names: HashSet<&str> = odd.iter().map(|file| file.name.as_str()).collect();
+    messages.selection(odd, &having(all, |file| !odd_names.contains(file.name.as_str())))
+}
+
 fn having<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> Vec<&'f FileReport> {
     files.iter().copied().filter(|file| test(file)).collect()
 }
 
 /// Returns the files that have records. Fails if a file has a self-describing format instead of a text format.
-fn text_files<'f>(files: &'f [FileReport], expected: &str) -> Result<Vec<&'f FileReport>> {
+fn text_files<'f>(
+    messages: &dyn Messages,
+    files: &'f [FileReport],
+    expected: &str,
+) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
-    reject_mismatched(&files, &having(&files, |file| !file.format.kind.is_text()), |file| {
+    reject_mismatched(messages, &files, &having(&files, |file| !file.format.kind.is_text()), |file| {
         (format!("is {}, not {expected}", file.format.kind), SELECT_FILES.to_owned())
     })?;
     Ok(having(&files, |file| file.field_count > 0))
 }
 
 /// Fails for a file that is not JSON, or that shares no key with the others.
-pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Result<()> {
+pub(super) fn check_json(
+    messages: &dyn Messages,
+    files: &[FileReport],
+    accepts_other_text: bool,
+) -> Result<()> {
     let files = match accepts_other_text {
         true => files.iter().filter(|file| file.field_count > 0).collect(),
-        false => text_files(files, "JSON")?,
+        false => text_files(messages, files, "JSON")?,
     };
     if !accepts_other_text {
-        reject_mismatched(&files, &having(&files, |file| !file.format.kind.is_json()), |file| {
+        reject_mismatched(messages, &files, &having(&files, |file| !file.format.kind.is_json()), |file| {
             let problem = file
                 .problem
                 .as_ref()
@@ -268,7 +297,7 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
     }
     let (files, no_table) = (having(&files, |file| file.format.kind.is_json()), HashSet::new());
     let Some(reference) = reference(&files, &no_table) else { return Ok(()) };
-    reject_mismatched(&files, &unrelated(&files, reference, &no_table), |file| {
+    reject_mismatched(messages, &files, &unrelated(&files, reference, &no_table), |file| {
         (
             format!(
                 "has the keys {} and shares none with '{}' ({})",
@@ -282,18 +311,27 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
 }
 
 /// Fails for a file that would lose a row, gain a row, or fill different columns than the others.
-pub(super) fn check_delimited(files: &[FileReport], expected: &Expected<'_>) -> Result<()> {
-    let files = text_files(files, expected.format.kind.as_str())?;
+pub(super) fn check_delimited(
+    messages: &dyn Messages,
+    files: &[FileReport],
+    expected: &Expected<'_>,
+) -> Result<()> {
+    let files = text_files(messages, files, expected.format.kind.as_str())?;
     let table = lower_case(expected.table);
     match expected.header.has_header() {
-        true => check_headers(&files, expected, &table),
-        false => check_rows(&files, expected, &table),
+        true => check_headers(messages, &files, expected, &table),
+        false => check_rows(messages, &files, expected, &table),
     }
 }
 
-fn check_headers(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<String>) -> Result<()> {
+fn check_headers(
+    messages: &dyn Messages,
+    files: &[&FileReport],
+    expected: &Expected<'_>,
+    table: &HashSet<String>,
+) -> Result<()> {
     let Some(reference) = reference(files, table) else { return Ok(()) };
-    reject_mismatched(files, &unrelated(files, reference, table), |file| {
+    reject_mismatched(messages, files, &unrelated(files, reference, table), |file| {
         let finding = format!(
             "has {} where '{}' has the header {}",
             file.display_record(),
@@ -305,9 +343,9 @@ fn check_headers(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet
         } else if expected.format.skipped_lines() != "0" {
             format!("if it lacks the title or header of the others, {SEPARATELY}")
         } else if expected.header == HeaderChoice::Guessed(true) {
-            "if no file has a header, use --header=no; if only some have one, load the others separately with --header=no".to_owned()
+            "if no file has a header, use PARSE_HEADER = FALSE; if only some have one, load the others separately with PARSE_HEADER = FALSE".to_owned()
         } else {
-            "if it has no header, load the other files first, then this one with --header=no; parts of one file can be \
+            "if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; parts of one file can be \
              joined: cat PARTS | stevedore load - --into TABLE"
                 .to_owned()
         };
@@ -315,7 +353,12 @@ fn check_headers(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet
     })
 }
 
-fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<String>) -> Result<()> {
+fn check_rows(
+    messages: &dyn Messages,
+    files: &[&FileReport],
+    expected: &Expected<'_>,
+    table: &HashSet<String>,
+) -> Result<()> {
     let data = having(files, |file| !file.is_side_file());
     let mut widths: HashMap<usize, usize> = HashMap::new();
     data.iter().for_each(|file| *widths.entry(file.field_count).or_default() += 1);
@@ -331,26 +374,33 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
     };
     // If a file has several fields, the field count below shows whether its side-file name is a coincidence.
     reject_mismatched(
+        messages,
         files,
         &having(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
         |_| (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned()),
     )?;
     let skipped = expected.format.skipped_lines();
-    reject_mismatched(files, &having(files, |file| file.format.skipped_lines() != skipped), |file| {
-        (
-            format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
-            SEPARATELY.to_owned(),
-        )
-    })?;
+    reject_mismatched(
+        messages,
+        files,
+        &having(files, |file| file.format.skipped_lines() != skipped),
+        |file| {
+            (
+                format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
+                SEPARATELY.to_owned(),
+            )
+        },
+    )?;
     if !matches!(expected.header, HeaderChoice::Stated(_)) {
-        reject_mismatched(files, &having(files, |file| has_certain_header(file, table)), |file| {
+        reject_mismatched(messages, files, &having(files, |file| has_certain_header(file, table)), |file| {
             (
                 format!("has the header {}, the first files have none", file.display_record()),
-                "load it separately, or use --header=no if that line is a row".to_owned(),
+                "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
             )
         })?;
     }
     reject_mismatched(
+        messages,
         files,
         &having(files, |file| expected.same_width && file.field_count != reference.field_count),
         |file| {
@@ -363,7 +413,7 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
                     format!("the change files of AWS DMS start each row with I, U or D, so {SEPARATELY}")
                 } else if starts_alike(file, reference) {
                     format!(
-                        "if fields were added at the end, load all with {RAGGED_ROWS}; otherwise select one kind with a glob"
+                        "if fields were added at the end, load all with {RAGGED_ROWS}; otherwise {SEPARATELY}"
                     )
                 } else {
                     SELECT_FILES.to_owned()

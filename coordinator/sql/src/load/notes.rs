@@ -1,21 +1,19 @@
-//! Prints the detected format and any uncertain guesses. SQL options in the server's notes are rewritten as flags.
+//! The notes about uncertain guesses, each with the option that overrides it.
 
 use super::compare::HeaderChoice;
+use super::format::FormatOptions;
 use super::remembered::RECORDS;
 use super::report::FileReport;
-use crate::load::format::FormatOptions;
-use crate::load::hints::with_flags;
-use crate::load::print_message;
 
-const RELOAD: &str = " and load again with --force --on-change replace";
+/// Options under which the same text has different values.
+pub(super) const REGIONAL_OPTIONS: [&str; 2] = ["DATE_ORDER", "DECIMAL_SEPARATOR"];
 
-/// Prints the format and the notes of the files that it was detected from. `header` is `None` for JSON.
-pub(super) fn print(
+/// The notes of the files that `format` was detected from. `header` is `None` for JSON.
+pub(super) fn guesses(
     format: &FormatOptions,
     files: &[FileReport],
     header: Option<HeaderChoice>,
-    is_dry_run: bool,
-) {
+) -> Vec<String> {
     let mut notes: Vec<String> = Vec::new();
     if let (Some(HeaderChoice::NotColumns), Some(file)) =
         (header, files.iter().find(|file| file.field_count > 0))
@@ -38,22 +36,17 @@ pub(super) fn print(
                 .any(|option| note.contains(option) && format.get(option) != file.format.get(option))
             || note.starts_with("'-' is read as NULL") && !format.has_option("NULL_IF")
             || note.contains("stay text; DECIMAL_SEPARATOR") && format.has_option("THOUSANDS_SEPARATOR")
-            || super::REGIONAL_OPTIONS.iter().chain(&["FOOTER_PATTERN"]).any(|option| {
+            || REGIONAL_OPTIONS.iter().chain(&["FOOTER_PATTERN"]).any(|option| {
                 format.get(option).is_some_and(|value| {
                     note.contains(&format!("stay text; {option}"))
                         || note.contains(&format!("use {option} = {value}"))
                 })
             });
-        let is_reported_by_job =
-            !is_dry_run && note.starts_with("only sheet ") && !format.has_option("SHEET");
-        let is_loaded_total = !is_dry_run && note.contains("if it is a total, use ");
-        let note = format!("{note}{}", if is_loaded_total { RELOAD } else { "" });
-        if !notes.contains(&note) && !is_settled && !is_reported_by_job {
-            notes.push(note);
+        if !notes.contains(note) && !is_settled {
+            notes.push(note.clone());
         }
     }
-    notes.iter().for_each(|note| print_message(&format!("note: {}", with_flags(note))));
-    print_message(&format!("format: {}", format.shown()));
+    notes
 }
 
 /// The note for files of a new table that require different values of `option`.

@@ -3,16 +3,13 @@
 //! The options are stored in the table option LOAD_FORMAT. In order of precedence, a load uses what the user specifies, what the
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
 
-use stevedore_sql::Statement;
-use stevedore_sql::ast::CreateTable;
-use stevedore_types::{ErrorKind, Result};
+use stevedore_types::Result;
 
 use super::compare::require_agreement;
+use super::format::FormatOptions;
 use super::report::FileReport;
-use crate::client::Client;
-use crate::load::format::FormatOptions;
-use crate::load::{print_message, rows_of, without_position};
-use crate::sql_text::literal;
+use super::source::Messages;
+use crate::Statement;
 
 const TABLE_OPTION: &str = "load_format";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
@@ -23,30 +20,13 @@ pub(super) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
 /// Options that apply only together. The first of each group is the one that a file's values can prove.
 const GROUPS: [&[&str]; 5] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER];
 
-pub(in crate::load) async fn table_definition(client: &Client, table: &str) -> Result<Option<CreateTable>> {
-    let batches = client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(without_position)?;
-    let sql = rows_of(&batches)?.pop().and_then(|mut row| row.pop()).unwrap_or_default();
-    let Ok(Statement::CreateTable(create)) = stevedore_sql::parse(&sql) else { return Ok(None) };
-    Ok(Some(*create))
-}
-
-pub(super) async fn read(client: &Client, table: &str) -> Result<Option<FormatOptions>> {
-    let Some(create) = table_definition(client, table).await? else { return Ok(None) };
+/// Reads the options from a CREATE TABLE statement.
+pub(super) fn read(definition: &str) -> Result<Option<FormatOptions>> {
+    let Ok(Statement::CreateTable(create)) = crate::parse(definition) else { return Ok(None) };
     let Some((_, text)) = create.options.iter().find(|(name, _)| name == TABLE_OPTION) else {
         return Ok(None);
     };
     FormatOptions::parse(text, None).map_err(|error| error.context("the table's LOAD_FORMAT"))
-}
-
-/// A failure is only a note, because the load has committed.
-pub(in crate::load) async fn save(client: &Client, table: &str, format: &FormatOptions) {
-    let sql = format!("ALTER TABLE {table} SET OPTIONS ({TABLE_OPTION} = {})", literal(&format.shown()));
-    // Older clusters do not have the option.
-    if let Err(error) = client.query(&sql).await
-        && !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported)
-    {
-        print_message(&format!("note: the format was not saved for later loads: {}", error.message()));
-    }
 }
 
 /// `1.250` in a comma-separated file says nothing about `1.250` in a semicolon-separated one.
@@ -55,11 +35,12 @@ fn applies(group: &[&str], remembered: &FormatOptions, format: &FormatOptions) -
     group != NUMBERS || (same_kind && remembered.delimiter() == format.delimiter())
 }
 
-/// Completes the detected `format`, and prints a note for each change.
+/// Completes the detected `format`, with a note for each change.
 ///
 /// # Errors
 /// If some files contradict the remembered format, and others could be read either way.
 pub(super) fn apply(
+    messages: &dyn Messages,
     remembered: &FormatOptions,
     mut format: FormatOptions,
     asked: Option<&FormatOptions>,
@@ -87,11 +68,11 @@ pub(super) fn apply(
             files.iter().find_map(|file| Some((file, file.required(option).filter(differs)?)))
         {
             if let Some(earlier) = earlier {
-                require_agreement(files, option, earlier, |file| {
+                require_agreement(messages, files, option, earlier, |file| {
                     file.field_count > 0 && file.required(option) != Some(value)
                 })?;
-                print_message(&format!(
-                    "note: '{}' is read with {option} {value}, as its values require; earlier loads used {earlier}",
+                messages.note(&format!(
+                    "'{}' is read with {option} {value}, as its values require; earlier loads used {earlier}",
                     file.base_name()
                 ));
             }
@@ -107,10 +88,7 @@ pub(super) fn apply(
         }
         format = format.or_all(&remembered.only(group));
         if format != detected {
-            print_message(&format!(
-                "note: as in earlier loads into this table:{}",
-                format.only(group).listed()
-            ));
+            messages.note(&format!("as in earlier loads into this table:{}", format.only(group).listed()));
         }
     }
     Ok(format)

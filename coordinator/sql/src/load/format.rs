@@ -7,11 +7,19 @@
 use stevedore_types::file_format::{FormatKind, Records};
 use stevedore_types::{Error, Result};
 
-use super::Header;
+/// Whether the first record of CSV and TSV files names the columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Header {
+    /// Detected from the files.
+    #[default]
+    Auto,
+    Yes,
+    No,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FormatOptions {
-    pub(super) kind: FormatKind,
+pub struct FormatOptions {
+    pub kind: FormatKind,
     /// The options other than TYPE, with names in upper case and values as written.
     options: Vec<(String, String)>,
 }
@@ -21,9 +29,9 @@ impl FormatOptions {
     ///
     /// # Errors
     /// Invalid input for a malformed list or an unknown TYPE.
-    pub(super) fn parse(text: &str, kind: Option<FormatKind>) -> Result<Option<Self>> {
+    pub fn parse(text: &str, kind: Option<FormatKind>) -> Result<Option<Self>> {
         let found = options(without_parentheses(text)).ok_or_else(|| {
-            Error::invalid(format!("invalid --format-options '{text}': expected a list of NAME = value"))
+            Error::invalid(format!("invalid format options '{text}': expected a list of NAME = value"))
         })?;
         let mut kind = kind;
         let mut others: Vec<(String, String)> = Vec::new();
@@ -41,16 +49,16 @@ impl FormatOptions {
     }
 
     /// A format without options.
-    pub(super) fn of_kind(kind: FormatKind) -> Self {
+    pub fn of_kind(kind: FormatKind) -> Self {
         Self { kind, options: Vec::new() }
     }
 
-    pub(super) fn has_option(&self, option: &str) -> bool {
+    pub fn has_option(&self, option: &str) -> bool {
         self.get(option).is_some()
     }
 
     /// The value of an option, as SQL.
-    pub(super) fn get(&self, option: &str) -> Option<&str> {
+    pub fn get(&self, option: &str) -> Option<&str> {
         self.options.iter().find(|(name, _)| name == option).map(|(_, value)| value.as_str())
     }
 
@@ -60,18 +68,18 @@ impl FormatOptions {
     }
 
     /// SKIP_HEADER as SQL, or its default.
-    pub(super) fn skipped_lines(&self) -> &str {
+    pub fn skipped_lines(&self) -> &str {
         self.get("SKIP_HEADER").unwrap_or("0")
     }
 
     /// Whether rows may have any number of fields.
-    pub(super) fn allows_ragged_rows(&self) -> bool {
+    pub fn allows_ragged_rows(&self) -> bool {
         self.get("ERROR_ON_COLUMN_COUNT_MISMATCH").is_some_and(|value| value.eq_ignore_ascii_case("false"))
     }
 
     /// Validates the options as the server would.
-    pub(super) fn check(&self) -> Result<()> {
-        stevedore_sql::parse(&format!("CREATE FILE FORMAT f {}", self.shown())).map(drop)
+    pub fn check(&self) -> Result<()> {
+        crate::parse(&format!("CREATE FILE FORMAT f {}", self.shown())).map(drop)
     }
 
     /// The same options for another type.
@@ -86,7 +94,7 @@ impl FormatOptions {
     }
 
     /// Applies [`Self::or`] to each option of `other`.
-    pub(super) fn or_all(self, other: &Self) -> Self {
+    pub fn or_all(self, other: &Self) -> Self {
         other.options.iter().fold(self, |format, (name, value)| format.or(name, value))
     }
 
@@ -95,26 +103,26 @@ impl FormatOptions {
     }
 
     /// Sets an option unless it is already set, or the type does not have it.
-    pub(super) fn or(mut self, option: &str, value: &str) -> Self {
+    pub fn or(mut self, option: &str, value: &str) -> Self {
         if !self.has_option(option) && self.kind.traits().options.contains(&option) {
             self.options.push((option.to_owned(), value.to_owned()));
         }
         self
     }
 
-    pub(super) fn without(mut self, option: &str) -> Self {
+    pub fn without(mut self, option: &str) -> Self {
         self.options.retain(|(name, _)| name != option);
         self
     }
 
     /// Whether the first record names the columns.
-    pub(super) fn has_header(&self) -> bool {
+    pub fn has_header(&self) -> bool {
         let mut options = self.options.iter();
         options.any(|(name, value)| name == "PARSE_HEADER" && value.eq_ignore_ascii_case("true"))
     }
 
     /// Applies the user's `--header` choice.
-    pub(super) fn with_header(self, header: Header) -> Self {
+    pub fn with_header(self, header: Header) -> Self {
         let value = match header {
             Header::Auto => return self,
             Header::Yes => "true",
@@ -146,7 +154,7 @@ impl FormatOptions {
     }
 
     /// The options as SQL, exactly as they were given.
-    pub(super) fn shown(&self) -> String {
+    pub fn shown(&self) -> String {
         format!("TYPE = {}{}", self.kind, self.listed())
     }
 
@@ -156,7 +164,7 @@ impl FormatOptions {
     }
 
     /// The options as SQL, plus the load's default for missing fields.
-    pub(super) fn in_sql(&self) -> String {
+    pub fn in_sql(&self) -> String {
         let missing = match self.kind.traits().records {
             _ if self.has_option("MISSING_FIELD_AS") => "",
             Records::Delimited if !self.has_header() => "",
@@ -173,7 +181,7 @@ fn without_parentheses(list: &str) -> &str {
 }
 
 /// Joins the values of two `--format-options` flags.
-pub(crate) fn join_options(first: &str, second: &str) -> String {
+pub fn join_options(first: &str, second: &str) -> String {
     format!("{} {}", without_parentheses(first), without_parentheses(second))
 }
 
@@ -203,7 +211,7 @@ fn merged_value(option: &str, first: &str, second: &str) -> Option<String> {
 }
 
 /// Splits a list of options into upper-case names and values as written. Returns `None` if it is malformed.
-pub(super) fn options(text: &str) -> Option<Vec<(String, &str)>> {
+pub fn options(text: &str) -> Option<Vec<(String, &str)>> {
     let mut found = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {

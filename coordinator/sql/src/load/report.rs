@@ -1,9 +1,13 @@
 //! One row of `infer_format`.
 
+use std::collections::BTreeSet;
+
+use regex::Regex;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
-use crate::load::format::FormatOptions;
+use super::format::FormatOptions;
+use crate::quote::literal;
 
 /// Whether the first record is a header, from least to most certain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,15 +19,17 @@ pub(super) enum FoundHeader {
 
 /// What the server detected in one file.
 #[derive(Debug, Clone)]
-pub(super) struct FileReport {
-    pub(super) name: String,
+pub struct FileReport {
+    pub name: String,
+    /// `sure`, `likely` or `unsure`.
+    pub confidence: String,
     pub(super) format: FormatOptions,
     pub(super) header: FoundHeader,
     pub(super) notes: Vec<String>,
     /// The evidence for the format.
     reasons: String,
     /// The first fields of the first record that is not skipped; for JSON, the keys.
-    pub(super) first_record: Vec<String>,
+    pub first_record: Vec<String>,
     /// The total number of fields, or 0 for a file without records.
     pub(super) field_count: usize,
     /// Why the file is not tabular, with a remedy.
@@ -32,12 +38,13 @@ pub(super) struct FileReport {
 
 impl FileReport {
     /// Older servers return no columns after `notes`. Their files count as having no records and are not compared.
-    pub(super) fn parse(row: Vec<String>) -> Result<Self> {
+    pub fn parse(row: Vec<String>) -> Result<Self> {
         let mut row = row.into_iter();
-        let [name, format, _confidence, header, reasons, notes, first_record, field_count, problem] =
+        let [name, format, confidence, header, reasons, notes, first_record, field_count, problem] =
             std::array::from_fn(|_| row.next().unwrap_or_default());
         Ok(Self {
             name,
+            confidence,
             reasons,
             format: FormatOptions::parse(&format, None)?
                 .ok_or_else(|| Error::internal("infer_format returned no type"))?,
@@ -64,7 +71,7 @@ impl FileReport {
     }
 
     /// The name without its directory, and without the hashes of an upload. For a member, that of its archive.
-    pub(super) fn base_name(&self) -> &str {
+    pub fn base_name(&self) -> &str {
         let path = self.name.split("!/").next().unwrap_or_default();
         split_upload_path(path).map_or_else(|| path.rsplit('/').next().unwrap_or_default(), |(_, name)| name)
     }
@@ -92,4 +99,28 @@ impl FileReport {
         name.split('.').any(|part| NAMES.contains(&part))
             || name.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension))
     }
+}
+
+/// The MEMBER_PATTERN option for the kept members, if all odd files are archive members with other names.
+pub fn member_pattern(odd: &[&FileReport], kept: &[&FileReport]) -> Option<String> {
+    fn member<'f>(file: &&'f FileReport) -> Option<&'f str> {
+        file.name.split_once("!/").map(|(_, path)| path)
+    }
+    let odd: Vec<&str> = odd.iter().map(member).collect::<Option<_>>()?;
+    let pattern = name_patterns(&odd, &kept.iter().filter_map(member).collect::<Vec<_>>())?;
+    Some(format!("MEMBER_PATTERN = {}", literal(&pattern)))
+}
+
+/// A regular expression that matches the `kept` names and no `odd` one.
+pub fn name_patterns(odd: &[&str], kept: &[&str]) -> Option<String> {
+    let exact = |name: &str| regex::escape(name).replace(r"\.", "[.]");
+    // Numbered files may not all have been examined.
+    let digits = Regex::new("[0-9]+").ok()?;
+    let general = |name: &str| digits.replace_all(&exact(name), "[0-9]+").into_owned();
+    let taken: BTreeSet<String> = odd.iter().copied().map(general).collect();
+    let pattern =
+        |name: &&str| Some(general(name)).filter(|own| !taken.contains(own)).unwrap_or_else(|| exact(name));
+    let patterns: BTreeSet<String> = kept.iter().map(pattern).collect();
+    (!patterns.is_empty() && !odd.iter().any(|name| patterns.contains(&exact(name))))
+        .then(|| Vec::from_iter(patterns).join("|"))
 }

@@ -1,0 +1,18 @@
+//! Decides how files are loaded when the user writes no SQL, for `stevedore load` and the web console.
+//!
+//! Does no I/O: the caller's [`Source`] runs the queries, and its [`Messages`] word the remedies.
+
+mod columns;
+mod compare;
+mod detector;
+mod format;
+mod notes;
+mod remembered;
+mod report;
+mod source;
+
+pub use columns::{Column, check_new_columns};
+pub use detector::{Detected, Detector, Request};
+pub use format::{FormatOptions, Header, join_options, options};
+pub use report::{FileReport, member_pattern, name_patterns};
+pub use source::{Messages, Source};
