@@ -13,6 +13,7 @@ import pytest
 from azure.storage.blob import BlobServiceClient
 
 import sample_rows
+from console_fixture import Api
 from stevedore_server import error_of, free_port, run, send_presigned
 
 CONTAINER = "road-tests"
@@ -181,3 +182,11 @@ def test_the_scripts_of_the_dialect_run_over_a_container(store):
     result = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout[-20_000:] + result.stderr[-5_000:]
     assert "1 passed" in result.stdout, result.stdout
+
+
+def test_the_console_lists_one_level_by_page(server, store, prefix, stage):
+    for name in ("a", "ab/1", "ab/2", "ac", "b"):
+        store.put(f"{prefix}/{name}", b"1")
+    pages = list(Api(f"http://127.0.0.1:{server.http_port}").pages(f"stages/{stage}/files", path="a", limit=2))
+    assert len(pages) > 1
+    assert [entry["path"] for page in pages for entry in page["files"] + page["directories"]] == ["a", "ab/", "ac"]

@@ -14,6 +14,7 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
 
 use super::CachedRange;
+use super::directory::{DirectoryPage, PageRequest, page_of_listing};
 
 #[async_trait]
 pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
@@ -24,6 +25,11 @@ pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
 
     /// Lists all files whose path starts with `prefix`, page by page, in the store's order.
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>>;
+
+    /// Lists a page of one directory level.
+    async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
+        page_of_listing(self.list(request.prefix.clone()), &request).await
+    }
 
     /// Returns the current version of a file.
     async fn head(&self, path: &str) -> Result<FileEntry>;

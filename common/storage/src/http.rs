@@ -25,6 +25,7 @@ use super::backend::{Backend, BackendFile};
 use super::egress::EgressPolicy;
 use super::failure::{StoreLabel, changed};
 use super::web::{WebClient, WebRequest, content_length, content_range, header, text};
+use crate::directory::{DirectoryPage, PageRequest};
 
 const HEAD_CONCURRENCY: usize = 8;
 /// Maximum size of a file whose size is determined by counting its bytes.
@@ -164,27 +165,19 @@ fn version_of(headers: &HeaderMap, size: u64) -> FileVersion {
     }
 }
 
-#[async_trait]
-impl Backend for HttpBackend {
-    fn read_only(&self) -> Error {
-        Error::not_supported("writing to HTTP locations")
+impl HttpBackend {
+    /// The paths that the globs of a prefix name.
+    fn expand(&self, prefix: &str) -> Result<Vec<String>> {
+        let location = Location::parse(&format!("{}{prefix}", self.root))?;
+        if location.is_folder() {
+            return Err(Error::not_supported(format!("listing '{location}': web servers cannot list files"))
+                .hint("name the files: https://host/path/file{1,2,3}.csv, or FILES = ('…')"));
+        }
+        location.expand()
     }
 
-    fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
+    fn heads(&self, paths: Vec<String>) -> BoxStream<'static, Result<FileEntry>> {
         let this = self.clone();
-        let location = Location::parse(&format!("{}{prefix}", self.root));
-        let paths = match location.and_then(|location| {
-            if location.is_folder() {
-                return Err(Error::not_supported(format!(
-                    "listing '{location}': web servers cannot list files"
-                ))
-                .hint("name the files: https://host/path/file{1,2,3}.csv, or FILES = ('…')"));
-            }
-            location.expand()
-        }) {
-            Ok(paths) => paths,
-            Err(e) => return futures::stream::once(async move { Err(e) }).boxed(),
-        };
         futures::stream::iter(paths)
             .map(move |path| {
                 let this = this.clone();
@@ -192,6 +185,32 @@ impl Backend for HttpBackend {
             })
             .buffered(HEAD_CONCURRENCY)
             .boxed()
+    }
+}
+
+#[async_trait]
+impl Backend for HttpBackend {
+    fn read_only(&self) -> Error {
+        Error::not_supported("writing to HTTP locations")
+    }
+
+    fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
+        match self.expand(&prefix) {
+            Ok(paths) => self.heads(paths),
+            Err(e) => futures::stream::once(async move { Err(e) }).boxed(),
+        }
+    }
+
+    async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
+        // A URL has no directories, only the files that its globs name. The token is an offset into them.
+        let start: usize = request
+            .token
+            .map_or(Ok(0), |token| token.parse())
+            .map_err(|_| Error::invalid("invalid page token"))?;
+        let mut paths = self.expand(&request.prefix)?.into_iter().skip(start);
+        let files = self.heads(paths.by_ref().take(request.limit).collect()).try_collect().await?;
+        let next_page_token = paths.next().map(|_| (start + request.limit).to_string());
+        Ok(DirectoryPage { directories: Vec::new(), files, next_page_token })
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {

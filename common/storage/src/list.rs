@@ -58,6 +58,11 @@ fn last_segment(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
+/// Applies the rule of [`UNFINISHED`].
+pub(crate) fn is_listed(prefix: &str, path: &str) -> bool {
+    !last_segment(path).starts_with(UNFINISHED) || last_segment(prefix).starts_with(UNFINISHED)
+}
+
 impl Store {
     /// Streams the files under a raw prefix (relative to the root), in the order of the store or of FILES. HTTP prefixes may
     /// contain globs. If nothing matches, the stream is empty, but a name in FILES that does not exist is an error.
@@ -67,9 +72,8 @@ impl Store {
         let listed = match files {
             Some(files) => self.explicit(prefix, files),
             None => {
-                let asked_for = last_segment(prefix).starts_with(UNFINISHED);
-                let finished =
-                    move |entry: &FileEntry| asked_for || !last_segment(&entry.path).starts_with(UNFINISHED);
+                let asked = prefix.to_owned();
+                let finished = move |entry: &FileEntry| is_listed(&asked, &entry.path);
                 self.list_raw(prefix).try_filter(move |entry| std::future::ready(finished(entry))).boxed()
             }
         };

@@ -1,6 +1,6 @@
-//! Lists local files under a prefix, streaming results while the walk continues.
+//! Lists local files under a prefix: all of them, streamed while the walk continues, or a page of one directory.
 
-use std::fs::{DirEntry, Metadata};
+use std::fs::{DirEntry, Metadata, ReadDir};
 use std::io::ErrorKind as IoKind;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,8 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use tokio::sync::mpsc;
 
 use super::{FsBackend, explain, protected, version_of};
-use crate::list::UNFINISHED;
+use crate::directory::{DirectoryPage, PageRequest, PageSelector};
+use crate::list::{UNFINISHED, is_listed};
 
 const MAX_DEPTH: usize = 128;
 /// Files are sent in batches of this size, because each send may wake a thread.
@@ -31,6 +32,39 @@ pub(super) fn list(backend: FsBackend, prefix: String) -> BoxStream<'static, Res
         .boxed()
 }
 
+/// Reads all names, because a directory has no order, but the metadata of only one page. Blocks.
+pub(super) fn page(backend: &FsBackend, request: &PageRequest) -> Result<DirectoryPage> {
+    let (directory, start) = request.split_prefix();
+    let real = match backend.resolve(directory.trim_end_matches('/')) {
+        Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(DirectoryPage::default()),
+        real => real?,
+    };
+    let has_protected = protected::is_parent(&real);
+    let mut selector = PageSelector::new(request);
+    for entry in open_directory(&real, directory)?.into_iter().flatten() {
+        let entry = entry.map_err(|e| explain(e, directory.trim_end_matches('/')))?;
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        if name.starts_with(start)
+            && is_listed(start, &name)
+            && (!has_protected || backend.allowed(&entry.path()))
+        {
+            selector.offer(&name, entry);
+        }
+    }
+    let (entries, next_page_token) = selector.finish();
+    let mut page = DirectoryPage { next_page_token, ..DirectoryPage::default() };
+    for (name, entry) in entries {
+        match classify(backend, entry, format!("{directory}{name}")) {
+            Some((path, Child::File(entry))) => page.files.extend(stat(&entry, path)),
+            Some((path, Child::LinkedFile(version))) => page.files.push(FileEntry { version, path }),
+            Some((path, Child::Folder(_))) => page.directories.push(path),
+            None => {}
+        }
+    }
+    Ok(page)
+}
+
 /// A depth-first walk that yields names in object store order (a directory sorts as `name/`).
 struct Walk<'a> {
     backend: &'a FsBackend,
@@ -45,6 +79,45 @@ enum Child {
     LinkedFile(FileVersion),
     /// Holds the canonical path.
     Folder(PathBuf),
+}
+
+/// Returns `None` if there is no such directory.
+fn open_directory(real: &Path, name: &str) -> Result<Option<ReadDir>> {
+    match std::fs::read_dir(real) {
+        Ok(entries) => Ok(Some(entries)),
+        Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => Ok(None),
+        Err(e) => Err(explain(e, name.trim_end_matches('/'))),
+    }
+}
+
+/// Returns `None` for an entry that listings skip. The path of a directory gets a trailing slash.
+fn classify(backend: &FsBackend, entry: DirEntry, path: String) -> Option<(String, Child)> {
+    // A regular file is inside its directory, which is allowed, so its path need not be resolved.
+    if entry.file_type().is_ok_and(|ty| ty.is_file()) {
+        return Some((path, Child::File(entry)));
+    }
+    // Follow a link only if its target is allowed.
+    let Ok(real) = entry.path().canonicalize() else {
+        tracing::warn!(path = %format!("/{path}"), "skipped a deleted file or a broken link while listing");
+        return None;
+    };
+    if !backend.allowed(&real) {
+        tracing::warn!(path = %format!("/{path}"), "skipped a link that points outside the allowed directories while listing");
+        return None;
+    }
+    let meta = std::fs::metadata(&real).ok()?;
+    if meta.is_dir() {
+        return Some((format!("{path}/"), Child::Folder(real)));
+    }
+    meta.is_file().then(|| (path, Child::LinkedFile(version_of(&meta))))
+}
+
+fn stat(entry: &DirEntry, path: String) -> Option<FileEntry> {
+    let Some(meta) = entry.metadata().ok().filter(Metadata::is_file) else {
+        tracing::warn!(path = %format!("/{path}"), "skipped a file that was deleted while listing");
+        return None;
+    };
+    Some(FileEntry { version: version_of(&meta), path })
 }
 
 impl Walk<'_> {
@@ -62,11 +135,7 @@ impl Walk<'_> {
     /// Returns whether to continue.
     fn folder(&self, real: &Path, name: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
         let mut children: Vec<(String, Child)> = Vec::new();
-        let entries = match std::fs::read_dir(real) {
-            Ok(entries) => entries,
-            Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => return Ok(true),
-            Err(e) => return Err(explain(e, name.trim_end_matches('/'))),
-        };
+        let Some(entries) = open_directory(real, name)? else { return Ok(true) };
         let has_protected = protected::is_parent(real);
         for entry in entries {
             let entry = entry.map_err(|e| explain(e, name.trim_end_matches('/')))?;
@@ -82,37 +151,13 @@ impl Walk<'_> {
             if has_protected && !self.backend.allowed(&entry.path()) {
                 continue;
             }
-            // A regular file is inside its directory, which is allowed, so its path need not be resolved.
-            if entry.file_type().is_ok_and(|ty| ty.is_file()) {
-                children.push((path, Child::File(entry)));
-                continue;
-            }
-            // Follow a link only if its target is allowed.
-            let Ok(real) = entry.path().canonicalize() else {
-                tracing::warn!(path = %format!("/{path}"), "skipped a deleted file or a broken link while listing");
-                continue;
-            };
-            if !self.backend.allowed(&real) {
-                tracing::warn!(path = %format!("/{path}"), "skipped a link that points outside the allowed directories while listing");
-                continue;
-            }
-            let Ok(meta) = std::fs::metadata(&real) else { continue };
-            if meta.is_dir() {
-                children.push((format!("{path}/"), Child::Folder(real)));
-            } else if meta.is_file() {
-                children.push((path, Child::LinkedFile(version_of(&meta))));
-            }
+            children.extend(classify(self.backend, entry, path));
         }
         children.sort_by(|a, b| a.0.cmp(&b.0));
         let mut files = Vec::new();
         for (path, child) in children {
             match child {
-                Child::File(entry) => match entry.metadata().ok().filter(Metadata::is_file) {
-                    Some(meta) => files.push(FileEntry { version: version_of(&meta), path }),
-                    None => {
-                        tracing::warn!(path = %format!("/{path}"), "skipped a file that was deleted while listing")
-                    }
-                },
+                Child::File(entry) => files.extend(stat(&entry, path)),
                 Child::LinkedFile(version) => files.push(FileEntry { version, path }),
                 Child::Folder(real) => {
                     if !self.hand_over(&mut files) || !self.below(real, &path, above)? {

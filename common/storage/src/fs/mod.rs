@@ -29,6 +29,7 @@ use super::cached::CachedRange;
 use super::failure::changed;
 use super::list::UNFINISHED;
 use crate::buffers::BufferPool;
+use crate::directory::{DirectoryPage, PageRequest};
 
 const STREAM_CHUNK: u64 = 1 << 20;
 /// Text files are read in 1 MiB chunks, row groups in larger ones. All stores share the pool, so that retained memory is
@@ -223,6 +224,11 @@ impl Backend for FsBackend {
 
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
         listing::list(self.clone(), prefix)
+    }
+
+    async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
+        let this = self.clone();
+        blocking(move || listing::page(&this, &request)).await
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {

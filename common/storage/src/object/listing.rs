@@ -49,6 +49,15 @@ pub(crate) fn checked(answer: Bytes) -> Result<Bytes, CutOff> {
     }
     // S3 and Google Cloud Storage use `<Key>`; Azure uses `<Name>`.
     let tag = if xml.contains("<Key>") { "<Key>" } else { "<Name>" };
+    let mut changed = with_escaped_names(xml, tag);
+    if xml.contains("<CommonPrefixes>") {
+        changed = with_escaped_names(changed.as_deref().unwrap_or(xml), "<Prefix>").or(changed);
+    }
+    Ok(changed.map_or(answer, Bytes::from))
+}
+
+/// Escapes the text of each `tag`. Returns `None` if none needs it.
+fn with_escaped_names(xml: &str, tag: &str) -> Option<String> {
     let (mut changed, mut copied, mut at) = (String::new(), 0, 0);
     while let Some((name, start)) = xml.get(at..).and_then(|rest| text_of(rest, tag)) {
         let start = at + start;
@@ -59,11 +68,7 @@ pub(crate) fn checked(answer: Bytes) -> Result<Bytes, CutOff> {
             copied = at;
         }
     }
-    if copied == 0 {
-        return Ok(answer);
-    }
-    changed.push_str(&xml[copied..]);
-    Ok(changed.into())
+    (copied > 0).then(|| changed + &xml[copied..])
 }
 
 /// Returns the text after the first `tag`, and its offset.

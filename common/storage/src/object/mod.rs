@@ -9,6 +9,7 @@ mod assume_role;
 mod azblob;
 mod bucket_client;
 mod cloud_store;
+mod directory;
 mod gcs;
 pub(crate) mod identity;
 pub(crate) mod listing;
@@ -51,6 +52,7 @@ use super::backend::{Backend, BackendFile, BackendWriter, Presigned};
 use super::egress::backoff;
 use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
+use crate::directory::{DirectoryPage, PageRequest};
 
 /// How long to wait for an asynchronous server-side copy.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -145,6 +147,19 @@ impl ObjectBackend {
         FileEntry { path: listing::raw(meta.location.as_ref()).into_owned(), version: self.version(meta) }
     }
 
+    /// Whether a listing may omit a file whose name equals `prefix`.
+    fn may_hide(&self, prefix: &str) -> bool {
+        self.hides_prefix && !prefix.is_empty() && !prefix.ends_with('/')
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<FileEntry>> {
+        match self.store.head(&self.path(name)?).await {
+            Ok(meta) => Ok(Some(self.entry(&meta))),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(self.label.explain(error, name)),
+        }
+    }
+
     /// Formats an etag for a conditional request.
     fn condition(&self, etag: &str) -> String {
         if self.pages.is_some() { format!("\"{etag}\"") } else { etag.to_owned() }
@@ -212,7 +227,7 @@ impl Backend for ObjectBackend {
             .boxed();
         };
         let folder = prefix.trim_end_matches('/').to_owned();
-        let may_be_hidden = self.hides_prefix && !prefix.is_empty() && !prefix.ends_with('/');
+        let may_be_hidden = self.may_hide(&prefix);
         let listed = futures::stream::try_unfold(Some(None::<String>), move |state| {
             let (pages, this, prefix) = (pages.clone(), this.clone(), prefix.clone());
             async move {
@@ -232,15 +247,13 @@ impl Backend for ObjectBackend {
             return without_folder_markers(folder, listed.boxed());
         }
         let (this, name) = (self.clone(), folder.clone());
-        let hidden = futures::stream::once(async move {
-            match this.store.head(&this.path(&name)?).await {
-                Ok(meta) => Ok(Some(this.entry(&meta))),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) => Err(this.label.explain(error, &name)),
-            }
-        });
+        let hidden = futures::stream::once(async move { this.find(&name).await });
         let hidden = hidden.try_filter_map(|entry| std::future::ready(Ok(entry)));
         without_folder_markers(folder, hidden.chain(listed).boxed())
+    }
+
+    async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
+        directory::page(self, request).await
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {

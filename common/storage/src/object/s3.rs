@@ -25,6 +25,7 @@ use super::api::Api;
 use super::assume_role::{AssumedRole, Role};
 use super::bucket_client::BucketClient;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
+use crate::directory::{DirectoryPage, PageRequest};
 
 /// Used for buckets that do not report a region.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
@@ -416,6 +417,10 @@ impl Backend for S3AnyRegion {
         futures::stream::once(async move { Ok::<_, Error>(this.bucket().await?.list(prefix)) })
             .try_flatten()
             .boxed()
+    }
+
+    async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
+        self.bucket().await?.list_directory(request).await
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod directories;
 mod faults;
 mod identities;
 mod quirks;
