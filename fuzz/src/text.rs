@@ -7,9 +7,10 @@ use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use bytes::Bytes;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
+use stevedore_decode::record_fields;
 use stevedore_decode::spec::{DecodeSpec, RowError};
 use stevedore_decode::text::{RowNumbering, TextInput, decode_joined, text_decoder};
-use stevedore_types::file_format::{Compression, FormatKind};
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 
 use crate::{knobs, split};
 
@@ -109,6 +110,15 @@ fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
     Some(())
 }
 
+/// The fields of a record must be in order, and must not overlap.
+fn check_fields(record: &str, format: &FileFormat) {
+    let fields = match format.kind.is_delimited() {
+        true => record_fields::delimited(record, format),
+        false => record_fields::json(record, 0),
+    };
+    assert!(fields.iter().flat_map(|field| [field.range.start, field.range.end]).is_sorted());
+}
+
 /// Runs one input of the CSV, TSV or NDJSON target. The rows must not depend on the piece and block sizes.
 pub fn target(kind: FormatKind, input: &[u8]) {
     let (chosen, file) = split(input);
@@ -119,6 +129,7 @@ pub fn target(kind: FormatKind, input: &[u8]) {
     let spec = Arc::new(spec);
     check_joined(&spec, file.split_at(usize::from(block) % (file.len() + 1)).into());
     let Some(whole) = decode(&spec, file, file.len().max(1), 1 << 20) else { return };
+    check_fields(&String::from_utf8_lossy(file), &spec.format);
     let pieces = decode(&spec, file, usize::from(piece) + 1, usize::from(block) + 1);
     match &whole.failure {
         None => assert_eq!(pieces.as_ref(), Some(&whole)),

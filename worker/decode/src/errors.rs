@@ -55,7 +55,7 @@ fn without_member(message: &str) -> Option<&str> {
 }
 
 /// Removes the prefixes that locate a row: its member, its JSON element, and its item of a flattened array.
-fn without_position(message: &str) -> &str {
+pub fn without_position(message: &str) -> &str {
     let message = without_member(message).unwrap_or(message);
     ["element ", "item "].into_iter().fold(message, |message, unit| {
         match message.strip_prefix(unit).and_then(|rest| rest.split_once(": ")) {

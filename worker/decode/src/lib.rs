@@ -27,6 +27,7 @@ pub mod orc;
 mod padded;
 pub mod parquet;
 pub mod parse;
+pub mod record_fields;
 pub mod sniff;
 pub mod source_records;
 pub mod spec;

@@ -23,7 +23,8 @@ use crate::variant::{JsonWriter, push_escaped};
 
 /// The maximum size of a formatted record, including [`TRUNCATED`].
 const MAX_BYTES: usize = 64 << 10;
-const TRUNCATED: &str = "…[truncated]";
+/// Ends a record that exceeds the maximum size.
+pub const TRUNCATED: &str = "…[truncated]";
 
 /// The records of one batch.
 #[derive(Debug)]
