@@ -4,12 +4,19 @@
 //! atomically. Keys are ordered byte strings, and every range is read in key order, so that apply is deterministic.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use stevedore_types::Result;
 
 /// A key-value pair.
 pub type KeyValue = (Bytes, Bytes);
+
+/// Tests a key and its value. It must not read the state.
+pub type PairFilter<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
+
+/// The pairs that match, in key order, and the last key examined unless the range is exhausted.
+pub type SearchPage = (Vec<KeyValue>, Option<Bytes>);
 
 /// Read access to the state as of one applied index.
 pub trait ReadView: Send + Sync {
@@ -25,6 +32,19 @@ pub trait ReadView: Send + Sync {
     /// Storage, if the store cannot be read.
     fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<KeyValue>>;
 
+    /// Examines about `limit` pairs (at least one) that lie strictly between two keys. This is faster than a scan if few
+    /// match. Where a page ends depends on the store, so `apply` must not use it.
+    ///
+    /// # Errors
+    /// Storage, if the store cannot be read.
+    fn search(&self, keys: Range<&[u8]>, limit: usize, matches: PairFilter<'_>) -> Result<SearchPage> {
+        let mut pairs = self.scan(b"", Some(keys.start), limit)?;
+        pairs.retain(|(key, _)| **key < *keys.end);
+        let last = pairs.last().filter(|_| pairs.len() == limit).map(|(key, _)| key.clone());
+        pairs.retain(|(key, value)| matches(key, value));
+        Ok((pairs, last))
+    }
+
     /// Returns the underlying view, if this one is filtered.
     fn whole(&self) -> Option<&dyn ReadView> {
         None
@@ -38,6 +58,10 @@ impl<V: ReadView + ?Sized> ReadView for std::sync::Arc<V> {
 
     fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<KeyValue>> {
         (**self).scan(prefix, after, limit)
+    }
+
+    fn search(&self, keys: Range<&[u8]>, limit: usize, matches: PairFilter<'_>) -> Result<SearchPage> {
+        (**self).search(keys, limit, matches)
     }
 
     fn whole(&self) -> Option<&dyn ReadView> {

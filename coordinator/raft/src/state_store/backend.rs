@@ -19,10 +19,20 @@ const RECLAIM_EVERY_MS: u64 = 1_000;
 /// Keys to set or delete in one batch.
 pub(crate) type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
+pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]);
+
 pub(crate) trait KeyValue: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
     /// Returns up to `limit` pairs from `low` to `high` (exclusive), in order. Each pair is from some committed version.
     fn range(&self, low: Bound<&[u8]>, high: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>>;
+    /// Visits about `limit` pairs between `after` and `high`, and returns the key up to which it has visited all (`None` for
+    /// the whole range). It may also visit outdated pairs, and later pairs of the range.
+    fn visit(&self, after: &[u8], high: &[u8], limit: usize, visit: Visitor<'_>) -> Result<Option<Bytes>> {
+        let mut pairs = self.range(Bound::Excluded(after), high, limit)?;
+        pairs.iter().for_each(|(key, value)| visit(key, value));
+        let is_full = pairs.len() == limit;
+        Ok(pairs.pop().filter(|_| is_full).map(|(key, _)| key))
+    }
     /// Atomic; durable after the next `sync`.
     fn apply(&self, writes: Writes) -> Result<()>;
     fn sync(&self) -> Result<()>;

@@ -6,13 +6,13 @@
 //! wait for each other.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stevedore_state::view::{KeyValue as Pair, ReadView, WriteBatch};
+use stevedore_state::view::{KeyValue as Pair, PairFilter, ReadView, SearchPage, WriteBatch};
 use stevedore_types::{Error, Result};
 
 use super::backend::KeyValue;
@@ -280,5 +280,24 @@ impl ReadView for StateView {
 
     fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<Pair>> {
         self.generation.scan_at(prefix, after, limit, self.meta.applied)
+    }
+
+    fn search(&self, keys: Range<&[u8]>, limit: usize, matches: PairFilter<'_>) -> Result<SearchPage> {
+        if keys.is_empty() {
+            return Ok((Vec::new(), None));
+        }
+        let Generation { kv, number, versions, .. } = &*self.generation;
+        let (mut candidates, last) = values::candidates(&**kv, *number, &keys, limit, matches)?;
+        let within = |key: &&Bytes| ***key < *keys.end && last.as_ref().is_none_or(|last| *key <= last);
+        // Keys that were written since may have matched before.
+        candidates.extend(versions.lock().keys_from(Bound::Excluded(keys.start), within).cloned());
+        candidates.sort();
+        candidates.dedup();
+        let mut found = Vec::new();
+        for key in candidates.iter().take_while(within) {
+            found
+                .extend(self.get(key)?.filter(|value| matches(key, value)).map(|value| (key.clone(), value)));
+        }
+        Ok((found, last))
     }
 }

@@ -4,9 +4,10 @@
 //! `g<generation>c<key><piece>`. `g<generation>p<range>` holds the progress of [packing](super::packed) a key range. `m` holds
 //! the meta record.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::{BufMut as _, Bytes};
+use stevedore_state::view::PairFilter;
 use stevedore_types::Result;
 
 use super::backend::{KeyValue, Writes};
@@ -14,13 +15,15 @@ use super::backend::{KeyValue, Writes};
 pub(super) const META: &[u8] = b"m";
 /// Values up to this size are not split.
 const PIECE_BYTES: usize = 32 * 1024;
+/// The bytes that precede a key in its physical key.
+const PREFIX_BYTES: usize = 10;
 const WHOLE: u8 = 0;
 const IN_PIECES: u8 = 1;
 /// Contains several records of the other kinds.
 pub(super) const BLOCK: u8 = 2;
 
 fn physical(generation: u64, space: u8, key: &[u8], extra: usize) -> Vec<u8> {
-    let mut physical = Vec::with_capacity(10 + key.len() + extra);
+    let mut physical = Vec::with_capacity(PREFIX_BYTES + key.len() + extra);
     physical.push(b'g');
     physical.put_u64(generation);
     physical.push(space);
@@ -117,11 +120,30 @@ pub(super) fn scan(
     Ok(records
         .into_iter()
         .map(|(physical, record)| {
-            let key = physical.slice(10..);
+            let key = physical.slice(PREFIX_BYTES..);
             let value = assemble(kv, generation, &key, &record);
             (key, value)
         })
         .collect())
+}
+
+/// The keys of a [visit](KeyValue::visit) whose values may match, and where the visit ended.
+pub(super) fn candidates(
+    kv: &dyn KeyValue,
+    generation: u64,
+    keys: &Range<&[u8]>,
+    limit: usize,
+    matches: PairFilter<'_>,
+) -> Result<(Vec<Bytes>, Option<Bytes>)> {
+    let [after, high] = [keys.start, keys.end].map(|key| data_key(generation, key));
+    let mut found = Vec::new();
+    let last = kv.visit(&after, &high, limit, &mut |physical, record| {
+        let key = &physical[PREFIX_BYTES..];
+        if record.strip_prefix(&[WHOLE]).is_none_or(|value| matches(key, value)) {
+            found.push(Bytes::copy_from_slice(key));
+        }
+    })?;
+    Ok((found, last.map(|physical| physical.slice(PREFIX_BYTES..))))
 }
 
 /// Returns the first key after all keys that start with `prefix`. It exists because physical keys start with `g`.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use stevedore_types::{Error, Result};
 
-use super::backend::{KeyValue, Writes};
+use super::backend::{KeyValue, Visitor, Writes};
 
 const WAIT: Duration = Duration::from_secs(1);
 /// The pause between steps of a migration, which leaves the store to its readers.
@@ -128,6 +128,17 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
         pairs.dedup_by(|a, b| a.0 == b.0);
         Ok(pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).take(limit).collect())
+    }
+
+    fn visit(&self, after: &[u8], high: &[u8], limit: usize, visit: Visitor<'_>) -> Result<Option<Bytes>> {
+        // The buffer comes first, as in `range`. It is small enough to be visited whole.
+        let keys = (Bound::Excluded(after), Bound::Excluded(high));
+        for (key, (_, value)) in self.shared.waiting.read().values.range::<[u8], _>(keys) {
+            if let Some(value) = value {
+                visit(key, value);
+            }
+        }
+        self.shared.store.visit(after, high, limit, visit)
     }
 
     fn apply(&self, writes: Writes) -> Result<()> {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use stevedore_types::Result;
 
-use super::backend::{KeyValue, Writes};
+use super::backend::{KeyValue, Visitor, Writes};
 use super::values;
 
 mod block;
@@ -31,6 +31,8 @@ const RANGES: [(&[u8], &[u8], usize); 3] =
     [(b"J", b"K", 32 << 10), (b"L", b"M", 12 << 10), (b"i", b"k", 32 << 10)];
 /// Records examined in one step of the migration.
 const MIGRATION_RECORDS: usize = 2_000;
+/// Records that a visit reads at a time.
+const VISITED_RECORDS: usize = 64;
 
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
@@ -67,6 +69,11 @@ impl<S: KeyValue> Packed<S> {
         Self { store, ranges: RwLock::default(), cache: Mutex::new(SpanCache::new(cache_bytes)) }
     }
 
+    fn decode(&self, key: &[u8], record: &[u8]) -> Result<Block> {
+        Block::decode(key, record)
+            .map_err(|e| self.damaged(format!("a block of the state cannot be read: {e}")))
+    }
+
     /// Returns the span in which `key` is, or would be inserted.
     fn span(&self, range: &PackedRange, key: &[u8]) -> Result<Arc<Span>> {
         if let Some(span) = self.cache.lock().covering(key) {
@@ -75,8 +82,7 @@ impl<S: KeyValue> Packed<S> {
         let (high, block, is_plain) =
             match self.store.range(Bound::Included(key), &successor(&range.last), 1)?.pop() {
                 Some((high, record)) => {
-                    let block = Block::decode(&high, &record)
-                        .map_err(|e| self.damaged(format!("a block of the state cannot be read: {e}")))?;
+                    let block = self.decode(&high, &record)?;
                     (high, block, !is_block(&record))
                 }
                 None => (range.last.clone().into(), Block::default(), false),
@@ -185,6 +191,40 @@ impl<S: KeyValue> KeyValue for Packed<S> {
             }
         }
         Ok(found)
+    }
+
+    /// Bypasses the cache, from which a long search would evict the blocks that loads need.
+    fn visit(&self, after: &[u8], high: &[u8], limit: usize, visit: Visitor<'_>) -> Result<Option<Bytes>> {
+        let (mut from, mut visited) = (successor(after), 0);
+        while from.as_slice() < high {
+            let ranges = self.ranges.read();
+            let records = self.store.range(Bound::Included(&from), high, VISITED_RECORDS)?;
+            for (last, record) in &records {
+                if range_of(&ranges, last).is_some() && is_block(record) {
+                    for (key, value) in self.decode(last, record)?.pairs_from(&from) {
+                        visit(key, value);
+                        visited += 1;
+                    }
+                } else {
+                    visit(last, record);
+                    visited += 1;
+                }
+            }
+            match records.get(VISITED_RECORDS - 1) {
+                Some((last, _)) if visited >= limit => return Ok(Some(last.clone())),
+                Some((last, _)) => from = successor(last),
+                None => {
+                    // The last pairs may be in a block whose key is beyond the range.
+                    if let Some(range) = range_of(&ranges, high) {
+                        let span = self.span(range, high)?;
+                        let pairs = span.block.pairs_from(&from).take_while(|(key, _)| *key < high);
+                        pairs.for_each(|(key, value)| visit(key, value));
+                    }
+                    break;
+                }
+            }
+        }
+        Ok(None)
     }
 
     fn apply(&self, writes: Writes) -> Result<()> {

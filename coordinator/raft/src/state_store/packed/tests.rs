@@ -65,6 +65,13 @@ proptest! {
                     for end in [&key(tag, number + 9), &end] {
                         let scan = |kv: &dyn KeyValue| kv.range(Bound::Excluded(&key(tag, number)), end, limit).unwrap();
                         prop_assert!(scan(&store) == scan(&model));
+                        let (mut visited, mut after) = (Vec::new(), Some(Bytes::from(key(tag, number))));
+                        while let Some(from) = after {
+                            after = store.visit(&from, end, limit, &mut |key, value| {
+                                visited.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                            }).unwrap();
+                        }
+                        prop_assert!(visited == model.range(Bound::Excluded(&key(tag, number)), end, usize::MAX).unwrap());
                     }
                 }
                 Step::Migrate => _ = store.migrate().unwrap(),
@@ -163,6 +170,38 @@ fn a_store_on_disk_migrates_in_the_background_while_it_is_read_and_written() {
     store.sync().unwrap();
     drop(store);
     assert!(ledger(&open()) == ledger(&model));
+}
+
+#[test]
+fn a_search_equals_a_filtered_scan_whatever_is_buffered_or_written_later() {
+    let matches = |key: &[u8], value: &[u8]| key.ends_with(b"7.csv") && value.starts_with(b"a");
+    for level in [1, 2] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = StateStore::open(folder.path(), 1 << 20).unwrap();
+        raise(&store, level);
+        set_files(&store, 0..FILES, Some("aaa"));
+        set_files(&store, [17], Some(&"a".repeat(1_000)));
+        store.sync().unwrap();
+        let early = store.view();
+        set_files(&store, [27, 4_007], None);
+        set_files(&store, [37], Some("b"));
+        store.sync().unwrap();
+        set_files(&store, [47], None);
+        set_files(&store, [57, FILES + 7], Some("a"));
+        let late = store.view();
+        // An overlay has the default implementation.
+        for view in [&early as &dyn ReadView, &late, &stevedore_state::Overlay::new(&late)] {
+            let (mut pages, mut after) = (Vec::new(), Some(Bytes::from("Le")));
+            while let Some(from) = after {
+                let (found, last) = view.search(&from[..]..&b"Lf"[..], 500, &matches).unwrap();
+                pages.push(found);
+                after = last;
+            }
+            let mut expected = view.scan(b"Le", None, usize::MAX).unwrap();
+            expected.retain(|(key, value)| matches(key, value));
+            assert!(pages.len() > 1 && pages.concat() == expected);
+        }
+    }
 }
 
 #[test]
