@@ -26,6 +26,7 @@ import test_catalog
 import test_clouds
 import test_docs
 from catalog_proxy import CatalogProxy, error_response, json_response
+from console_fixture import Api
 from databend_clients import Http, wait_until
 from java_catalog import JavaCatalog
 from stevedore_server import Server, error_of, free_port, run
@@ -988,6 +989,9 @@ def test_a_user_sees_only_objects_with_a_privilege(users):
     assert column(run(bob, f"SHOW DATABASES FROM {lake.catalog}")) == [lake.namespace]
     assert column(run(bob, f"SHOW TABLES FROM {lake.database}")) == ["t"]
     assert column(run(bob, f"SELECT table_name FROM system.load_history WHERE database = '{lake.database}'")) == ["t"]
+    api = Api(f"http://127.0.0.1:{lake.site.server.http_port}", "bob", PASSWORD)
+    [file] = api.get("files", database=lake.database)["files"]
+    assert (file["table"], file["status"], file["revert_name"]) == ("t", "loaded", None)
     hidden, absent = (error_of(bob, f"SELECT * FROM {lake.database}.{name}") for name in ("other", "ghost"))
     assert hidden == absent.replace("ghost", "other")
 

@@ -22,6 +22,19 @@ use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::results::{Columns, Value, schema_of};
 use crate::engine::rows::{MAX_ROWS, PAGE, PagedScan, RowBuffer};
 
+/// Replaces a file's error for a user who may not read its table.
+pub(crate) const WITHHELD_ERROR: &str =
+    "withheld: the error may quote a value, and needs SELECT on the table";
+
+/// The database of an external table is `catalog.database`.
+pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {
+    let object = match external_catalogs::split(&**rights.view(), database)? {
+        Some((catalog, database)) => catalog.object(Some(database), Some(&table.name)),
+        None => Object::Table(table.id),
+    };
+    rights.may(Privilege::Select, &object)
+}
+
 /// The details reported for a file, independent of the column layout.
 struct FileDetails {
     name: String,
@@ -74,8 +87,7 @@ fn withhold_error(entry: &mut HistoryEntry) {
     if let HistoryFile::Taken(file) = &mut entry.file
         && !file.first_error.is_empty()
     {
-        "withheld: the error may quote a value, and needs SELECT on the table"
-            .clone_into(&mut file.first_error);
+        WITHHELD_ERROR.clone_into(&mut file.first_error);
     }
 }
 
@@ -184,11 +196,7 @@ impl HistoryScan {
     /// Restricts the scan for a user, who may see more tables than they can read.
     pub(crate) fn for_user(mut self, rights: &Rights) -> Result<Self> {
         for (database, table) in &self.tables {
-            let object = match external_catalogs::split(&**rights.view(), database)? {
-                Some((catalog, database)) => catalog.object(Some(database), Some(&table.name)),
-                None => Object::Table(table.id),
-            };
-            if !rights.may(Privilege::Select, &object)? {
+            if !may_select(rights, database, table)? {
                 self.unreadable.insert(table.id);
             }
         }

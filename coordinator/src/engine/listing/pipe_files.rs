@@ -29,13 +29,13 @@ pub(crate) struct PipeFileScan {
 
 /// The current batch of the pipe that is being read.
 #[derive(Default)]
-struct Batch {
-    job: Option<JobId>,
-    paths: HashSet<String>,
+pub(crate) struct Batch {
+    pub(crate) job: Option<JobId>,
+    pub(crate) paths: HashSet<String>,
 }
 
 impl Batch {
-    fn update(&mut self, view: &dyn ReadView, pipe: &Pipe) -> Result<()> {
+    pub(crate) fn update(&mut self, view: &dyn ReadView, pipe: &Pipe) -> Result<()> {
         let job = pipes::progress(view, pipe.id)?.batch;
         if job != self.job {
             let files = job.map(|job| pipes::batch_files(view, pipe.id, job)).transpose()?;

@@ -2,6 +2,7 @@
 //!
 //! Finds loads in the ledger, and asks a worker how many rows each has. Changes nothing: the scheduler does that.
 
+pub(crate) mod addresses;
 pub(crate) mod removal_plan;
 pub(crate) mod row_counts;
 pub(crate) mod selection;

@@ -11,6 +11,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
+use crate::jobs::loads::addresses;
 use crate::jobs::planner::plan::{FileToRevert, LoadsToRevert};
 use crate::tables::committer::sweep::file_name;
 use crate::tables::file_versions::{FileVersions, local_store};
@@ -133,7 +134,8 @@ impl<'a> Selection<'a> {
         let candidates = self.candidates(&ledgers, files)?;
         let mut selected = Selected::new();
         for FileToRevert { name, location } in files {
-            let loads = match location {
+            let addressed = addresses::resolve(self.view, self.table, name)?;
+            let loads = match location.as_ref().or(addressed.as_ref()) {
                 Some((store, path)) => self.at(store, path)?,
                 None => self.named(name, candidates.get(file_name(name)).map_or(&[], Vec::as_slice))?,
             };
@@ -192,7 +194,9 @@ impl<'a> Selection<'a> {
                 "table '{}' has loaded files named '{name}' from several locations",
                 self.table.name
             ))
-            .hint("write '@stage/path' or an absolute local path instead, or use REVERT JOB"));
+            .hint(
+                "write '@stage/path', the file's URL or an absolute local path instead, or use REVERT JOB",
+            ));
         }
         self.with_rows(loads)
     }

@@ -61,7 +61,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
         LedgerChange::LinkStores(stores) => link(writes, &job, table, stores)?,
         LedgerChange::AdoptLoads(files) => {
             for (path, loaded) in files {
-                ledger.add_load(writes, (job.store, path), loaded.clone())?;
+                ledger.adopt(writes, (job.store, path), loaded)?;
             }
         }
         LedgerChange::LinkFiles(files) => {

@@ -15,6 +15,7 @@ pub(crate) mod finalize;
 mod loads;
 mod past_loads;
 mod read;
+mod search;
 mod store_ledger;
 mod table_ledger;
 
@@ -24,6 +25,7 @@ pub use command::LedgerChange;
 pub use loads::{Comparison, FileLoad, LoadId, LoadOutcome, Removal, VersionStatus, latest_live};
 pub(crate) use past_loads::PastLoad;
 pub use read::*;
+pub use search::{LatestLoads, PathHistory};
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
@@ -31,7 +33,7 @@ use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::{FileIndex, JobId};
 pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
-pub use store_ledger::{Rejection, StoreLedger, known_stores};
+pub use store_ledger::{Rejection, StoreLedger, known_stores, store_identities};
 pub use table_ledger::{Checksums, FileNaming, LoadDetails, TableLedger};
 
 use crate::jobs::{self, FileStatusKind, Job};
@@ -82,7 +84,7 @@ pub struct LoadedBy {
     pub rows: u64,
     /// Rows rejected.
     pub errors: u64,
-    /// When the job committed.
+    /// When the job committed, or ended without a commit.
     pub loaded_on_ms: UnixMillis,
     /// The job's commit number. Among several loads, the last one in the log wins.
     pub commit_number: u64,
@@ -174,13 +176,14 @@ fn result_of(view: &dyn ReadView, job: &Job, file: FileIndex) -> Result<Option<P
         FileStatusKind::Empty => LoadOutcome::Empty,
         FileStatusKind::Pending => return Ok(None),
     };
+    let failed_on_ms = job.ended_on_ms.filter(|_| outcome == LoadOutcome::Failed).unwrap_or(0);
     let by = LoadedBy {
         job: job.id,
         file,
         version: status.version,
         rows: if outcome == LoadOutcome::Loaded { status.rows } else { 0 },
         errors: status.errors,
-        loaded_on_ms: job.committed.as_ref().map_or(0, |summary| summary.committed_on_ms),
+        loaded_on_ms: job.committed.as_ref().map_or(failed_on_ms, |summary| summary.committed_on_ms),
         commit_number: job.commit_number,
         purged: status.purge.is_some_and(jobs::PurgeOutcome::is_gone),
     };

@@ -20,7 +20,7 @@ use crate::write_set::WriteSet;
 /// Keys read at a time.
 const PAGE: usize = 1_000;
 /// The terminator and the job id that follow the path in the key of a past load.
-const KEY_SUFFIX_BYTES: usize = 17;
+pub(super) const KEY_SUFFIX_BYTES: usize = 17;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PastLoad {
@@ -33,7 +33,7 @@ impl TableLedger {
         keys::ledger_entry(self.table, self.generation, store, path)
     }
 
-    fn past_key(self, store: u32, path: &str) -> Key {
+    pub(super) fn past_key(self, store: u32, path: &str) -> Key {
         keys::past_loads(self.table, self.generation).u32(store).text(path)
     }
 
@@ -70,6 +70,28 @@ impl TableLedger {
         writes.put(key, &entry)
     }
 
+    fn adoption_key(self, store: u32, path: &str, job: JobId) -> Key {
+        keys::adopted_loads(self.table, self.generation).u32(store).text(path).end().job(job)
+    }
+
+    /// Copies a load from another path of the same file.
+    pub(super) fn adopt(
+        self,
+        writes: &mut WriteSet<'_>,
+        (store, path): (u32, &str),
+        by: &LoadedBy,
+    ) -> Result<()> {
+        if self.history(writes.view(), store, path)?.loads.iter().all(|(own, _)| own.job != by.job) {
+            writes.put(self.adoption_key(store, path, by.job), &())?;
+        }
+        self.add_load(writes, (store, path), by.clone())
+    }
+
+    /// Whether a job read the file under another path, which has the same load.
+    pub fn is_adopted(self, view: &dyn ReadView, store: u32, path: &str, job: JobId) -> Result<bool> {
+        Ok(view.get(&self.adoption_key(store, path, job))?.is_some())
+    }
+
     pub(crate) fn keep(
         self,
         writes: &mut WriteSet<'_>,
@@ -97,15 +119,12 @@ impl TableLedger {
 
     /// The loads of one path in one store. A restored load may appear twice.
     pub(super) fn loads_at(self, view: &dyn ReadView, store: u32, path: &str) -> Result<Vec<FileLoad>> {
-        let stored = keys::read(view, &self.entry_key(store, path))?.unwrap_or_default();
-        let (entry, mut all) = resolve_with_past(view, stored, &mut |job| crate::jobs::job(view, job))?;
-        all.extend(keys::read_all::<PastLoad>(view, &self.past_key(store, path).end())?);
-        all.extend(entry.loaded_by.map(|by| PastLoad { by, outcome: LoadOutcome::Loaded }));
-        all.into_iter().filter_map(|past| self.file_load(view, past.by, past.outcome).transpose()).collect()
+        let loads = self.history(view, store, path)?.loads.into_iter();
+        loads.filter_map(|(by, outcome)| self.file_load(view, by, outcome).transpose()).collect()
     }
 
     /// The stores in which the table has loaded or attempted files.
-    pub(super) fn store_numbers(self, view: &dyn ReadView) -> Result<BTreeSet<u32>> {
+    pub fn store_numbers(self, view: &dyn ReadView) -> Result<BTreeSet<u32>> {
         let mut stores = BTreeSet::new();
         for all in [
             keys::ledger_of_generation(self.table, self.generation),

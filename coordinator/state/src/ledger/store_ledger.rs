@@ -1,6 +1,6 @@
 //! Read access to a table's ledger for one store with all its aliases, and for uploaded local files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
@@ -280,14 +280,22 @@ pub(super) fn linked_stores(
 
 /// The stores of a kind that any job has read.
 pub fn known_stores(view: &dyn ReadView, kind: &str) -> Result<Vec<StoreIdentity>> {
-    let prefix = keys::stores().text(kind).end();
-    let identity = |key: &[u8]| {
-        let (endpoint, container) = std::str::from_utf8(key.get(prefix.len()..)?).ok()?.split_once('\0')?;
-        Some(StoreIdentity {
-            kind: kind.to_owned(),
-            endpoint: endpoint.to_owned(),
-            container: container.to_owned(),
-        })
-    };
-    Ok(view.scan(&prefix, None, usize::MAX)?.iter().filter_map(|(key, _)| identity(key)).collect())
+    let stores = view.scan(&keys::stores().text(kind).end(), None, usize::MAX)?;
+    Ok(stores.iter().filter_map(|(key, _)| identity_of(key)).collect())
+}
+
+/// All stores that any job has read, by number.
+pub fn store_identities(view: &dyn ReadView) -> Result<BTreeMap<u32, StoreIdentity>> {
+    let mut stores = BTreeMap::new();
+    for (key, value) in keys::scan_all(view, &keys::stores())? {
+        let number: u32 = keys::decode(&key, &value)?;
+        stores.extend(identity_of(&key).map(|identity| (number, identity)));
+    }
+    Ok(stores)
+}
+
+fn identity_of(key: &[u8]) -> Option<StoreIdentity> {
+    let mut parts =
+        std::str::from_utf8(key.get(keys::stores().len()..)?).ok()?.splitn(3, '\0').map(str::to_owned);
+    Some(StoreIdentity { kind: parts.next()?, endpoint: parts.next()?, container: parts.next()? })
 }

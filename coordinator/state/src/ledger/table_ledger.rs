@@ -2,7 +2,7 @@
 //!
 //! These records outlive the jobs, and last until TRUNCATE.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
@@ -12,6 +12,7 @@ use super::{Comparison, FileLoad, LoadId, LoadOutcome, LoadedBy, Removal};
 use crate::catalog::Table;
 use crate::jobs::Job;
 use crate::keys::{self, Key};
+use crate::pipes::PipeId;
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
 
@@ -51,6 +52,9 @@ pub struct LoadDetails {
     /// The UUID of the table that has its rejected rows. Unlike an id, it is the same after a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejects: Option<uuid::Uuid>,
+    /// The pipe whose batch it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pipe: Option<PipeId>,
 }
 
 /// What became of a load. Most loads have no such record.
@@ -133,6 +137,19 @@ impl TableLedger {
 
     pub fn removal(self, view: &dyn ReadView, load: LoadId) -> Result<Option<Removal>> {
         Ok(self.marks(view, load)?.removal)
+    }
+
+    /// The jobs that have removed loads of `job`, according to its first `limit` marks. `None` stands for jobs that are no longer known.
+    pub fn removers(self, view: &dyn ReadView, job: JobId, limit: usize) -> Result<BTreeSet<Option<JobId>>> {
+        let mut removers = BTreeSet::new();
+        for (key, value) in view.scan(&keys::load_marks(self.table, self.generation).job(job), None, limit)? {
+            let stored: LoadMarks = keys::decode(&key, &value)?;
+            let current = self.marks(view, LoadId { job, file: FileIndex(keys::last_u32(&key)?) })?;
+            if current.removal.is_some() {
+                removers.insert(stored.pending.filter(|_| current.pending.is_none()).map(|(by, ..)| by));
+            }
+        }
+        Ok(removers)
     }
 
     /// Adds what became of a load. Returns `None` if it is forgotten.

@@ -1,0 +1,127 @@
+//! Matches the paths of a store against the search text, and converts them to the names that a user knows.
+
+use std::collections::BTreeMap;
+
+use regex::bytes::{Regex, RegexBuilder};
+use stevedore_sql::ast::LocationRef;
+use stevedore_state::accounts::{Object, Rights, Seen};
+use stevedore_state::catalog;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::location::internal_identity;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::uploaded_file::split_upload_path;
+use stevedore_types::{Error, Result};
+
+use crate::engine::session::handle::DEFAULT_USER;
+use crate::jobs::loads::addresses::{root_url, unique_url, url, without_query};
+use crate::tables::file_versions::display_name;
+use crate::tables::stores::Stores;
+
+const MAX_TEXT_BYTES: usize = 2_048;
+
+pub(super) struct Names<'a> {
+    text: &'a str,
+    pattern: Regex,
+    /// The stages that the user can see, by the identity that they have if they are internal.
+    stages: BTreeMap<StoreIdentity, StageName>,
+}
+
+struct StageName {
+    /// `@stage/`
+    root: String,
+    /// Whether REVERT accepts it from this user.
+    is_usable: bool,
+}
+
+impl<'a> Names<'a> {
+    pub(super) fn new(text: &'a str, rights: &Rights, stores: &Stores) -> Result<Self> {
+        let (text, view) = (text.trim(), &*Seen::by(rights));
+        if text.len() > MAX_TEXT_BYTES {
+            return Err(Error::invalid(format!("the name is longer than {MAX_TEXT_BYTES} bytes"))
+                .hint("search for a part of it"));
+        }
+        let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+        let pattern = pattern.map_err(|e| Error::invalid(format!("cannot search for this name: {e}")))?;
+
+        let mut stages = BTreeMap::new();
+        for stage in catalog::stages(view)? {
+            let is_plain =
+                stage.name == stage.name.to_lowercase() && !stage.name.contains(['/', '~', '"', '`']);
+            let is_usable = is_plain && rights.may(Privilege::Read, &Object::Stage(stage.id))?;
+            stages.insert(
+                internal_identity(stage.id),
+                StageName { root: format!("@{}/", stage.name), is_usable },
+            );
+        }
+        let own = LocationRef::UserStage { path: String::new() };
+        let user = if rights.has_accounts() { rights.name() } else { DEFAULT_USER };
+        let (own, _) = stores.plan(view, user, &own, None, None)?;
+        stages.insert(
+            stores.resolve(view, &own)?.identity,
+            StageName { root: "@~/".to_owned(), is_usable: true },
+        );
+        Ok(Self { text, pattern, stages })
+    }
+
+    pub(super) fn of_store<'s>(&'s self, store: &'s StoreIdentity) -> StoreNames<'s> {
+        let stage = self.stages.get(store);
+        let root = match store.kind == internal_identity("").kind {
+            true => stage.map(|stage| stage.root.clone()),
+            false => Some(root_url(store)),
+        };
+        let prefix =
+            root.as_deref().and_then(|root| self.text.strip_prefix(root)).or(self.text.strip_prefix('/'));
+        StoreNames { store, pattern: &self.pattern, prefix, root, stage }
+    }
+}
+
+pub(super) struct StoreNames<'a> {
+    pub(super) store: &'a StoreIdentity,
+    pattern: &'a Regex,
+    /// The path in the search text, if that is a location in this store.
+    prefix: Option<&'a str>,
+    root: Option<String>,
+    stage: Option<&'a StageName>,
+}
+
+impl StoreNames<'_> {
+    /// Ignores what is not shown: query strings, and the hashes in the paths of uploads.
+    pub(super) fn matches(&self, path: &[u8]) -> bool {
+        let has_text = |path: &[u8]| {
+            self.pattern.is_match(path)
+                || self.prefix.is_some_and(|prefix| path.starts_with(prefix.as_bytes()))
+        };
+        let shows_text = |path: &str| {
+            let shown = self.shown(path);
+            shown.len() == path.len() || has_text(shown.as_bytes())
+        };
+        self.pattern.as_str().is_empty()
+            || (has_text(path) && std::str::from_utf8(path).is_ok_and(shows_text))
+    }
+
+    pub(super) fn shown<'p>(&self, name: &'p str) -> &'p str {
+        display_name(without_query(self.store, name))
+    }
+
+    pub(super) fn location(&self, path: &str) -> Option<String> {
+        let root = self.root.as_ref().filter(|_| split_upload_path(path).is_none())?;
+        Some(format!("{root}{}", without_query(self.store, path)))
+    }
+
+    /// `all` are the stores that any table has read.
+    pub(super) fn revert_name(&self, path: &str, all: &BTreeMap<u32, StoreIdentity>) -> String {
+        let store = self.store;
+        let has_same_url = |other: &StoreIdentity| {
+            other != store && other.kind == store.kind && root_url(other) == root_url(store)
+        };
+        match self.stage {
+            _ if store.kind == "fs" => format!("/{path}"),
+            _ if split_upload_path(path).is_some() => path.to_owned(),
+            Some(StageName { root, is_usable: true }) => format!("{root}{path}"),
+            _ if without_query(store, path) != path || all.values().any(has_same_url) => {
+                unique_url(store, path)
+            }
+            _ => url(store, path),
+        }
+    }
+}
