@@ -21,23 +21,6 @@ pub(super) fn excerpt(text: &str, error: &Error) -> Option<String> {
     Some(format!("{margin}{before}{shown}{after}\n{:indent$}^\n", ""))
 }
 
-/// Translates a statement's error to its position in the enclosing script.
-pub(super) fn in_script(error: Error, statement: Position, statements: usize) -> Error {
-    let Some(position) = error.position() else {
-        return if statements > 1 {
-            error.context(format!("statement at line {}", statement.line))
-        } else {
-            error
-        };
-    };
-    let mut moved = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
-    if let Some(hint) = error.hint_text() {
-        moved = moved.hint(hint);
-    }
-    let column = if position.line == 1 { statement.column + position.column - 1 } else { position.column };
-    moved.at(statement.line + position.line - 1, column)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -60,14 +43,5 @@ mod tests {
         let under = caret.find('^').unwrap();
         assert_eq!(line.chars().skip(under).take(4).collect::<String>(), "nope");
         assert!(line.chars().count() < 120);
-    }
-
-    #[test]
-    fn a_place_in_a_statement_is_moved_to_its_place_in_the_script() {
-        let at = |line, column| Position { line, column };
-        let moved = |error| in_script(error, at(3, 5), 2);
-        assert_eq!(moved(Error::invalid("x").at(1, 8)).position().unwrap(), at(3, 12));
-        assert_eq!(moved(Error::invalid("x").at(2, 8)).position().unwrap(), at(4, 8));
-        assert_eq!(moved(Error::invalid("x").hint("y")).to_string(), "statement at line 3: x; y");
     }
 }

@@ -228,7 +228,7 @@ pub(crate) async fn run_interruptible(
         if let Err(error) = run_watched(client, &sql, options, state, &mut out).await {
             // Report the statement's error, even if the earlier output cannot be flushed.
             let _ = out.flush();
-            return Err(print_excerpt(text, mistakes::in_script(error, place, count)));
+            return Err(print_excerpt(text, stevedore_sql::script::error_in_script(error, place, count)));
         }
         open = transaction_open_after(&sql, open);
     }

@@ -26,6 +26,23 @@ pub enum Completeness {
     Complete,
 }
 
+/// Moves an error's position from its statement, which starts at `statement`, to the enclosing script.
+pub fn error_in_script(error: Error, statement: Position, statements: usize) -> Error {
+    let Some(position) = error.position() else {
+        return if statements > 1 {
+            error.context(format!("statement at line {}", statement.line))
+        } else {
+            error
+        };
+    };
+    let mut moved = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
+    if let Some(hint) = error.hint_text() {
+        moved = moved.hint(hint);
+    }
+    let column = if position.line == 1 { statement.column + position.column - 1 } else { position.column };
+    moved.at(statement.line + position.line - 1, column)
+}
+
 /// Determines whether a shell's input is ready to run.
 pub fn completeness(text: &str) -> Completeness {
     match tokenize(text) {
@@ -293,5 +310,14 @@ mod tests {
         assert!(parse_one(" ; ", &Variables::new(), None).unwrap_err().to_string().contains("empty"));
         let long = format!("SELECT '{}'", "x".repeat(MAX_STATEMENT_BYTES));
         assert!(parse_one(&long, &Variables::new(), None).unwrap_err().to_string().contains("at most"));
+    }
+
+    #[test]
+    fn a_place_in_a_statement_is_moved_to_its_place_in_the_script() {
+        let at = |line, column| Position { line, column };
+        let moved = |error| error_in_script(error, at(3, 5), 2);
+        assert_eq!(moved(Error::invalid("x").at(1, 8)).position(), Some(at(3, 12)));
+        assert_eq!(moved(Error::invalid("x").at(2, 8)).position(), Some(at(4, 8)));
+        assert_eq!(moved(Error::invalid("x").hint("y")).to_string(), "statement at line 3: x; y");
     }
 }
