@@ -96,7 +96,7 @@ def test_typed_lists_load_as_a_query_returns_them(loads):
     pq.write_table(pa.table(columns), loads.folder / "a.parquet")
     for select in [
         "SELECT id, unnest(unnest(a)), unnest(b):x FROM @",
-        "SELECT id, u.value.x, v.value FROM @, unnest(b) u, unnest([8, 9]) v",
+        "SELECT id, u.value.x, v.value FROM @, unnest(b) u, unnest([8, 9]) v (value)",
         "SELECT id, index, value:x::INT FROM @, FLATTEN(b)",
     ]:
         loads.create("id INT, a INT, b INT")

@@ -83,11 +83,24 @@ fn literal(given: Option<Expr>, default: Value, is_valid: fn(&Value) -> bool, ru
     }
 }
 
-/// In `SELECT tag FROM t, unnest(tags) AS tag`, makes the alias name the column too.
+/// In `SELECT tag FROM t, unnest(tags) AS tag`, makes the alias name the column too. Beside other relations, the alias of a
+/// constant array does not, because it would hide their columns from existing queries.
 pub(super) fn name_elements(select: &mut Select) {
+    let is_alone = select.from.iter().flat_map(relations).count() == 1;
     let is_used_as_column = |factor: &TableFactor| {
-        matches!(factor, TableFactor::UNNEST { alias: Some(alias), .. } if alias.columns.is_empty()
-            && mentions(&*select, &alias.name.value) && !mentions(factor, &alias.name.value))
+        let TableFactor::UNNEST { alias: Some(alias), .. } = factor else { return false };
+        let column = alias.name.value.to_lowercase();
+        let is_alias =
+            |expr: &Expr| matches!(expr, Expr::Identifier(name) if name.value.to_lowercase() == column);
+        let is_column = |expr: &Expr| match expr {
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) => true,
+            Expr::Value(value) => matches!(&value.value, Value::Placeholder(name) if name.starts_with('$')),
+            _ => false,
+        };
+        alias.columns.is_empty()
+            && contains(&*select, &is_alias)
+            && !contains(factor, &is_alias)
+            && (is_alone || contains(factor, &is_column))
     };
     let used: Vec<bool> = select.from.iter().flat_map(relations).map(is_used_as_column).collect();
     let factors = select.from.iter_mut().flat_map(|from| {
@@ -100,18 +113,13 @@ pub(super) fn name_elements(select: &mut Select) {
     }
 }
 
-/// Whether a tree refers to an unqualified column.
-fn mentions(tree: &impl Visit, column: &str) -> bool {
-    struct Search(String);
-    impl Visitor for Search {
+fn contains(tree: &impl Visit, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
+    struct Search<'a>(&'a dyn Fn(&Expr) -> bool);
+    impl Visitor for Search<'_> {
         type Break = ();
-
         fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-            match expr {
-                Expr::Identifier(name) if name.value.to_lowercase() == self.0 => ControlFlow::Break(()),
-                _ => ControlFlow::Continue(()),
-            }
+            if self.0(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
     }
-    walk(tree, &mut Search(column.to_lowercase())).is_break()
+    walk(tree, &mut Search(is_wanted)).is_break()
 }

@@ -154,6 +154,23 @@ fn is_tuple(value: &Expr, schema: &DFSchema) -> bool {
     matches!(value.get_type(schema), Ok(DataType::Struct(_)))
 }
 
+/// Whether DataFusion plans a call that reads no relation. Queries depend on its column names and types for ARRAYs and TUPLEs.
+fn is_native(relation: &TableFactor, context: &mut dyn RelationPlannerContext) -> bool {
+    let TableFactor::UNNEST { array_exprs, with_ordinality: false, .. } = relation else { return false };
+    let schema = DFSchema::empty();
+    let is_nested = |value: Expr| {
+        !value.contains_outer()
+            && value
+                .get_type(&schema)
+                .is_ok_and(|ty| matches!(ty, DataType::Struct(_)) || element_field(&ty).is_ok())
+    };
+    array_exprs.iter().all(|argument| {
+        // Planning a nested call twice would double the work at each level.
+        argument.to_string().contains("UNNEST(")
+            || context.sql_to_expr(argument.clone(), &schema).is_ok_and(is_nested)
+    })
+}
+
 impl RelationPlanner for FlattenPlanner {
     fn plan_relation(
         &self,
@@ -169,14 +186,7 @@ impl RelationPlanner for FlattenPlanner {
         }
         if let Some(call) = Call::of(&relation) {
             let one_row = LogicalPlanBuilder::empty(true).build()?;
-            let schema = one_row.schema();
-            let has_tuple = |argument: &&ast::Expr| {
-                context.sql_to_expr((*argument).clone(), schema).is_ok_and(|value| is_tuple(&value, schema))
-            };
-            // Planning a subquery twice would double the work at each level of nesting.
-            let mut plain =
-                call.arguments.iter().filter(|argument| !argument.to_string().contains("SELECT "));
-            if call.is_flatten || !plain.any(has_tuple) {
+            if !is_native(&relation, context) {
                 return self.expand(one_row, call, false, context).map(planned);
             }
         }
@@ -193,8 +203,12 @@ impl ExprPlanner for FlattenPlanner {
         if !matches!(&expr.op, BinaryOperator::Custom(name) if name == UNNEST) {
             return Ok(PlannerResult::Original(expr));
         }
+        // Queries depend on getting the elements of an ARRAY(VARIANT) as JSON text.
+        let is_copy = expr.right == lit(true);
+        let keeps_variants = is_copy || !expr.left.get_type(schema)?.is_nested();
         let list = if is_tuple(&expr.left, schema) { expr.left } else { self.as_list(expr.left, schema)? };
-        let has_variants = sql_type(&list, schema)? == SqlType::Array(Box::new(SqlType::Variant));
+        let has_variants =
+            keeps_variants && sql_type(&list, schema)? == SqlType::Array(Box::new(SqlType::Variant));
         let element = Expr::Unnest(Unnest::new(list));
         // DataFusion returns VARIANT elements as plain strings.
         Ok(PlannerResult::Planned(if has_variants { self.parse_json.call(vec![element]) } else { element }))

@@ -4,12 +4,11 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Join, JoinConstraint,
-    JoinOperator, Query, SetExpr, Statement, TableFactor, TableWithJoins, Value, VisitorMut,
+    JoinOperator, Query, SetExpr, Statement, TableFactor, TableWithJoins, Value, Visitor, VisitorMut,
 };
-use stevedore_walk::walk_mut;
+use stevedore_walk::{walk, walk_mut};
 
 use super::ElementColumn;
-use crate::query::planning::names::mentioned;
 
 pub(super) const UNNEST: &str = "unnest";
 
@@ -61,24 +60,50 @@ fn unnamed(argument: &FunctionArg) -> Option<&Expr> {
 /// Whether a join expands the rows on its left. A call with constant arguments is an ordinary relation.
 pub(super) fn is_lateral(join: &Join) -> bool {
     let applies = matches!(join.join_operator, JoinOperator::CrossApply | JoinOperator::OuterApply);
-    Call::of(&join.relation).is_some() && (applies || !mentioned(&join.relation).is_empty())
+    Call::of(&join.relation).is_some()
+        && (applies || walk(&join.relation, &mut ColumnSearch { depth: 0 }).is_break())
+}
+
+/// Breaks at a column outside of subqueries.
+struct ColumnSearch {
+    depth: usize,
+}
+
+impl Visitor for ColumnSearch {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) if self.depth == 0 => {
+                return ControlFlow::Break(());
+            }
+            Expr::Subquery(_) => self.depth += 1,
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        self.depth -= usize::from(matches!(expr, Expr::Subquery(_)));
+        ControlFlow::Continue(())
+    }
 }
 
 /// Encloses each lateral call in parentheses with all relations before it. `unnest(x)` in an expression becomes an operator,
 /// because only the planners of operators see the types of operands.
 ///
-/// With `avoids_joins`, calls with constant arguments are lateral too.
-pub(crate) fn lower(statement: &mut Statement, avoids_joins: bool) {
-    let _ = walk_mut(statement, &mut Lowering { avoids_joins });
+/// The right operand is `is_copy`. A COPY cannot join, so there calls with constant arguments are lateral too.
+pub(crate) fn lower(statement: &mut Statement, is_copy: bool) {
+    let _ = walk_mut(statement, &mut Lowering { is_copy });
 }
 
 struct Lowering {
-    avoids_joins: bool,
+    is_copy: bool,
 }
 
 impl Lowering {
     fn cross_join(&self, relation: TableFactor) -> Join {
-        let join_operator = match self.avoids_joins {
+        let join_operator = match self.is_copy {
             true => JoinOperator::CrossApply,
             false => JoinOperator::CrossJoin(JoinConstraint::None),
         };
@@ -149,7 +174,8 @@ impl VisitorMut for Lowering {
             && let [argument] = list.args.as_slice()
             && let Some(argument) = unnamed(argument).filter(|_| function.name.to_string() == UNNEST)
         {
-            let (left, right) = (Box::new(argument.clone()), Box::new(Expr::value(Value::Null)));
+            let (left, right) =
+                (Box::new(argument.clone()), Box::new(Expr::value(Value::Boolean(self.is_copy))));
             *expr = Expr::BinaryOp { left, op: BinaryOperator::Custom(UNNEST.to_owned()), right };
         }
         ControlFlow::Continue(())
