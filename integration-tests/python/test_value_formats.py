@@ -73,9 +73,9 @@ def test_ambiguous_amounts_load_by_their_note(loads: Loads) -> None:
 def test_another_currency_is_never_merged(loads: Loads) -> None:
     write(loads, ["$5.00"])
     write(loads, ["€6.00"], "b.csv")
-    loads.refused()
+    assert "the files differ" in loads.refused()
     loads.loaded(path="a.csv")
-    assert "currency" in loads.failed(path="b.csv").lower()
+    assert "'€6.00'" in loads.failed(path="b.csv")
     assert column(loads) == ["5.0"]
 
 
@@ -141,3 +141,23 @@ def test_amounts_too_precise_for_a_double_are_decimals(loads: Loads) -> None:
     write(loads, ["12,345,678,901,234,567.89", "(1.50)"])
     loads.loaded()
     assert column(loads) == ["12345678901234567.89", "-1.50"]
+
+
+@pytest.mark.parametrize("where", ["", "WHERE $1 <> ''"])
+def test_binary_format_applies_to_fields_but_not_to_expressions(loads: Loads, where: str) -> None:
+    loads.create("a BINARY, b BINARY, c BINARY, d BINARY")
+    copy = f"COPY INTO t FROM (SELECT $1, $2::BINARY, trim($3), $4::STRING FROM {loads.location} {where})"
+    for text, encoding in [("6869", "HEX"), (r"\x6869", "HEX"), ("aGk=", "BASE64")]:
+        loads.sql("TRUNCATE TABLE t")
+        loads.write({"a.csv": ",".join([text] * 4) + "\n?,,,\n"})
+        [result] = loads.sql(f"{copy} FILE_FORMAT = (TYPE = CSV BINARY_FORMAT = {encoding}) ON_ERROR = CONTINUE")
+        assert "invalid value '?'" in result[3]
+        assert loads.rows() == [(b"hi", b"hi", text.encode(), text.encode())]
+
+
+def test_a_cast_reads_a_decimal_comma_only_in_quoted_elements(loads: Loads) -> None:
+    write(loads, ['["1,5","1.250",1.250]', "{1.250,2}"])
+    loads.create("id INT, v ARRAY(DOUBLE)")
+    select = f"SELECT id, trim(v) FROM {loads.location}"
+    loads.sql(f"COPY INTO t FROM ({select}) FILE_FORMAT = ({CSV} DECIMAL_SEPARATOR = ',')")
+    assert loads.rows() == [(0, [1.5, 1250, 1.25]), (1, [1.25, 2])]

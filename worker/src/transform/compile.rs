@@ -16,8 +16,8 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::common::{Column as DfColumn, DFSchema};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{Expr, lit};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::utils::collect_columns;
@@ -386,6 +386,17 @@ async fn by_select(
             }
         }
     }
+    // BINARY_FORMAT also applies to the fields that the decoder leaves as text.
+    for (expr, target) in projection.iter_mut().zip(targets) {
+        if request.format.kind.is_delimited()
+            && let Some((name, innermost)) = cast_chain(expr)
+            && *innermost.as_ref().unwrap_or(&target.ty) == SqlType::Binary
+            && !numbers.contains_key(&name)
+            && matches!(sources.get_mut(&name), Some(SourceColumn::Decoded(_)))
+        {
+            *expr = with_binary_format(std::mem::take(expr), state, request.format)?;
+        }
+    }
 
     let fields: Vec<Field> =
         sources.iter().map(|(name, column)| column.sql_type().to_field(name, true)).collect();
@@ -670,6 +681,19 @@ fn casts_of_fields(expr: Expr, format: &FileFormat) -> Result<Expr> {
     })
     .data()
     .map_err(|e| from_datafusion(&e))
+}
+
+/// Decodes the column of a [`cast_chain`] to BINARY.
+fn with_binary_format(expr: Expr, state: &SessionState, format: &FileFormat) -> Result<Expr> {
+    let notation = Notation { binary: Some(format.binary_format), ..Notation::default() };
+    let cast =
+        state.scalar_functions().get(CAST).and_then(|cast| functions::cast_of_fields(cast, 2, notation));
+    let cast = cast.ok_or_else(|| Error::internal("the session has no cast function"))?;
+    let decode = |expr| match expr {
+        Expr::Column(_) => Ok(Transformed::yes(cast.call(vec![expr, lit("BINARY")]))),
+        other => Ok(Transformed::no(other)),
+    };
+    expr.transform_up(decode).data().map_err(|e| from_datafusion(&e))
 }
 
 fn drop_innermost_cast(expr: Expr) -> Result<Expr> {

@@ -9,13 +9,14 @@ use arrow::array::{
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Date32Type, Field, TimestampMicrosecondType};
 use stevedore_types::error::{Error, Result};
-use stevedore_types::file_format::BinaryFormat;
+use stevedore_types::file_format::{BinaryFormat, DecimalSeparator};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant};
 use crate::errors::cut;
-use crate::parse::binary::{is_bytea, parse_binary};
+use crate::parse::binary::parse_binary;
 use crate::parse::hints::with_hint;
+use crate::parse::notation::Notation;
 use crate::parse::parse_boolean;
 use crate::parse::postgres_array::{ArrayConverter, is_array};
 use crate::parse::values::{Native, TextRules, ValueText, WithParser, with_parser};
@@ -90,29 +91,29 @@ pub(super) fn from_text(
     Ok(match to {
         // Other string layouts were already converted.
         SqlType::String => array.clone(),
-        SqlType::Binary if is_from_file && strings.value_data().contains(&b'\\') => decode_bytea(strings),
-        SqlType::Binary => {
-            let (offsets, values, nulls) = strings.clone().into_parts();
-            Arc::new(BinaryArray::new(offsets, values, nulls))
-        }
+        SqlType::Binary => binary(strings, rules.notation.binary, rejects),
         SqlType::Variant => to_variant(array, env, rejects)?,
         SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) | SqlType::Vector(_) => {
-            let json = nested_json(strings, to, rejects);
-            let options = CastOptions { notation: rules.notation.nested(), ..env.options.clone() };
+            // A quoted number can have a decimal comma: `["1,5"]`.
+            let notation = Notation { separator: rules.notation.separator, ..rules.notation.nested() };
+            let json = nested_json(strings, to, notation.separator, rejects);
+            let options = CastOptions { notation, ..env.options.clone() };
             variant::from_variant(&json, to, &Env { options: &options, zone: env.zone }, rejects)?
         }
         other => return Err(Error::internal(format!("{other} has no parser"))),
     })
 }
 
-/// Decodes PostgreSQL's `\x6869`. Other strings yield their own bytes.
-fn decode_bytea(strings: &StringArray) -> ArrayRef {
+fn binary(strings: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec<Reject>) -> ArrayRef {
+    let Some(format) = format else { return Arc::new(BinaryArray::from(strings.clone())) };
     let (mut builder, mut bytes) = (BinaryBuilder::new(), Vec::new());
-    for text in strings.iter().map(|text| text.map(str::as_bytes)) {
+    for (row, text) in strings.iter().enumerate() {
         bytes.clear();
-        let is_decoded = text
-            .is_some_and(|text| is_bytea(text) && parse_binary(text, BinaryFormat::Hex, &mut bytes).is_ok());
-        builder.append_option(if is_decoded { Some(bytes.as_slice()) } else { text });
+        let decoded = text.map(|text| parse_binary(text.as_bytes(), format, &mut bytes));
+        builder.append_option((decoded == Some(Ok(()))).then_some(&bytes));
+        if let Some(Err(reason)) = decoded {
+            rejects.push(Reject { row, value: cut(strings.value(row)).into_owned(), reason: reason.into() });
+        }
     }
     Arc::new(builder.finish())
 }
@@ -172,12 +173,32 @@ fn map_to_json(
     Arc::new(builder.finish())
 }
 
+pub(super) fn with_decimal_comma(text: &str) -> impl Iterator<Item = char> {
+    text.chars().map(|c| if c == '.' { ',' } else { c })
+}
+
 /// Converts strings to JSON for a nested type. Each string is JSON, a Databend-style literal or a PostgreSQL array.
-fn nested_json(strings: &StringArray, to: &SqlType, rejects: &mut Vec<Reject>) -> ArrayRef {
+fn nested_json(
+    strings: &StringArray,
+    to: &SqlType,
+    separator: DecimalSeparator,
+    rejects: &mut Vec<Reject>,
+) -> ArrayRef {
+    let mut element = to;
+    while let SqlType::Array(inner) = element {
+        element = inner;
+    }
+    let needs_commas = separator == DecimalSeparator::Comma && element.is_numeric();
     let (mut arrays, mut literal) = (ArrayConverter::default(), String::new());
     map_to_json(strings, Some(rejects), |text, json| {
         if is_array(text.trim_ascii().as_bytes(), to) {
-            json.push_str(arrays.convert(text.trim_ascii(), to, MAX_NESTING)?);
+            // The elements become strings, but PostgreSQL always writes a decimal point.
+            let array = arrays.convert(text.trim_ascii(), to, MAX_NESTING)?;
+            if needs_commas {
+                json.extend(with_decimal_comma(array))
+            } else {
+                json.push_str(array)
+            }
             return Ok(());
         }
         let Err(error) = canonical_into(text, MAX_NESTING, json) else { return Ok(()) };

@@ -10,6 +10,7 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Field, Fields};
 use stevedore_types::error::Result;
+use stevedore_types::file_format::DecimalSeparator;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nested, text};
@@ -27,7 +28,7 @@ pub(super) fn from_variant(
     let json = as_strings(array)?;
     match to {
         SqlType::Variant => Ok(array.clone()),
-        SqlType::String => Ok(Arc::new(unquoted(json, to))),
+        SqlType::String => Ok(Arc::new(unquoted(json, to, env))),
         SqlType::Binary => Ok(binary(json, rejects)),
         SqlType::Array(_) | SqlType::Vector(_) => {
             let lists = lists(json, rejects)?;
@@ -45,7 +46,7 @@ pub(super) fn from_variant(
             nested::convert_nested(&structs, &field, to, env, rejects)
         }
         scalar => {
-            let strings: ArrayRef = Arc::new(unquoted(json, scalar));
+            let strings: ArrayRef = Arc::new(unquoted(json, scalar, env));
             text::from_text(&strings, scalar, env, rejects)
         }
     }
@@ -53,10 +54,11 @@ pub(super) fn from_variant(
 
 /// Returns the content of strings, the JSON of other values, and NULL for `null`. Booleans, MongoDB's values and
 /// days since 1970 are rewritten for the types that need it.
-fn unquoted(json: &StringArray, to: &SqlType) -> StringArray {
+fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
     let (booleans_as_digits, is_string, is_date) =
         (to.is_numeric(), *to == SqlType::String, *to == SqlType::Date);
-    let mut plain = Vec::new();
+    let needs_commas = to.is_numeric() && env.options.notation.separator == DecimalSeparator::Comma;
+    let (mut plain, mut number) = (Vec::new(), String::new());
     let mut builder = StringBuilder::with_capacity(json.len(), json.value_data().len());
     for value in json {
         match value.map(|value| (value, scan::kind(value))) {
@@ -75,6 +77,12 @@ fn unquoted(json: &StringArray, to: &SqlType) -> StringArray {
             }
             Some((value, _)) if is_date && write_day(value.as_bytes(), &mut plain) => {
                 builder.append_value(String::from_utf8_lossy(&plain));
+            }
+            // The point of a JSON number is never a thousands separator.
+            Some((value, Some(Kind::Number))) if needs_commas => {
+                number.clear();
+                number.extend(text::with_decimal_comma(value));
+                builder.append_value(&number);
             }
             Some((value, _)) => builder.append_value(value),
         }

@@ -5,7 +5,7 @@
 
 use arrow::datatypes::{Date32Type, TimestampMicrosecondType};
 use stevedore_types::datetime_pattern::{DateTimePattern, Element};
-use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat, FormatKind};
+use stevedore_types::file_format::{BinaryFormat, DateOrder, DecimalSeparator, FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 
 pub use super::amount::Currency;
@@ -30,6 +30,8 @@ pub struct Notation {
     pub timestamp_format: Option<DateTimePattern>,
     /// The type of the text file that the values come from. Errors suggest its options.
     pub source: Option<FormatKind>,
+    /// How a cast to BINARY decodes a string. `None` takes its own bytes.
+    pub binary: Option<BinaryFormat>,
 }
 
 impl Notation {
@@ -44,6 +46,7 @@ impl Notation {
             date_format: pattern(&format.date_format),
             timestamp_format: pattern(&format.timestamp_format),
             source: Some(format.kind).filter(|kind| !kind.says_columns()),
+            binary: None,
         }
     }
 
