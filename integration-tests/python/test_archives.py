@@ -4,16 +4,16 @@ import bz2
 import gzip
 import io
 import random
-import struct
 import tarfile
 import zipfile
 import zlib
-from typing import Any
+from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from archive_files import hadoop, tar_of, zip_of
 from load_fixture import Loads
 
 CSV = "TYPE = CSV PARSE_HEADER = TRUE"
@@ -22,48 +22,8 @@ BOLT, NUT = b"id,item\n1,bolt", b"id,item\n2,nut\n"
 ROWS = [(1, "bolt"), (2, "nut")]
 
 
-class Unseekable(io.BytesIO):
-    """Makes zipfile write data descriptors."""
-
-    def seek(self, *_: Any) -> int:
-        raise OSError
-
-
-def zip_of(
-    members: dict[str, Any], method: int = zipfile.ZIP_DEFLATED, streamed: bool = False, zip64: bool = False
-) -> bytes:
-    """A string is the target of a symbolic link."""
-    out = Unseekable() if streamed else io.BytesIO()
-    with zipfile.ZipFile(out, "w") as archive:
-        for name, content in members.items():
-            info = zipfile.ZipInfo(name)
-            info.compress_type, info.external_attr = method, (0o120777 if isinstance(content, str) else 0o644) << 16
-            with archive.open(info, "w", force_zip64=zip64) as member:
-                member.write(content.encode() if isinstance(content, str) else content)
-    return out.getvalue()
-
-
-def tar_of(members: dict[str, Any], dialect: Any = tarfile.PAX_FORMAT) -> bytes:
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w", format=dialect) as archive:
-        for name, content in members.items():
-            info = tarfile.TarInfo(name)
-            if isinstance(content, str):
-                info.type, info.linkname = tarfile.SYMTYPE, content
-                archive.addfile(info)
-            else:
-                info.type, info.size = tarfile.DIRTYPE if name.endswith("/") else tarfile.REGTYPE, len(content)
-                archive.addfile(info, io.BytesIO(content))
-    return out.getvalue()
-
-
 def lz4(data: bytes) -> bytes:
     return bytes(pa.compress(data, "lz4"))
-
-
-def hadoop(data: bytes, codec: str) -> bytes:
-    blocks = [bytes(pa.compress(data[at : at + 200_000], codec)) for at in range(0, len(data), 200_000)]
-    return struct.pack(">I", len(data)) + b"".join(struct.pack(">I", len(block)) + block for block in blocks)
 
 
 def noise(rows: int) -> bytes:
@@ -124,7 +84,7 @@ def test_each_member_has_its_own_header_mark_and_codec(loads: Loads) -> None:
     members = {
         "README.txt": b"Nightly export\n",
         "d/": b"",
-        "latest.csv": "d/b.csv",
+        "latest.csv": Path("d/b.csv"),
         f"{'long/' * 25}a.csv": BOLT,
         "d/empty.csv": b"",
         "__MACOSX/._a.csv": b"\0\5\26\7",
@@ -173,6 +133,19 @@ def test_a_pattern_selects_a_side_file_only_by_its_name(loads: Loads) -> None:
     loads.create(COLUMNS)
     assert "only side files" in loads.follow_copy_hint(f"{CSV} MEMBER_PATTERN = '.*'")
     assert loads.rows() == ROWS[:1]
+
+
+def test_a_large_document_before_the_data_is_skipped_by_its_hint(loads: Loads) -> None:
+    loads.write({"a.zip": zip_of({"guide.md": noise(4300), "a.csv": BOLT}, zipfile.ZIP_STORED)})
+    loads.create(COLUMNS)
+    assert "large side file" in loads.follow_copy_hint(CSV)
+    assert loads.rows() == ROWS[:1]
+
+
+def test_members_with_different_decimal_separators_get_a_note(loads: Loads) -> None:
+    loads.write({"a.zip": zip_of({"a.csv": "id;n\n1;2,5\n", "b.csv": "id;n\n2;3.5\n"})})
+    assert "b.csv' requires '.'" in loads.loaded()
+    assert loads.rows() == [(1, "2,5"), (2, "3.5")]
 
 
 @pytest.mark.parametrize("rows", [1, 300])

@@ -26,9 +26,11 @@ const TEXT_NAMES: &[&str] = &[
 ];
 const TEXT_OR_JSON_NAMES: &[&str] = &["manifest", "metadata", "schema", "datapackage"];
 const EXTENSIONS: &[&str] = &[
-    "md", "rst", "pdf", "doc", "docx", "rtf", "htm", "html", "png", "jpg", "jpeg", "xsd", "md5", "sha1",
-    "sha256", "sha512", "crc", "sig", "metadata", "manifest", "mf",
+    "md", "rst", "rtf", "htm", "html", "xsd", "md5", "sha1", "sha256", "sha512", "sig", "metadata",
+    "manifest", "mf",
 ];
+/// Side files that cannot be read as text.
+const BINARY_EXTENSIONS: &[&str] = &["pdf", "doc", "docx", "png", "jpg", "jpeg", "crc"];
 
 /// Splits a file name into its stem and its extension, without a codec's extension.
 fn stem_and_extension(path: &str) -> (&str, &str) {
@@ -62,7 +64,7 @@ fn side_file_word(path: &str) -> Option<&str> {
         "json" => TEXT_OR_JSON_NAMES.contains(&stem),
         _ => false,
     };
-    if EXTENSIONS.contains(&extension) {
+    if EXTENSIONS.contains(&extension) || BINARY_EXTENSIONS.contains(&extension) {
         Some(extension)
     } else if let Some(hidden) = path.split('/').find(is_hidden) {
         hidden.split('.').find(|word| !word.is_empty())
@@ -73,7 +75,7 @@ fn side_file_word(path: &str) -> Option<&str> {
     }
 }
 
-/// Whether a side file could be data under an unlucky name, such as `metadata.json`.
+/// Whether a side file could be one of several data files under an unlucky name, such as `metadata.json`.
 fn may_be_data(path: &str) -> bool {
     let directory = path.trim_end_matches(|c| c != '/');
     !EXTENSIONS.contains(&stem_and_extension(path).1) && side_file_word(directory).is_none()
@@ -163,12 +165,22 @@ impl Selection {
         }
         if side_file_word(&lower).is_some_and(|word| !self.pattern.to_lowercase().contains(word)) {
             let is_first = !self.has_selected && self.skipped.is_empty();
-            let is_doubtful = is_first && self.pattern.is_empty() && may_be_data(&lower);
+            let is_doubtful = is_first
+                && self.pattern.is_empty()
+                && !BINARY_EXTENSIONS.contains(&stem_and_extension(&lower).1);
             if is_doubtful {
                 self.doubtful = Some(path.to_owned());
             }
             self.skip(path);
             return Ok(is_doubtful);
+        }
+        // It was too large to hold back until this member showed that it is not the only one.
+        if self.is_doubtful_accepted
+            && let Some(first) = self.doubtful.as_ref().filter(|first| !may_be_data(&first.to_lowercase()))
+        {
+            let error =
+                Error::bad_data(format!("the archive starts with a large side file, {}", member(first)));
+            return Err(error.hint("skip it with MEMBER_PATTERN = '.*'"));
         }
         self.has_selected |= !is_archive;
         Ok(true)

@@ -122,3 +122,17 @@ fn a_first_side_file_is_data_if_it_is_alone_or_large() {
     let large = zip_of(&[(side.0, &vec![b'\n'; 5 << 20])], Stored);
     assert!(unpack_with("x", &large, DecompressLimits::default(), PIECE).unwrap().len() > 5 << 20);
 }
+
+#[test]
+fn a_document_or_hidden_file_is_data_only_if_it_is_alone() {
+    let (large, data) = (vec![b'\n'; 5 << 20], ("b.csv", &b"2\n"[..]));
+    let in_pieces = |zip: &[u8]| unpack_with("x", zip, DecompressLimits::default(), PIECE);
+    for name in ["a.md", ".export/a.csv"] {
+        let small = (name, &b"1\n"[..]);
+        assert_eq!(unpack("x", &zip_of(&[small], Stored)).unwrap(), format!("<{name}>1\n;"));
+        assert_eq!(unpack("x", &zip_of(&[small, data], Stored)).unwrap(), "<b.csv>2\n;");
+        assert!(in_pieces(&zip_of(&[(name, &large)], Stored)).unwrap().len() > large.len());
+        let error = in_pieces(&zip_of(&[(name, &large), data], Stored)).unwrap_err();
+        assert!(error.to_string().contains("large side file"), "{error}");
+    }
+}
