@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from load_fixture import Loads
+from load_fixture import Loads, hinted_flags
 
 COLUMNS = "id INT, item VARCHAR, n INT"
 TABLE = "id,item,n\n1,rear axle,5\n2,cog,\n"
@@ -140,3 +140,24 @@ def test_a_trailer_as_wide_as_the_rows_is_skipped(loads: Loads) -> None:
     loads.write({"a.csv": "id,qty\n1,10\n2,10\n3,10\nTRAILER,3\n"})
     loads.loaded()
     assert loads.rows() == [(1, 10), (2, 10), (3, 10)]
+
+
+@pytest.mark.parametrize(("rows", "encoding"), [(1, "utf-8"), (3000, "utf-8"), (3000, "utf-16")])
+def test_a_total_that_loads_as_a_row_is_removed_by_its_note(loads: Loads, rows: int, encoding: str) -> None:
+    text = ("item,n\n" + f"{'x' * 100},1\n" * rows + f"Total,{rows}\n").encode(encoding)
+    loads.write({"a.csv.gz": gzip.compress(text)})
+    notes = loads.loaded()
+    assert loads.sql("SELECT sum(n) FROM t") == [(2 * rows,)]
+    assert "load again" not in loads.loaded(*hinted_flags(notes))
+    assert loads.sql("SELECT sum(n) FROM t") == [(rows,)]
+
+
+def test_queries_and_matching_tables_get_the_plain_fields_of_a_log(loads: Loads) -> None:
+    fields = ("192.0.2.1", "-", "-", "[05/Jan/2025:10:00:00", "+0000]", "GET /")
+    loads.write({"a.log": " ".join(fields[:-1]) + ' "GET /"\n'})
+    assert loads.sql(f"SELECT * FROM {loads.location}") == [fields]
+    loads.create(", ".join(f"{name} VARCHAR" for name in "abcdef"))
+    assert "read as NULL" not in loads.loaded()
+    assert loads.rows() == [fields]
+    loads.write({"a.log": EXPORTS["cloudfront"][0]})
+    assert loads.sql(f"SELECT c3 FROM {loads.location} WHERE c1 = 2") == [("-",)]

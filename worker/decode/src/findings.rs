@@ -1,6 +1,6 @@
 //! Collects warnings that reject no row but that the user should see: dropped fields and lost precision.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::errors::{cut, some_names};
 
@@ -62,6 +62,8 @@ impl Finding {
 pub struct Findings {
     /// Sorted names, for each kind.
     names: Mutex<[Vec<String>; Finding::ALL.len()]>,
+    /// The note on the first footer that was read as rows.
+    unskipped_footer: OnceLock<String>,
 }
 
 impl PartialEq for Findings {
@@ -92,6 +94,13 @@ impl Findings {
         self.add(finding, &format!("'{}'", String::from_utf8_lossy(line).trim_end()));
     }
 
+    /// Reports a line at the end of a file, and the option that would skip it.
+    pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
+        self.unskipped_footer.get_or_init(|| format!(
+                "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
+                 load again with FORCE = TRUE ON_CHANGE = REPLACE"));
+    }
+
     /// Reports a file whose records are loaded whole into one column.
     pub fn add_whole_records(&self, file: &str) {
         self.add(Finding::WholeRecords, file);
@@ -105,6 +114,7 @@ impl Findings {
             .map(|(finding, names)| {
                 format!("{}: {}", finding.text(), some_names(names.iter().map(String::as_str)))
             })
+            .chain(self.unskipped_footer.get().cloned())
             .collect()
     }
 }

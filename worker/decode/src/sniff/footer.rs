@@ -30,12 +30,30 @@ pub fn detect_footer(found: &mut SniffResult, tail: &[u8]) {
 
 /// Like [`detect`], for text that ends a file and may start anywhere.
 pub(super) fn detect_in_tail(format: &mut FileFormat, text: &str, notes: &mut Vec<String>) {
+    detect(format, &last_records(format, text), false, notes);
+}
+
+fn last_records<'a>(format: &FileFormat, text: &'a str) -> Vec<Record<'a>> {
     let text = &text[text.floor_char_boundary(text.len().saturating_sub(TAIL_BYTES))..];
     let start = guess_record_start(format, text.as_bytes(), text.len() / 4);
     let found = records(format, start.and_then(|at| text.get(at..)).unwrap_or_default(), true, usize::MAX);
-    if !found.is_unclosed {
-        detect(format, &found.records, false, notes);
-    }
+    if found.is_unclosed { Vec::new() } else { found.records }
+}
+
+/// If `tail` ends with a possible footer, returns a line of it and the option that skips it.
+pub(crate) fn unskipped_footer(format: &FileFormat, tail: &str) -> Option<(String, String)> {
+    // Most files are not worth parsing.
+    tail.lines().rev().take(MAX_LINES).find(|line| has_footer_label(line))?;
+    let (table, mut format) = (last_records(format, tail), format.clone());
+    let lines = detect(&mut format, &table, false, &mut Vec::new());
+    let first = table[table.len() - lines..].iter().find(|record| !is_spacer(record)).or(table.last())?;
+    let option =
+        if lines > 0 { option_text(&format, "FOOTER_PATTERN") } else { total_option(&format, first)? };
+    Some((cut(first.text.trim()).into_owned(), option))
+}
+
+fn has_footer_label(line: &str) -> bool {
+    starts_like_footer(line) || line.split([',', ';', '|', '\t']).next().is_some_and(is_trailer_label)
 }
 
 /// Returns the number of footer records in `table`, which ends a file. Sets FOOTER_PATTERN unless the footer is stated.
@@ -62,7 +80,10 @@ pub(super) fn detect(
         Body { top, rows: &above[1..], is_whole_table }.is_followed_by(footer)
     };
     let Some(start) = (table.len().saturating_sub(MAX_LINES).max(1)..table.len()).find(starts_footer) else {
-        notes.extend(possible_total(format, last));
+        notes.extend(total_option(format, last).map(|option| {
+            let line = last.shown();
+            format!("the last line ('{line}') may be data and is not skipped; if it is a total, use {option}")
+        }));
         return 0;
     };
     let footer = &table[start..];
@@ -84,23 +105,18 @@ pub(super) fn detect(
 pub(super) fn without_likely_footer(text: &str) -> &str {
     let lines = text.split_inclusive('\n');
     let most = lines.clone().take(MAX_LINES + 2).count().saturating_sub(2);
-    let footer = lines.rev().take(most).take_while(|line| {
-        line.trim_matches(['\r', '\n']).is_empty()
-            || starts_like_footer(line)
-            || line.split([',', ';', '|', '\t']).next().is_some_and(is_trailer_label)
-    });
+    let footer = lines
+        .rev()
+        .take(most)
+        .take_while(|line| line.trim_matches(['\r', '\n']).is_empty() || has_footer_label(line));
     &text[..text.len() - footer.map(str::len).sum::<usize>()]
 }
 
-/// The note for a last row that is labeled as a total, but could be data.
-fn possible_total(format: &FileFormat, last: &Record<'_>) -> Option<String> {
+/// The option that skips a last row that is labeled as a total, but could be data.
+fn total_option(format: &FileFormat, last: &Record<'_>) -> Option<String> {
     last.cells.iter().find(|cell| !cell.is_empty()).filter(|cell| is_total_label(&cell.text()))?;
     let format = FileFormat { footer_pattern: footer_pattern(last.text)?, ..format.clone() };
-    Some(format!(
-        "the last line ('{}') may be data and is not skipped; if it is a total, use {}",
-        last.shown(),
-        option_text(&format, "FOOTER_PATTERN")
-    ))
+    Some(option_text(&format, "FOOTER_PATTERN"))
 }
 
 /// A rule, or an empty row of a spreadsheet.

@@ -94,3 +94,12 @@ fn space_separated_log(format: &mut FileFormat, text: &str, notes: &mut Vec<Stri
     }
     true
 }
+
+/// Makes the detected format of a log read its fields as they are written: by position, with `-` and with brackets.
+pub fn keep_log_fields(detected: &mut FileFormat) {
+    detected.bracket_quotes = false;
+    detected.null_if.retain(|marker| marker != "-");
+    if !std::mem::take(&mut detected.header_prefix).is_empty() {
+        detected.parse_header = false;
+    }
+}

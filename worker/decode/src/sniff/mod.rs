@@ -35,7 +35,9 @@ mod xml;
 
 use content::{Content, Text};
 pub use difference::difference;
+pub(crate) use footer::unskipped_footer;
 pub use footer::{TAIL_BYTES, detect_footer};
+pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;
 use stevedore_types::Result;
 use stevedore_types::file_format::{FileFormat, FormatKind};

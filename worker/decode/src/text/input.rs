@@ -7,6 +7,7 @@ use bytes::Bytes;
 use stevedore_types::Result;
 use stevedore_types::file_format::{Compression, FileFormat};
 
+use super::footer_check::FooterCheck;
 use super::splitter::{Splitter, splitter};
 use super::utf8_check::Utf8Check;
 use crate::blocks::TextBlock;
@@ -47,11 +48,15 @@ struct Output {
     member: Option<Arc<str>>,
     /// An upper bound on the records so far.
     records: usize,
+    footer: Option<FooterCheck>,
 }
 
 impl Output {
     fn emit(&mut self, block: TextBlock, each: &mut EachMemberBlock<'_>) -> Result<()> {
         self.records += block.max_records();
+        if let Some(footer) = &mut self.footer {
+            footer.push(&block.bytes);
+        }
         each(MemberBlock { block, member: self.member.clone() })
     }
 }
@@ -62,11 +67,14 @@ impl Text {
             utf8: Utf8Check::new(spec, file),
             transcoder: Transcoder::for_format(&spec.format)?,
             splitter: splitter(spec, limits),
-            output: Output::default(),
+            output: Output { footer: FooterCheck::new(spec), ..Output::default() },
         })
     }
 
     fn push(&mut self, bytes: &[u8], is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
+        if let Some(footer) = &mut self.output.footer {
+            footer.count(bytes.len());
+        }
         let each = &mut |block| self.output.emit(block, each);
         if !bytes.is_empty() {
             self.utf8.push(bytes)?;
@@ -75,6 +83,9 @@ impl Text {
         if is_last {
             self.transcoder.finish(&mut |text| self.splitter.push(text, each))?;
             self.splitter.finish(each)?;
+            if let Some(footer) = self.output.footer.take() {
+                footer.finish();
+            }
         }
         Ok(())
     }

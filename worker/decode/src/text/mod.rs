@@ -6,6 +6,7 @@
 //! be read.
 
 mod csv;
+mod footer_check;
 mod input;
 mod joined;
 pub(crate) mod ndjson;

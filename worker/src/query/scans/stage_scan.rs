@@ -37,6 +37,7 @@ use datafusion::physical_plan::{
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use stevedore_decode::parquet::RowFilter;
+use stevedore_decode::sniff::keep_log_fields;
 use stevedore_decode::spec::{
     CastOptions, ColumnSource, DecodeSpec, DecodedBatch, ExpectedColumns, OutputColumn,
 };
@@ -168,8 +169,9 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
         };
         // If there are no files, any format works.
         let mut format = format.unwrap_or_else(|| FileFormat::defaults(FormatKind::Parquet));
-        // A query is written for the top-level objects, unless its format says otherwise.
+        // A query is written for the top-level objects and the plain fields, unless its format says otherwise.
         format.record_path.clear();
+        keep_log_fields(&mut format);
         scan.file_format = serde_json::to_string(&format)
             .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))?;
     }
