@@ -10,6 +10,7 @@ pub(crate) mod normalize;
 pub(super) mod not_in;
 pub(crate) mod optimizer;
 pub(super) mod recursive_cte;
+mod references;
 pub(super) mod rewriting;
 pub(super) mod row_parameters;
 pub(super) mod scalar_subqueries;

@@ -18,6 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use stevedore_walk::{walk, walk_mut};
 
+use super::references;
 use crate::query::flatten::syntax::Call;
 
 #[derive(Debug, Clone, Default)]
@@ -207,6 +208,7 @@ impl Resolver<'_> {
             }
         }
         self.scopes.pop();
+        references::number_distinct_keys(query);
     }
 
     fn body(&mut self, body: &mut SetExpr, tables: &mut Vec<ScopeTable>) {
@@ -238,6 +240,7 @@ impl Resolver<'_> {
         self.scopes.push(own);
         self.expressions(select);
         self.scopes.pop();
+        references::qualify_using_columns(select);
     }
 
     fn stars(&self, select: &mut Select, tables: &[ScopeTable]) {
