@@ -3,14 +3,14 @@
 import gzip
 import io
 import json
-import tarfile
-import zipfile
 from datetime import date
 from typing import Any
 
 import openpyxl
 import pyarrow as pa
 import pyarrow.parquet
+
+from archive_files import hadoop, tar_of, zip_of
 
 NAMES = ["id", "part", "price", "day"]
 ROWS = [(1, "axle", 1250.5, date(2025, 1, 31)), (2, "cog", -0.25, date(2025, 2, 1)), (3, "rim", 7.75, date(2025, 2, 3))]
@@ -30,22 +30,6 @@ def gzipped(text: str) -> bytes:
     return gzip.compress(text.encode())
 
 
-def zipped(members: dict[str, str]) -> bytes:
-    with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, text in members.items():
-            archive.writestr(name, text)
-    return buffer.getvalue()
-
-
-def tarred(texts: list[str]) -> bytes:
-    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w:gz") as archive:
-        for number, text in enumerate(texts):
-            member = tarfile.TarInfo(f"{number}.json")
-            member.size = len(text)
-            archive.addfile(member, io.BytesIO(text.encode()))
-    return buffer.getvalue()
-
-
 def workbook() -> bytes:
     book = openpyxl.Workbook()
     book.active.title = "Parts"
@@ -58,11 +42,6 @@ def workbook() -> bytes:
 def parquet() -> bytes:
     pyarrow.parquet.write_table(pa.Table.from_pylist(RECORDS), buffer := io.BytesIO())
     return buffer.getvalue()
-
-
-def hadoop_snappy(text: str) -> bytes:
-    block = pa.compress(text.encode(), "snappy", asbytes=True)
-    return len(text).to_bytes(4, "big") + len(block).to_bytes(4, "big") + block
 
 
 CSV = delimited(",")
@@ -88,7 +67,7 @@ FILES: dict[str, dict[str, Any]] = {
     "SQL Server sqlcmd": {"a.csv": CSV.replace("day\n", "day\n--,----,-----,---\n") + "\n(3 rows affected)\n"},
     "Oracle": {"a.csv": lines("{},{},{},{:%d-%b-%y}")},
     "mongoexport": {"a.json": lines(MONGODB)},
-    "Hive": {"000000_0.snappy": hadoop_snappy(delimited("\x01", False))},
+    "Hive": {"000000_0.snappy": hadoop(delimited("\x01", False).encode(), "snappy")},
     "Spark": {"part-0.snappy.parquet": parquet(), "_SUCCESS": ""},
     "Excel workbook": {"a.xlsx": workbook()},
     "Excel CSV, US": {"a.csv": US.replace("\n", "\r\n").encode("utf-8-sig")},
@@ -98,6 +77,6 @@ FILES: dict[str, dict[str, Any]] = {
     "Printed report": {"a.txt": "id   part      price    day\n" + lines("{:<5}{:<10}{:<9}{}")},
     "XML export": {"a.xml": f"<items>\n{lines(XML)}</items>\n"},
     "`cat *.csv`": {"a.csv": CSV.replace("3,rim", "id,part,price,day\n3,rim")},
-    "zip, macOS Finder": {"a.zip": zipped({"a.csv": CSV, "__MACOSX/._a.csv": "\0\5\x16\7"})},
-    "tar": {"a.tar.gz": tarred(OBJECTS)},
+    "zip, macOS Finder": {"a.zip": zip_of({"a.csv": CSV, "__MACOSX/._a.csv": "\0\5\x16\7"})},
+    "tar": {"a.tar.gz": gzip.compress(tar_of({f"{n}.json": text.encode() for n, text in enumerate(OBJECTS)}))},
 }

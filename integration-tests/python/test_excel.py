@@ -9,6 +9,7 @@ import openpyxl
 import pytest
 from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH
 
+from archive_files import zip_of
 from load_fixture import Loads, hinted_flags
 from stevedore_server import Server
 
@@ -33,13 +34,6 @@ def workbook(prepare=None, **sheets):
     return buffer.getvalue()
 
 
-def package(parts, method=zipfile.ZIP_DEFLATED):
-    with zipfile.ZipFile(buffer := io.BytesIO(), "w", method) as archive:
-        for name, content in parts.items():
-            archive.writestr(name, content)
-    return buffer.getvalue()
-
-
 def parts_of(rows):
     with zipfile.ZipFile(io.BytesIO(workbook(Orders=rows))) as archive:
         return {name: archive.read(name).decode() for name in archive.namelist()}
@@ -48,12 +42,12 @@ def parts_of(rows):
 def edited(old, new, part=SHEET, rows=TABLE):
     parts = parts_of(rows)
     assert old in parts[part]
-    return package(parts | {part: parts[part].replace(old, new, 1)})
+    return zip_of(parts | {part: parts[part].replace(old, new, 1)})
 
 
 def with_shared_strings(strings, rows=""):
     sheet = f"<worksheet><sheetData>{rows}</sheetData></worksheet>"
-    return package(parts_of([]) | {SHEET: sheet, "xl/sharedStrings.xml": f"<sst>{strings}</sst>"})
+    return zip_of(parts_of([]) | {SHEET: sheet, "xl/sharedStrings.xml": f"<sst>{strings}</sst>"})
 
 
 @pytest.mark.parametrize(("epoch", "iso_dates"), [(WINDOWS_EPOCH, False), (MAC_EPOCH, False), (WINDOWS_EPOCH, True)])
@@ -114,7 +108,7 @@ def test_columns_by_position_do_not_shift_when_some_are_empty(loads):
 def test_totals_and_errors_are_found_beyond_the_sample(loads):
     rows = [(n, n / 4) for n in range(1500)]
     parts = parts_of([["Sales report"], ("id", "amount"), *rows, (1500, "#DIV/0!"), ("Total", 281062.5)])
-    loads.write({"export": package({"xl/media/image1.png": bytes(300_000)} | parts, zipfile.ZIP_STORED)})
+    loads.write({"export": zip_of({"xl/media/image1.png": bytes(300_000)} | parts, zipfile.ZIP_STORED)})
     notes = loads.loaded()
     assert loads.rows() == [*rows, (1500, None)]
     assert all(text in notes for text in ["Sales report", "Total", "#DIV/0!"]), notes
@@ -194,16 +188,16 @@ def test_declared_dimensions_are_ignored(loads):
 
 
 def unreadable_files():
-    compound, good = bytes.fromhex("d0cf11e0a1b11ae1") + bytes(1016), package(parts_of(TABLE), zipfile.ZIP_STORED)
+    compound, good = bytes.fromhex("d0cf11e0a1b11ae1") + bytes(1016), zip_of(parts_of(TABLE), zipfile.ZIP_STORED)
     long_string, cell = f"<si><t>{'x' * 1_000_000}</t></si>", '<c t="s"><v>0</v></c>'
     font = f'<fonts><font><name val="{"x" * 1_000_000}"/></font></fonts>'
     styles = "<cellXfs>" + '<xf fontId="0"/>' * 5000 + "</cellXfs>"
     return [
         ("it is an encrypted workbook", compound + "EncryptedPackage".encode("utf-16-le")),
         ("(.xls), which", compound + "Workbook".encode("utf-16-le")),
-        ("(.xlsb)", package({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
-        ("(.ods)", package({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
-        ("not an Excel workbook", package({"a.xlsx": good})),
+        ("(.xlsb)", zip_of({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
+        ("(.ods)", zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
+        ("not an Excel workbook", zip_of({"a.xlsx": good})),
         ("not an Excel workbook", b"id,item\n1,bolt\n"),
         ("gzip", gzip.compress(good)),
         ("truncated", good[:-200]),
@@ -216,7 +210,7 @@ def unreadable_files():
         ("max_decompressed_bytes", edited("<sheetData>", " " * 21_000_000)),
         ("max_record_bytes", with_shared_strings(long_string, f"<row>{cell * 1000}</row>")),
         ("memory_budget", with_shared_strings(long_string * 18)),
-        ("memory_budget", package(parts_of(TABLE) | {"xl/styles.xml": f"<styleSheet>{font}{styles}</styleSheet>"})),
+        ("memory_budget", zip_of(parts_of(TABLE) | {"xl/styles.xml": f"<styleSheet>{font}{styles}</styleSheet>"})),
     ]
 
 

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -9,8 +10,8 @@ import pyarrow as pa
 import pyarrow.parquet
 import pytest
 
-from load_fixture import Loads
-from producer_files import zipped
+from archive_files import zip_of
+from load_fixture import Loads, hinted_flags
 
 PARTS = {"0000_part_00": "1|axle\n", "0001_part_00": "2|cog\n", "0002_part_00": ""}
 ROWS = [(1, "axle"), (2, "cog")]
@@ -35,7 +36,8 @@ def test_the_first_parts_may_all_be_empty(loads: Loads) -> None:
 
 def test_a_manifest_beside_its_parts_is_skipped(local: Loads) -> None:
     local.write(PARTS | {"manifest": manifest(*PARTS)})
-    assert "manifest " not in local.load("--dry-run").stdout
+    # The table cuts long paths, so the files are identified by size.
+    assert set(re.findall(r"([1-9]\d*) │", local.load("--dry-run").stdout)) == {"6", "7"}
     assert "skipped as a Redshift manifest" in local.loaded()
     local.loaded()
     assert local.rows() == ROWS
@@ -90,13 +92,13 @@ def test_dms_change_files_are_told_from_the_full_load(local: Loads) -> None:
 
 def test_fields_that_a_late_file_gained_are_kept(loads: Loads) -> None:
     loads.write({f"{n:02}.log": "1,GET,200\n" for n in range(70)} | {"70.log": "2,PUT,201,eu\n"})
-    loads.follow_load_hint()
+    loads.loaded(*hinted_flags(loads.failed().split("; otherwise")[0]))
     assert loads.rows() == [(1, "GET", 200, None)] * 70 + [(2, "PUT", 201, "eu")]
 
 
 def test_an_archive_of_two_tables_gets_a_member_pattern(local: Loads) -> None:
     members = {"parts-1.csv": "id,part\n1,axle\n", "parts-2.csv": "id,part\n2,cog\n", "sites.csv": "site;n\nUlm;4\n"}
-    local.write({"a.zip": zipped(members)})
+    local.write({"a.zip": zip_of(members)})
     assert "MEMBER_PATTERN" in local.follow_load_hint()
     assert local.rows() == ROWS
 

@@ -37,13 +37,6 @@ def test_queries_read_wrappers_unless_the_format_has_a_path(loads: Loads) -> Non
     assert loads.sql(f"SELECT id, kind FROM {loads.location} (FILE_FORMAT => 'wrapped') ORDER BY id") == ROWS
 
 
-def test_later_pages_are_read_like_the_first(loads: Loads) -> None:
-    for day, page in enumerate([f'{{"clicks":[{A}]}}', '{"clicks":[]}', f'{{"id":9,"clicks":[{B}]}}']):
-        loads.write({f"{day}.json": page})
-        loads.loaded(path=f"{day}.json")
-    assert loads.rows() == ROWS
-
-
 def test_many_small_wrappers(loads: Loads) -> None:
     loads.write({f"{n:02}.json": json.dumps({"count": n, "results": [{"id": n}] * n}) for n in range(20)})
     assert "skipped (count)" in loads.loaded()

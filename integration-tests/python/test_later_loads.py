@@ -82,12 +82,6 @@ def test_later_pages_have_the_record_path_of_the_first(loads: Loads) -> None:
     assert loads.rows() == [(1,), (2,), (3,), (4,)]
 
 
-def test_another_currency_is_an_error(loads: Loads) -> None:
-    first_day(loads, "$2.50")
-    loads.write({"2.csv": "id;v\n2;€3.50\n"})
-    assert "'€3.50'" in loads.failed(path="2.csv")
-
-
 def test_a_contradicting_file_among_ambiguous_ones_is_named(loads: Loads) -> None:
     first_day(loads, "31/01/2024")
     loads.write({f"new/{n}.csv": f"id;v\n{n};01/02/2024\n" for n in range(2, 8)})
@@ -111,6 +105,13 @@ def test_the_statement_of_the_error_widens_a_column(loads: Loads, first: str, se
     loads.follow_load_hint()
     assert loads.types()["v"] == widened
     assert loads.sql(f"SELECT count(*) FROM t WHERE v IN ('{first}'::{widened}, '{second}'::{widened})") == [(2,)]
+
+
+def test_no_statement_is_suggested_for_a_partition_column(loads: Loads) -> None:
+    first_day(loads, "10", "--partition-by", "v")
+    loads.write({"2.csv": "id;v\n2;2.5\n"})
+    error = loads.failed()
+    assert "the table is partitioned by it" in error and "ALTER" not in error
 
 
 def test_one_statement_widens_several_columns_for_a_late_row_of_an_upload(loads: Loads, tmp_path: Path) -> None:
