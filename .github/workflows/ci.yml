@@ -22,6 +22,8 @@ jobs:
     timeout-minutes: 240
     env:
       CARGO_TARGET_DIR: ${{ github.workspace }}/target
+      # The runner's image has Chrome, and Ubuntu packages Chromium only as a snap.
+      STEVEDORE_CHROMIUM: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v4
         with:
