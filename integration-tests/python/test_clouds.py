@@ -444,7 +444,8 @@ def test_a_data_directory_remembers_its_warehouse_and_leaves_that_of_a_cluster_a
     assert sql("a", f"--warehouse={cloud.warehouse}").returncode == 0
     assert f"add --warehouse {cloud.warehouse}" in sql("a").stderr
     cloud.store(f"{cloud.prefix}/tables/_stevedore/cluster.json", b'{"cluster_id": "production", "founder": "f"}')
-    assert "belongs to cluster 'production'" in sql("b", f"--warehouse={cloud.warehouse}").stderr
+    refusal = sql("b", f"--warehouse={cloud.warehouse}").stderr
+    assert "error: the warehouse already belongs to cluster 'production'" in refusal
     assert "--cluster-id production" in cloud.doctor()[1]["owner"]
 
 
