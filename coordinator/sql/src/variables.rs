@@ -22,6 +22,22 @@ pub fn text_literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
+/// Returns a statement with the values of its variables in their place, or `None` if it uses none.
+pub fn inline(sql: &str, variables: &Variables) -> Option<String> {
+    if variables.is_empty() {
+        return None;
+    }
+    let (mut text, mut copied) = (String::new(), 0);
+    for token in tokenize(sql).ok()? {
+        if let Tok::Variable(name) = &token.tok {
+            // Without the spaces, `1-$x` could become the comment `1--3`.
+            text.extend([sql.get(copied..token.start)?, " ", variables.get(name)?.as_str(), " "]);
+            copied = token.end;
+        }
+    }
+    (copied > 0).then_some(text + sql.get(copied..)?)
+}
+
 fn at(error: Error, token: &Token) -> Error {
     error.at(token.line, token.column)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::was_sent;
-use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, LoadOptions};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, LoadOptions, LoadSession};
 use stevedore_state::result::CommandResult;
 use stevedore_types::ids::{JobId, derived_id};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -19,11 +19,14 @@ use super::session::handle::StatementHandle;
 use crate::cluster::proposal::JobCreated;
 use crate::jobs::planner::level;
 use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::schedule::TASK_SESSION_PREFIX;
 
 /// The maximum length of the statement text in a job's record, in bytes.
 const MAX_STATEMENT: usize = 4 * 1024;
 /// The maximum number of runs of a statement that conflicts with other changes to the same rows.
 pub(super) const MAX_RUNS: u32 = 5;
+/// Ends a statement that is longer than [`MAX_STATEMENT`].
+pub(super) const TRUNCATION_MARK: char = '…';
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobProgress {
@@ -46,9 +49,19 @@ pub(super) fn recorded_text(sql: &str) -> String {
     if text.len() > MAX_STATEMENT {
         let cut = (0..=MAX_STATEMENT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(cut);
-        text.push('…');
+        text.push(TRUNCATION_MARK);
     }
     text
+}
+
+pub(super) fn recorded_session(handle: &StatementHandle) -> LoadSession {
+    let expanded = stevedore_sql::variables::inline(&handle.sql, &handle.variables);
+    LoadSession {
+        database: handle.database.clone(),
+        user: handle.user.clone(),
+        expanded_statement: expanded.as_deref().map(recorded_text),
+        is_task: handle.session.starts_with(TASK_SESSION_PREFIX),
+    }
 }
 
 /// The record of a job whose rows come from a query. The caller must set the target.

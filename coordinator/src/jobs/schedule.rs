@@ -11,6 +11,9 @@ use stevedore_state::tasks::Schedule;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
+/// Begins the session name of a task run.
+pub(crate) const TASK_SESSION_PREFIX: &str = "task-";
+
 /// Due ticks are counted up to this limit.
 const MAX_COUNTED: u32 = 1_000;
 const FIELDS: &str = "second, minute, hour, day of the month, month, day of the week";

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stevedore_types::ids::{
     DatabaseId, FileIndex, JobId, NodeId, SliceIndex, StreamId, TableId, TaskId, TaskRun, TransactionId,
+    WorkerId,
 };
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -395,6 +396,37 @@ pub(crate) fn removed_file(job: JobId, slice: SliceIndex, number: u32) -> Key {
     removed_files(job).u32(slice.0).u32(number)
 }
 
+pub(crate) fn job_statistics(job: JobId) -> Key {
+    job_details(job).u8(b't')
+}
+
+pub(crate) fn worker_shares(job: JobId) -> Key {
+    job_details(job).u8(b'v')
+}
+
+pub(crate) fn worker_share(job: JobId, worker: &WorkerId) -> Key {
+    worker_shares(job).text(&worker.0)
+}
+
+pub(crate) fn files_with_errors(job: JobId) -> Key {
+    job_details(job).u8(b'e')
+}
+
+pub(crate) fn file_with_errors(job: JobId, file: FileIndex) -> Key {
+    files_with_errors(job).u32(file.0)
+}
+
+// Activity.
+
+/// The buckets of one length, by start time and table.
+pub(crate) fn activity(minutes: u32) -> Key {
+    Key::new(b"A").u32(minutes)
+}
+
+pub(crate) fn activity_bucket(minutes: u32, start_ms: i64) -> Key {
+    activity(minutes).u64(start_ms.max(0).unsigned_abs())
+}
+
 // Ledger.
 pub(crate) fn stores() -> Key {
     Key::new(b"Ls")
@@ -430,6 +462,11 @@ pub(crate) fn rejection(table: TableId, generation: u64, store: u32, path: &str)
 /// Superseded loads and failed attempts, by store, path and job.
 pub(crate) fn past_loads(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'h')
+}
+
+/// Loads that were copied from another path of the same file, by store, path and job.
+pub(crate) fn adopted_loads(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'd')
 }
 
 /// What became of loads, by job and file index.

@@ -9,6 +9,7 @@
 //! allowed is *refused*. That is a normal result, and changes nothing except the window of results that makes retries safe.
 
 pub mod accounts;
+pub mod activity;
 mod apply;
 pub mod catalog;
 mod changes;

@@ -25,6 +25,7 @@ use crate::engine::{
     Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
     first_database,
 };
+use crate::jobs::schedule::TASK_SESSION_PREFIX;
 
 /// How long a run retries transient failures.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -36,7 +37,7 @@ const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
     let mut settings = run.definition.settings.clone();
     settings.insert(WAREHOUSE.to_owned(), run.definition.warehouse.to_string());
-    let session = format!("task-{}", run.id.simple());
+    let session = format!("{TASK_SESSION_PREFIX}{}", run.id.simple());
     let (user, database) = (run.owner.clone(), run.definition.database.clone());
     StatementHandle {
         id: run.id,

@@ -157,6 +157,9 @@ pub(crate) fn reopen(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcom
     if job.phase != JobPhase::Running {
         return refuse(wrong_phase(&job, "its slices do not run again"));
     }
+    if first.0 == 0 {
+        jobs::statistics::reset_shares(writes, id)?;
+    }
     let end = job.slices.min(first.0.saturating_add(limit.max(1)));
     for index in first.0..end {
         let key = SliceKey { job: id, slice: SliceIndex(index) };

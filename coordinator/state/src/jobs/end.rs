@@ -10,7 +10,7 @@ use crate::jobs::create::{put, require};
 use crate::jobs::{self, Job, JobKind, JobPhase};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
-use crate::{keys, transactions};
+use crate::{activity, keys, transactions};
 
 const MAX_ERROR_CHARS: usize = 4000;
 
@@ -62,6 +62,10 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
         } else if job.kind == JobKind::Compact && writes.level()? >= 2 {
             jobs::trim::add_compaction(writes, table, job)?;
         }
+    }
+    if writes.level()? >= 2 {
+        jobs::summary::record(writes, job)?;
+        activity::record(writes, job)?;
     }
     if job.files == 0 {
         job.settled = true;

@@ -122,6 +122,26 @@ pub fn load_history(
     }
 }
 
+/// The last COPY jobs of a table that have ended, newest first.
+pub fn recent_loads(view: &dyn ReadView, table: &Table, limit: usize) -> Result<Vec<Job>> {
+    jobs::read::jobs_in_index(view, &keys::histories(table.id, table.ledger_generation), None, limit)
+}
+
+/// Whether a COPY that is newer than `job` is running on a table, or may have loaded files into it.
+pub fn has_later_load(view: &dyn ReadView, table: &Table, job: &Job) -> Result<bool> {
+    const MAX_RUNS: usize = 1_000;
+    for id in jobs::live_jobs_of_table(view, table.id)? {
+        if jobs::job(view, id)?
+            .is_some_and(|live| live.kind == jobs::JobKind::Copy && live.number > job.number)
+        {
+            return Ok(true);
+        }
+    }
+    let mut runs = recent_loads(view, table, MAX_RUNS)?;
+    runs.retain(|run| run.number > job.number);
+    Ok(runs.len() == MAX_RUNS || runs.iter().any(|run| run.phase.is_committed() && run.files > 0))
+}
+
 fn entry(job: &Job, file: HistoryFile) -> HistoryEntry {
     let committed = job.committed.as_ref();
     HistoryEntry {

@@ -56,6 +56,7 @@ pub(crate) fn lease(
             return refuse(Error::conflict(format!("slice {key} was cut into its files")));
         }
     }
+    jobs::statistics::record_lease(writes, id, worker)?;
     slice.attempt = Attempt(slice.attempt.0 + 1);
     slice.state = SliceState::Leased {
         worker: worker.clone(),
@@ -136,7 +137,9 @@ pub(crate) fn fail(
         {
             part.attempt = attempt.attempt;
             let note = String::new();
-            part.report = Some(FileReport { outcome: FileOutcome::Failed, note, ..report.clone() });
+            let failed = FileReport { outcome: FileOutcome::Failed, note, ..report.clone() };
+            jobs::error_index::replace_report(writes, job.id, report.file, &part, Some(&failed))?;
+            part.report = Some(failed);
             writes.put(key, &part)?;
         }
     }
@@ -200,7 +203,11 @@ fn cut(
             });
             let slice = SliceIndex(job.slices);
             let part = FilePart { slice, parts: file.parts, attempt: Attempt(0), report: None };
-            writes.put(keys::file_part(job.id, file.file, file.part), &part)?;
+            let part_key = keys::file_part(job.id, file.file, file.part);
+            if let Some(earlier) = writes.read::<FilePart>(&part_key)? {
+                jobs::error_index::replace_report(writes, job.id, file.file, &earlier, None)?;
+            }
+            writes.put(part_key, &part)?;
         }
         add_slice(writes, &mut job, piece, bytes)?;
     }

@@ -35,6 +35,20 @@ pub struct LoadOptions {
     /// The job loads a batch of this pipe, instead of the files of a listing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pipe: Option<PipeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<LoadSession>,
+}
+
+/// What the meaning of a COPY's text depends on, besides the settings in its plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadSession {
+    pub database: String,
+    pub user: String,
+    /// If the statement uses variables: its text with their values, masked and truncated like [`JobSpec::statement`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expanded_statement: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_task: bool,
 }
 
 impl LoadOptions {
@@ -73,6 +87,7 @@ pub fn load_details(view: &dyn ReadView, job: &Job) -> Result<Option<LoadDetails
     let has_sources = job.data_files > 0 && !drops_sources(view, job.id)?;
     Ok(options.filter(|_| has_sources).map(|options| LoadDetails {
         naming: options.naming,
+        pipe: options.pipe,
         rejects: options.rejects.map(|rejects| rejects.uuid),
     }))
 }

@@ -13,6 +13,7 @@ pub(crate) mod commit;
 pub(crate) mod create;
 mod data_files;
 pub(crate) mod end;
+mod error_index;
 pub(crate) mod file_runs;
 pub(crate) mod group_commit;
 mod history;
@@ -25,26 +26,31 @@ pub(crate) mod purge;
 mod read;
 pub(crate) mod removal;
 pub(crate) mod report;
+mod statistics;
+mod summary;
 pub(crate) mod trim;
 
 use std::collections::BTreeMap;
 
 pub use claim::{ClaimRule, preview_claim};
 pub use data_files::*;
+pub use error_index::files_with_errors;
 pub use history::*;
-pub use load_options::{LoadOptions, RejectsTable, drops_sources, load_details, load_options};
+pub use load_options::{LoadOptions, LoadSession, RejectsTable, drops_sources, load_details, load_options};
 pub use notes::{MAX_NOTE_CHARS, MAX_NOTES};
 pub use read::*;
 pub use removal::{
     JobRemoval, RemovalStep, RemovedLoad, RewrittenTable, is_changing_rows, job_removal, removed_loads,
 };
 use serde::{Deserialize, Serialize};
+pub use statistics::{JobStatistics, WorkerShare, job_statistics, worker_shares};
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
 use stevedore_types::schema::Column;
 use stevedore_types::worker_group::WorkerGroup;
+pub use summary::{IndexedJob, JobSummary, indexed_jobs, indexed_live_jobs};
 pub use trim::{expired_jobs, has_details_to_trim};
 
 use crate::accounts::Requester;

@@ -195,6 +195,7 @@ pub(crate) fn seal(
         jobs::end::leave_loading(writes, &mut job, JobPhase::Committed)?;
     } else {
         job.phase = JobPhase::Running;
+        jobs::statistics::start(writes, id)?;
         put(writes, &job)?;
     }
     Ok(CommandResult::Job { phase: job.phase })

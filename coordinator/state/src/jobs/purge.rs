@@ -65,6 +65,7 @@ pub(crate) fn end(writes: &mut WriteSet<'_>, id: JobId) -> Outcome<CommandResult
             return refuse(wrong_phase(&job, "it purges nothing"));
         }
         job.phase = JobPhase::Committed;
+        jobs::statistics::update(writes, id, |statistics, now_ms| statistics.purged_on_ms = Some(now_ms))?;
         finish(writes, &job)?;
     }
     Ok(CommandResult::Job { phase: job.phase })

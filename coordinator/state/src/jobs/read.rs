@@ -102,7 +102,7 @@ pub(super) fn jobs_in_index(
 ) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
     for (key, value) in view.scan(index, after.as_deref(), limit)? {
-        jobs.extend(job(view, keys::decode(&key, &value)?)?);
+        jobs.extend(job(view, super::summary::decode_entry(&key, &value)?.0)?);
     }
     Ok(jobs)
 }
@@ -162,7 +162,7 @@ pub fn file_statuses(
 }
 
 /// Returns the outcome of one file of a job.
-pub(crate) fn file_status(view: &dyn ReadView, job: &Job, index: FileIndex) -> Result<Option<FileStatus>> {
+pub fn file_status(view: &dyn ReadView, job: &Job, index: FileIndex) -> Result<Option<FileStatus>> {
     let Some(file) = job_file(view, job.id, index)? else { return Ok(None) };
     SliceLookup { view, job, known: BTreeMap::new(), may_have_purged: true }.status(index, file).map(Some)
 }

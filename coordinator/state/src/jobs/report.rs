@@ -118,6 +118,7 @@ fn stage_file(
             report.rows, report.file
         )));
     }
+    jobs::error_index::replace_report(writes, attempt.slice.job, report.file, &part, Some(report))?;
     part.attempt = attempt.attempt;
     part.report = Some(FileReport { note: String::new(), ..report.clone() });
     writes.put(key, &part)?;
@@ -171,8 +172,11 @@ fn accept(
     if jobs::removal::is_of_rejects_table(writes.view(), job, attempt.slice.slice)? {
         slice.staged.rows_deleted = 0;
     }
-    slice.state = SliceState::Accepted;
     job.count_accepted(slice);
+    if let SliceState::Leased { worker, .. } = &slice.state {
+        jobs::statistics::record_accepted(writes, job, worker, totals)?;
+    }
+    slice.state = SliceState::Accepted;
     notes::add_all(&mut job.notes, &std::mem::take(&mut slice.notes));
     if job.errors > 0 {
         let on_error = require_spec(writes, job.id)?.on_error;

@@ -13,6 +13,7 @@
 //! - `maintenance`: compactions that yield to statements.
 //! - `pipes`: file records, batches, alerts, limits.
 //! - `statements`: retried statements that are not jobs.
+//! - `statistics`: phase times, workers, files with errors, activity.
 //! - `streams`: offsets that advance with their reader's commit.
 //! - `tasks`: ticks that are consumed once, graphs, failures.
 //! - `transactions`: several jobs in one commit, snapshots, conflicts, what ends a transaction.
@@ -43,6 +44,7 @@ mod removal;
 mod restore;
 mod sealing;
 mod statements;
+mod statistics;
 mod streams;
 mod tasks;
 mod transaction_properties;

@@ -388,6 +388,11 @@ impl Run {
             self.oracle.loads.entry(key).or_default().push((id, force, status.version));
         }
         assert_eq!(rows, job.rows);
+        let shares = worker_shares(&self.world.state, id).unwrap();
+        assert_eq!(shares.iter().map(|share| share.rows).sum::<u64>(), job.rows);
+        let failed =
+            self.world.statuses(id).iter().filter(|file| file.status == FileStatusKind::Failed).count();
+        assert_eq!(job_statistics(&self.world.state, id).unwrap().unwrap().failed_files, failed as u64);
         let accepted: usize = self.world.data_files(id).len();
         assert_eq!(accepted as u32, job.accepted_slices, "one data file for each accepted slice");
     }
@@ -427,6 +432,11 @@ impl Run {
             for job in read::live_jobs_of_table(&self.world.state, *table).unwrap() {
                 assert!(self.world.job(job).phase.is_loading());
             }
+        }
+        for entry in indexed_jobs(&self.world.state, None, usize::MAX).unwrap() {
+            let job = self.world.job(entry.id);
+            let summary = (!job.phase.is_loading()).then(|| JobSummary::of(&self.world.state, &job).unwrap());
+            assert_eq!((entry.number, entry.summary), (job.number, summary));
         }
         for job in read::live_jobs(&self.world.state).unwrap() {
             assert!(!self.world.job(job).phase.is_ended());

@@ -18,7 +18,7 @@ use self::bind::BoundCopy;
 use self::load_options::selection_options;
 use crate::engine::columns::statements::INSERT;
 use crate::engine::core::{Engine, Execution};
-use crate::engine::jobs::recorded_text;
+use crate::engine::jobs::{recorded_session, recorded_text};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::JobPlan;
 use crate::jobs::planner::readiness::NOT_LOADED_YET;
@@ -68,8 +68,13 @@ impl Engine {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;
         }
         let rejects = self.bind_rejects(handle, &options).await?;
-        let load_options =
-            LoadOptions { naming: source.naming(), rejects, manifest, ..selection_options(&options) };
+        let load_options = LoadOptions {
+            naming: source.naming(),
+            rejects,
+            manifest,
+            session: Some(recorded_session(handle)),
+            ..selection_options(&options)
+        };
         let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         let spec = JobSpec {
