@@ -1,14 +1,14 @@
 //! `system.jobs` and SHOW JOBS: the live jobs that a user may see, then the newest ended ones.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use stevedore_proto::v1;
 use stevedore_state::accounts::{Requester, Rights};
 use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
 use stevedore_state::view::ReadView;
-use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use super::like::Like;
 use crate::engine::columns::statements::JOBS;
@@ -32,12 +32,25 @@ pub(crate) struct ListedJob {
     pub(crate) phase: JobPhase,
     pub(crate) pace: Pace,
     pub(crate) duration_ms: u64,
-    totals: v1::Progress,
+    pub(crate) totals: v1::Progress,
 }
 
 /// Returns a job if it belongs to the user, or the user administers the cluster.
 pub(crate) fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
     if rights.may_see_job(id)? { jobs::job(&**rights.view(), id) } else { Ok(None) }
+}
+
+/// Like [`seen_job`], with its specification. A hidden job is reported as not found.
+pub(crate) fn require_job(rights: &Rights, id: JobId) -> Result<(Job, JobSpec)> {
+    seen_job(rights, id)?.zip(jobs::job_spec(&**rights.view(), id)?).ok_or_else(|| {
+        Error::not_found(format!("job {id} not found"))
+            .hint("jobs are kept for job_history_days, and a pipe keeps only its latest batches")
+    })
+}
+
+/// Whether a job cannot continue without a worker.
+pub(crate) fn needs_worker(job: &Job) -> bool {
+    job.phase == JobPhase::Claiming || (job.phase == JobPhase::Running && !job.all_accepted())
 }
 
 /// NULL without accounts, and for maintenance jobs.
@@ -78,22 +91,22 @@ fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job
     Ok(found)
 }
 
-/// The workers that currently hold slices of a job.
-fn workers_of(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
-    let mut workers = BTreeSet::new();
+/// The workers that currently hold slices of a job, and how many.
+pub(crate) fn workers_of(view: &dyn ReadView, job: &Job) -> Result<BTreeMap<String, u64>> {
+    let mut workers = BTreeMap::new();
     if job.phase.is_loading() {
         for (_, slice) in jobs::leased_slices(view, job.id, None, PAGE)? {
             if let SliceState::Leased { worker, .. } = slice.state {
-                workers.insert(worker.0);
+                *workers.entry(worker.0).or_default() += 1;
             }
         }
     }
-    let workers: Vec<String> = workers.into_iter().collect();
-    Ok((!workers.is_empty()).then(|| workers.join(", ")))
+    Ok(workers)
 }
 
 fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
     let ListedJob { job, spec, phase, pace, duration_ms, totals } = listed;
+    let workers: Vec<String> = workers_of(view, &job)?.into_keys().collect();
     Ok(vec![
         job.id.to_string().into(),
         job.kind.as_str().into(),
@@ -111,7 +124,7 @@ fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
         pace.seconds_left.into(),
         user_value(spec.asked_by.as_ref()),
         job.group.to_string().into(),
-        workers_of(view, &job)?.into(),
+        (!workers.is_empty()).then(|| workers.join(", ")).into(),
         Value::Int(job.created_on_ms),
         job.ended_on_ms.into(),
         duration_ms.into(),
@@ -128,24 +141,23 @@ impl Engine {
         like: &Like,
         most_ended: usize,
     ) -> Result<Vec<ListedJob>> {
-        let found = find_jobs(rights, like, most_ended)?;
         // Request them concurrently, so that an unresponsive leader costs one timeout instead of one per job.
-        let mut asking = Vec::with_capacity(found.len());
-        for (job, _) in &found {
-            asking.push(self.progress.totals(job));
-        }
-        let all_totals = futures::future::join_all(asking).await;
-        let now_ms = SystemClock.now_ms();
-        let mut listed = Vec::with_capacity(found.len());
-        for ((job, spec), totals) in found.into_iter().zip(all_totals) {
+        let mut asking = Vec::new();
+        for (job, spec) in find_jobs(rights, like, most_ended)? {
             let phase = display_phase(&**rights.view(), &job)?;
-            // The clock of the coordinator that created the job may be ahead of this one.
-            let duration_ms =
-                u64::try_from(job.ended_on_ms.unwrap_or(now_ms) - job.created_on_ms).unwrap_or(0);
-            let pace = Pace::of(phase, &totals, duration_ms);
-            listed.push(ListedJob { job, spec, phase, pace, duration_ms, totals });
+            asking.push(self.with_progress(job, spec, phase));
         }
-        Ok(listed)
+        Ok(futures::future::join_all(asking).await)
+    }
+
+    /// `phase` is the job's [`display_phase`].
+    pub(crate) async fn with_progress(&self, job: Job, spec: JobSpec, phase: JobPhase) -> ListedJob {
+        let totals = self.progress.totals(&job).await;
+        let until_ms = job.ended_on_ms.unwrap_or_else(|| SystemClock.now_ms());
+        // The clock of the coordinator that created the job may be ahead of this one.
+        let duration_ms = u64::try_from(until_ms - job.created_on_ms).unwrap_or(0);
+        let pace = Pace::of(phase, &totals, duration_ms);
+        ListedJob { job, spec, phase, pace, duration_ms, totals }
     }
 
     async fn job_rows(&self, rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<Vec<Value>>> {
