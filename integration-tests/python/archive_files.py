@@ -5,7 +5,7 @@ import struct
 import tarfile
 import zipfile
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import pyarrow as pa
 
@@ -13,7 +13,7 @@ import pyarrow as pa
 class Unseekable(io.BytesIO):
     """Makes zipfile write data descriptors."""
 
-    def seek(self, *_: Any) -> int:
+    def seek(self, *_: int) -> int:
         raise OSError
 
 
@@ -31,7 +31,7 @@ def zip_of(
     return out.getvalue()
 
 
-def tar_of(members: dict[str, Any], dialect: Any = tarfile.PAX_FORMAT) -> bytes:
+def tar_of(members: dict[str, Any], dialect: Literal[0, 1, 2] = tarfile.PAX_FORMAT) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=dialect) as archive:
         for name, content in members.items():

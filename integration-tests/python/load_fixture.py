@@ -13,7 +13,7 @@ from stevedore_server import Server, error_of, run
 STRING = r"'(?:[^'\\]|\\.|'')*'"
 OPTION = re.compile(rf"\b([A-Z][A-Z_]+) = ({STRING}|\((?:{STRING}|[^')])*\)|\w+)")
 SHELL_WORD = r"""(?:"(?:[^"\\]|\\.)*"|'[^']*'|[\w=]+)"""
-FLAG = re.compile(rf"--(?:format-options|format|types|exclude|on-error|on-change) {SHELL_WORD}|--force|--header(?:=\w+)?")
+FLAG = re.compile(rf"--(?:format-options|format|types|exclude|on-\w+) {SHELL_WORD}|--force|--header(?:=\w+)?")
 COPY_OPTIONS = {"PATTERN", "FILES", "MANIFEST", "ON_ERROR", "LOSSLESS", "COLUMN_MATCH_MODE"}
 
 
