@@ -58,7 +58,7 @@ pub struct PhaseTime {
 pub enum Step {
     /// Listing and claiming files, and planning slices.
     Claiming,
-    /// Until a worker gets the first slice.
+    /// Until a worker gets the first slice. A REVERT counts its rows during this time.
     Waiting,
     /// Until the last slice is done.
     Running,
