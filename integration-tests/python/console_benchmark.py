@@ -4,8 +4,8 @@
     python integration-tests/python/console_benchmark.py --files 1000000
     python integration-tests/python/console_benchmark.py --files 1000000 --pipe
 
-The server really loads the files, with one COPY or with a pipe. Each has a UUID in its name and one row, which is invalid in
-one file of 1,000. To save disk space they are hard links to 1,000 files, in the temporary directory.
+The server really loads the files, with one COPY or with a pipe. Each has a UUID in its name and one row, which is
+invalid in one file of 1,000. To save disk space they are hard links to 1,000 files, in the temporary directory.
 """
 
 import argparse

@@ -69,6 +69,10 @@ def test_each_outcome_is_listed_once_on_pages_of_any_size(console: Console, feed
     assert "oops" in file["reason"] and file["can_open_load"]
     assert file["location"] == f"fs://{feed.folder}/Über/Part (1)"
     assert find(api, name=file["location"]) == find(api, name=file["revert_name"]) == [file]
+    assert find(api, name=f"@{feed.name}/Über/") == [file]
+    reader = console.user(f"SELECT ON default.{feed.table}")
+    assert {file["revert_name"] for file in find(reader)} == {None} and not find(reader, name=f"@{feed.name}/")
+    assert find(api, table=feed.table, status="reverted")[0]["revert_name"] == f"{feed.folder}/reverted"
     feed.sql(f"TRUNCATE TABLE {feed.table}")
     assert not find(api, table=feed.table)
 
@@ -146,7 +150,7 @@ def test_the_revert_name_selects_one_of_many_files_of_the_same_name(
     assert files[5]["revert_name"] in error["hint"]
     console.sql(f"REVERT FILE '{files[5]['revert_name']}' IN {feed.table}")
     assert [file["rows"] for file in find(console.api, table=feed.table, status="reverted")] == [5]
-    assert "@kept" not in str(find(console.user(f"SELECT ON default.{feed.table}")))
+    assert "@kept" not in str(find(console.user(f"DELETE ON default.{feed.table}")))
 
 
 def test_bad_filters_are_refused(console: Console) -> None:

@@ -991,7 +991,9 @@ def test_a_user_sees_only_objects_with_a_privilege(users):
     assert column(run(bob, f"SELECT table_name FROM system.load_history WHERE database = '{lake.database}'")) == ["t"]
     api = Api(f"http://127.0.0.1:{lake.site.server.http_port}", "bob", PASSWORD)
     [file] = api.get("files", database=lake.database)["files"]
-    assert (file["table"], file["status"], file["revert_name"]) == ("t", "loaded", None)
+    assert (file["table"], file["status"]) == ("t", "loaded")
+    all_files = Api(api.url, "ada", PASSWORD).get("files", database=lake.database)["files"]
+    assert [file["revert_name"] for file in all_files] == [None, None]
     hidden, absent = (error_of(bob, f"SELECT * FROM {lake.database}.{name}") for name in ("other", "ghost"))
     assert hidden == absent.replace("ghost", "other")
 

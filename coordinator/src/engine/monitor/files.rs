@@ -26,7 +26,7 @@ use crate::engine::core::Engine;
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FileFilter {
-    /// A part of the path, in any case, or the start of the location. If empty, all files match.
+    /// A part of the path, in any case, or the start of a URL or of `@stage/path`. If empty, all files match.
     pub name: String,
     /// Only the files of tables in this database.
     pub database: Option<String>,
@@ -126,8 +126,8 @@ pub struct SourceFile {
     pub reason: Option<String>,
     /// The line of the first error, from 1.
     pub line: Option<u64>,
-    /// The name with which `REVERT FILE` selects the loads of this file and of no other. Null unless its rows are in one of the
-    /// cluster's own tables.
+    /// The name with which `REVERT FILE` selects the loads of this file and of no other. Set for a file that is loaded, or
+    /// reverted and not loaded again, if the user has DELETE on the table and it is not external.
     pub revert_name: Option<String>,
 }
 

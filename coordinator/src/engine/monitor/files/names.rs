@@ -12,6 +12,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
+use crate::engine::names::location_of;
 use crate::engine::session::handle::DEFAULT_USER;
 use crate::jobs::loads::addresses::{root_url, unique_url, url, without_query};
 use crate::tables::file_versions::display_name;
@@ -22,6 +23,8 @@ const MAX_TEXT_BYTES: usize = 2_048;
 pub(super) struct Names<'a> {
     text: &'a str,
     pattern: Regex,
+    /// The store and path, if the text is `@stage/path`.
+    in_stage: Option<(StoreIdentity, String)>,
     /// The stages that the user can see, by the identity that they have if they are internal.
     stages: BTreeMap<StoreIdentity, StageName>,
 }
@@ -53,14 +56,19 @@ impl<'a> Names<'a> {
                 StageName { root: format!("@{}/", stage.name), is_usable },
             );
         }
-        let own = LocationRef::UserStage { path: String::new() };
         let user = if rights.has_accounts() { rights.name() } else { DEFAULT_USER };
-        let (own, _) = stores.plan(view, user, &own, None, None)?;
-        stages.insert(
-            stores.resolve(view, &own)?.identity,
-            StageName { root: "@~/".to_owned(), is_usable: true },
-        );
-        Ok(Self { text, pattern, stages })
+        let resolve = |text: &str| -> Result<(StoreIdentity, String)> {
+            let (location, whole) = (location_of(text, None)?, &**rights.view());
+            if let LocationRef::Stage { name, .. } = &location {
+                catalog::require_stage(view, name)?;
+            }
+            let source = stores.resolve(whole, &stores.plan(whole, user, &location, None, None)?.0)?;
+            Ok((source.identity, source.prefix))
+        };
+        stages.insert(resolve("@~/")?.0, StageName { root: "@~/".to_owned(), is_usable: true });
+        // Text that is not the path of a stage may still be part of a name.
+        let in_stage = if text.starts_with('@') { resolve(text).ok() } else { None };
+        Ok(Self { text, pattern, in_stage, stages })
     }
 
     pub(super) fn of_store<'s>(&'s self, store: &'s StoreIdentity) -> StoreNames<'s> {
@@ -69,8 +77,12 @@ impl<'a> Names<'a> {
             true => stage.map(|stage| stage.root.clone()),
             false => Some(root_url(store)),
         };
-        let prefix =
-            root.as_deref().and_then(|root| self.text.strip_prefix(root)).or(self.text.strip_prefix('/'));
+        let prefix = match &self.in_stage {
+            Some((of_stage, prefix)) => (of_stage == store).then_some(prefix.as_str()),
+            None => {
+                root.as_deref().and_then(|root| self.text.strip_prefix(root)).or(self.text.strip_prefix('/'))
+            }
+        };
         StoreNames { store, pattern: &self.pattern, prefix, root, stage }
     }
 }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use stevedore_state::accounts::Object;
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LatestLoads, TableLedger};
 use stevedore_state::{external_catalogs, jobs, pipes};
 use stevedore_types::Result;
+use stevedore_types::privilege::Privilege;
 
 use super::events::{self, Event};
 use super::names::StoreNames;
@@ -151,7 +153,9 @@ impl StoreSearch<'_> {
             None if event.status == FileStatus::Skipped => Some(CHANGED.to_owned()),
             error => error,
         };
-        let can_revert = event.status.has_rows() && external_catalogs::link(view, table.id)?.is_none();
+        let can_revert = (event.status.has_rows() || (is_latest && event.status == FileStatus::Reverted))
+            && external_catalogs::link(view, table.id)?.is_none()
+            && search.rights.may(Privilege::Delete, &Object::Table(table.id))?;
         Ok(SourceFile {
             name: names.shown(report.map_or(naming.name_of(path), |report| &report.name)).to_owned(),
             location: names.location(path),
