@@ -137,6 +137,7 @@ def test_a_transaction_ends_with_its_request(console, api):
         ("GET", "loads?state=lost", {}, 400, "running"),
         ("GET", "loads?limit=many", {}, 400, "limit"),
         ("GET", "pipes/%ff", {}, 400, "UTF-8"),
+        ("PUT", "stages/~/files?path=a", {"files": {"file": b"1"}}, 400, "--upload-file"),
         ("POST", "pipes/p/drop", {}, 400, "pause"),
         ("POST", "loads", {"json": {}}, 400, "sql"),
         ("POST", "statements", {"json": {"sql": " "}}, 400, "no statement"),

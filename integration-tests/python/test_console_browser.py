@@ -145,6 +145,33 @@ def test_find_a_rejected_row_and_revert_its_file(tab, console):
     tab.open("/files?name=march")
     expect(tab.row(name)).to_contain_text("Reverted")
 
+    tab.follow("Allow reload…", tab.row(name))
+    tab.submit("Revert")
+    expect(tab.header).to_contain_text("Committed")
+    console.sql(f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
+    assert console.ids(name) == [1, 3, 4]
+
+
+def test_corrected_uploads_replace_their_rows_and_edits_are_protected(tab, console):
+    name = console.table({"a.csv": "1,a\n", "b.csv": "2,b\n"})
+    first = console.api.load(f"COPY INTO {name} FROM @{name}")
+    tab.open(f"/stages/{name}")
+    files = [{"name": file, "mimeType": "text/csv", "buffer": b"30,c\n"} for file in ("a.csv", "b.csv")]
+    tab.page.get_by_label("choose files").set_input_files(files)
+    tab.button("Replace all").click()
+    expect(tab.main).to_contain_text("2 of 2 files uploaded")
+
+    tab.open(f"/stages/{name}/load?table={name}")
+    tab.field("Statements").fill("SELECT 1")
+    expect(tab.field("Changed files")).to_be_disabled()
+    tab.button("Discard edits").click()
+    tab.field("Changed files").select_option(label="Replace their rows")
+    tab.submit("Run")
+    expect(tab.header).to_contain_text("Committed")
+    assert console.ids(name) == [30, 30]
+    tab.open(f"/loads/{first['id']}")
+    expect(tab.header).to_contain_text("Reverted or replaced")
+
 
 def test_retry_a_failed_load_and_verify_its_table(tab, console):
     name = console.table({"a.csv": "one,a\n"})
@@ -335,7 +362,6 @@ def test_a_user_with_few_privileges(visitor, console, sample):
     visitor.sign_in(user)
     expect(visitor.main.get_by_role("row")).to_have_count(2)
     expect(visitor.row(name)).to_contain_text("Loaded")
-    expect(visitor.page.get_by_role("link", name="Revert…")).to_have_count(0)
     visitor.open(f"/stages/{name}")
     expect(visitor.row("a.csv")).to_be_visible()
     expect(visitor.page.get_by_text("Drop files here")).to_have_count(0)
@@ -349,6 +375,8 @@ def test_a_user_with_few_privileges(visitor, console, sample):
         assert response.ok and "onerror" not in response.text(), path
     for path in sample.details():
         assert re.search("does not exist|not found|unknown", visitor.context.request.get(path).text()), path
+    visitor.follow("Find a file")
+    expect(visitor.page.get_by_role("link", name="Revert…")).to_have_count(0)
 
 
 @pytest.fixture
