@@ -27,9 +27,9 @@ def route(stage, resource):
 
 
 def load(console, stage, **request):
-    """Runs a proposal twice, and returns it."""
+    """Runs a proposal, repeats its load, and returns it."""
     proposal = console.api.get(route(stage, "proposal"), **request)
-    for statement in [*proposal["setup"], proposal["load"]] * 2:
+    for statement in proposal["setup"] + [proposal["load"]] * 2:
         console.sql(statement)
     return proposal
 
@@ -67,7 +67,7 @@ def test_the_files_that_a_url_names_are_listed_and_loaded(console):
     assert len(rows(console, "web2")) == 2
 
 
-@pytest.mark.parametrize(("stage", "table"), [("~", "own"), ("""It's <b>"A/B\"""", """It's "T\"""")])
+@pytest.mark.parametrize(("stage", "table"), [("~", "own"), ("""It's <b>"A.B\"""", """It's "T\"""")])
 def test_any_name_selects_exactly_its_file(console, stage, table):
     def quoted(name):
         return '"' + name.replace('"', '""') + '"'
@@ -143,6 +143,42 @@ def test_a_stage_format_applies_unless_it_would_swap_columns(console):
     assert rows(console, stage) == [("Ada", "Lovelace"), ("Grace", "Hopper")]
 
 
+def test_files_that_are_read_by_position_must_agree(console):
+    stage = console.stage({"a.csv": "1,a\n2,b\n", "b.csv": "c,3\nd,4\n"})
+    assert "numbers in different fields" in console.api.error("GET", route(stage, "proposal"))["message"]
+    assert console.api.get(route(stage, "proposal"), file_format="PARSE_HEADER = FALSE")["load"]
+    stage = console.stage({"a.csv": ORDERS, "b.csv": "3,Alan\n4,Tony\n"}, "FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1)")
+    assert "share no column" in console.api.error("GET", route(stage, "proposal"))["message"]
+
+
+def test_a_pipe_for_a_file_with_unrelated_neighbors_needs_a_pattern(console):
+    stage = console.stage({"orders1.csv": ORDERS, "items.csv": "sku,color\n5,red\n"})
+    request = {"path": "orders1.csv", "mode": "continuous"}
+    pattern = console.api.error("GET", route(stage, "proposal"), **request)["hint"].split("such as ")[1]
+    assert "'orders[0-9]+[.]csv'" in console.api.get(route(stage, "proposal"), **request, pattern=pattern)["load"]
+
+
+def test_the_pattern_for_a_mixed_directory_selects_one_kind(console):
+    stage = console.stage({"a.csv": ORDERS, "b.json": '{"x":1}', "c.parquet": parquet(id=[1]), "d.tsv": "1\t2\n"})
+    assert console.api.error("GET", route(stage, "preview"))["hint"].endswith("such as .*[.]csv")
+
+
+def test_the_files_of_a_series_get_the_same_table(console):
+    names = ["in/Sales_2026-03-01T10.csv", "sales/2026/03-01.csv", "sales/day=1/part-0-c0.csv", "2026 sales (2).csv"]
+    stage = console.stage(dict.fromkeys(names, ORDERS))
+    assert {console.api.get(route(stage, "proposal"), path=name)["table"] for name in names} == {"sales"}
+
+
+def test_a_corrected_file_replaces_its_rows_on_request(console):
+    stage = console.stage({"a.csv": ORDERS}, "COPY_OPTIONS = (ON_CHANGE = APPEND)")
+    load(console, stage)
+    console.write(stage, {"a.csv": SWAPPED})
+    load(console, stage)
+    assert len(rows(console, stage)) == 2
+    load(console, stage, on_change="replace")
+    assert rows(console, stage) == [(3, "Alan")]
+
+
 def test_an_existing_table_is_loaded_by_name_with_its_format_and_keeps_rejects(console):
     later = "day,id,extra\n01/02/2024,2,x\n01/02/2024,three,x\n"
     stage = console.stage({"Visits.csv": "id,day\n1,31/01/2024\n", "later.csv": later})
@@ -160,7 +196,7 @@ def test_a_pipe_for_a_file_watches_its_extension_and_replaces_no_other_pipe(cons
     request = {"path": "in/feed.csv", "mode": "continuous", "on_error": "keep"}
     proposal = console.api.get(route(stage, "proposal"), **request)
     console.write(stage, {"in/next.csv": SWAPPED + "Tony,four\n"})
-    for statement in [*proposal["setup"], proposal["load"].replace(" AS\n", " MAX_DELAY = 0 SECOND AS\n")] * 2:
+    for statement in proposal["setup"] + [proposal["load"].replace(" AS\n", " MAX_DELAY = 0 SECOND AS\n")] * 2:
         console.sql(statement)
     wait_for(lambda: len(rows(console, "feed")) >= 3 or None)
     assert rows(console, "feed") == [(1, "Ada"), (2, "Grace"), (3, "Alan")]

@@ -1,6 +1,6 @@
 //! A selection of files in a stage, and the queries that detect their format and columns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use stevedore_coordinator::engine::monitor::Statement;
@@ -50,6 +50,10 @@ impl<'a> StageFiles<'a> {
         {
             return Err(Error::invalid(format!("the pattern '{pattern}' does not match the file '{name}'"))
                 .hint("remove the pattern, or select a directory"));
+        }
+        if name.contains(|c: char| c.is_control() || c == '\\') {
+            return Err(Error::invalid("a path cannot contain a control character or a backslash")
+                .hint("rename the file, or select its directory"));
         }
         let (prefix, pattern) = match name {
             "" => (path, pattern.map(str::to_owned)),
@@ -119,7 +123,9 @@ impl<'a> StageFiles<'a> {
             .format
             .check()
             .map_err(|error| Error::invalid(format!("file_format: {}", error.message())))?;
-        detected.guesses.iter().for_each(|note| self.note(note));
+        // An existing table has its types already.
+        let applies = |note: &&String| table.is_none() || !note.contains("as text because of");
+        detected.guesses.iter().filter(applies).for_each(|note| self.note(note));
         Ok(detected)
     }
 
@@ -164,9 +170,15 @@ impl<'a> StageFiles<'a> {
         self.notes.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A pattern for the files that are like the `kept` ones. Names are relative to the directory.
+    /// A pattern for the files of the commonest type among the `kept` ones. Names are relative to the directory.
     fn pattern_without(&self, odd: &[&str], kept: &[&str]) -> Option<String> {
-        let extensions: BTreeSet<&str> = kept.iter().map(|name| extension(name)).collect();
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        kept.iter().for_each(|name| *counts.entry(file_type(name)).or_default() += 1);
+        let (chosen, _) = counts.into_iter().rev().max_by_key(|(_, count)| *count)?;
+        let names = self.listed.files.iter().filter_map(|file| file.path.strip_prefix(self.path));
+        let names: Vec<&str> =
+            names.filter(|name| file_type(name) == chosen && !odd.contains(name)).collect();
+        let extensions: BTreeSet<&str> = names.iter().map(|name| extension(name)).collect();
         // An extension could select files that the current pattern excludes.
         if self.pattern.is_none() && !odd.iter().any(|name| extensions.iter().any(|end| name.ends_with(end)))
         {
@@ -174,8 +186,7 @@ impl<'a> StageFiles<'a> {
                 extensions.into_iter().map(|end| format!(".*{}", escaped(end))).collect();
             return Some(patterns.join("|"));
         }
-        let names = self.listed.files.iter().filter_map(|file| file.path.strip_prefix(self.path));
-        name_patterns(odd, &names.filter(|name| !odd.contains(name)).collect::<Vec<_>>())
+        name_patterns(odd, &names)
     }
 
     fn relative_names<'f>(&self, files: &[&'f FileReport]) -> Vec<&'f str> {
@@ -255,6 +266,11 @@ pub(super) fn extension(path: &str) -> &str {
     let inner =
         name[..last].rfind('.').filter(|dot| Compression::of_path(name) != Compression::None && is_word(dot));
     &name[inner.unwrap_or(last)..]
+}
+
+/// `csv` for both `.csv` and `.csv.gz`.
+fn file_type(path: &str) -> &str {
+    extension(path).split('.').nth(1).unwrap_or_default()
 }
 
 /// A regular expression for the text. It avoids `\.`, which SQL strings would double.

@@ -1,5 +1,6 @@
 //! Proposes the statements that load files of a stage. Changes nothing.
 
+mod column_order;
 mod pipe;
 mod table;
 
@@ -29,6 +30,7 @@ pub(crate) struct ProposalRequest {
     pub(crate) table: Option<String>,
     pub(crate) mode: Mode,
     pub(crate) on_error: OnError,
+    pub(crate) on_change: OnChange,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,7 +54,18 @@ pub(crate) enum OnError {
     Keep,
 }
 
-/// Running the statements again loads no file twice.
+/// What happens to a file that has changed since it was loaded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum OnChange {
+    /// It is not loaded again.
+    #[default]
+    Skip,
+    /// Its rows replace those of its earlier loads.
+    Replace,
+}
+
+/// Running `load` again loads no file twice.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 pub(crate) struct Proposal {
     pub(crate) database: String,
@@ -75,11 +88,13 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
     let (on_error, rejects) = match (request.on_error, request.mode) {
         (OnError::Abort, Mode::Once) => ("ABORT", None),
         (OnError::Abort, Mode::Continuous) => ("SKIP_FILE", None),
-        (OnError::Keep, _) if table::is_external(user, &database).await? => {
-            return Err(Error::not_supported("keeping rejected rows for a table of an external catalog"));
-        }
         (OnError::Keep, _) => ("CONTINUE", Some(table_name(&database, &format!("{table}_rejects")))),
     };
+    if (rejects.is_some() || request.on_change == OnChange::Replace)
+        && table::is_external(user, &database).await?
+    {
+        return Err(Error::not_supported("keeping rejected rows or replacing files in an external catalog"));
+    }
     let files = match request.mode {
         Mode::Once => StageFiles::select(user, stage, path, pattern, MAX_FILES).await?,
         Mode::Continuous => pipe::watched_files(user, stage, path, pattern).await?,
@@ -87,8 +102,9 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
     let name = table_name(&database, &table);
     let known = table::columns(user, &name).await?;
     let existing = known.as_deref().map(|columns| (name.as_str(), columns));
-    let detected = files.detect(request.file_format.as_deref(), Some(on_error), existing).await?;
-    table::check_column_order(&files, &detected.format, known.as_deref()).await?;
+    let detected = files.detect(request.file_format.as_deref(), Some(on_error), existing).await;
+    let detected = detected.map_err(|error| pipe::with_pattern_hint(error, &files, path))?;
+    column_order::check(&files, &detected.format, known.as_deref().unwrap_or_default()).await?;
     let (setup, format) = match &known {
         Some(known) => {
             table::note_unknown_fields(&files, &detected.format, known).await;
@@ -100,10 +116,21 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
     let head = format!("COPY INTO {name}\nFROM {}\nFILE_FORMAT", files.in_copy());
     let mut clauses = vec![format!("{head} = {}", option_list(&format)), format!("ON_ERROR = {on_error}")];
     clauses.extend(rejects.map(|rejects| format!("REJECTS = {rejects}")));
+    match request.on_change {
+        OnChange::Replace => clauses.push("ON_CHANGE = REPLACE".to_owned()),
+        OnChange::Skip => {
+            clauses.extend(files.settings.copy_options.on_change.map(|_| "ON_CHANGE = SKIP".to_owned()))
+        }
+    }
     clauses.push("LOSSLESS = TRUE".to_owned());
-    let inherited =
-        CopyOptions { on_error: None, force: None, lossless: None, ..files.settings.copy_options.clone() }
-            .to_string();
+    let inherited = CopyOptions {
+        on_error: None,
+        on_change: None,
+        force: None,
+        lossless: None,
+        ..files.settings.copy_options.clone()
+    }
+    .to_string();
     if !inherited.is_empty() {
         files.note(&format!("the stage's copy options also apply: {inherited}"));
     }

@@ -1,9 +1,9 @@
 //! The files and the name of a proposed pipe.
 
-use stevedore_sql::load::Messages;
+use stevedore_sql::load::{Messages, name_patterns};
 use stevedore_sql::quote::{identifier, literal};
 use stevedore_types::location::{is_hidden, is_temporary};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::table::MAX_FILES;
 use crate::resources::stage_files::{StageFiles, escaped, extension, split_path, text_rows};
@@ -41,6 +41,21 @@ pub(super) async fn watched_files<'a>(
         ));
     }
     Ok(files)
+}
+
+/// If the neighbors of the chosen file do not fit it, suggests a pattern for names like its own.
+pub(super) fn with_pattern_hint(error: Error, files: &StageFiles<'_>, path: &str) -> Error {
+    let (_, name) = split_path(path);
+    let is_named = |path: &str| error.message_with_context().contains(&format!("'{path}'"));
+    let odd = files.listed.files.iter().filter(|file| file.path != path && is_named(&file.path));
+    let odd: Vec<&str> = odd.map(|file| file.name.as_str()).collect();
+    match name_patterns(&odd, &[name]) {
+        Some(pattern) if error.kind() == ErrorKind::BadData && !name.is_empty() && !odd.is_empty() => error
+            .hint(format!(
+                "a pipe also loads the files next to '{name}'; select fewer with a pattern such as {pattern}"
+            )),
+        _ => error,
+    }
 }
 
 /// A name that is free, or belongs to a pipe with the same table and files, whose statement starts with `head`.

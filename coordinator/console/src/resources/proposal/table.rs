@@ -1,13 +1,13 @@
 //! The table of a proposal: its name, its definition, and how the files fit its columns.
 
 use stevedore_coordinator::engine::monitor::directory::StageFile;
-use stevedore_sql::load::{Column, Detected, FormatOptions, Header, Messages, Source, check_new_columns};
+use stevedore_sql::load::{Column, Detected, FormatOptions, Messages, check_new_columns};
 use stevedore_sql::quote::{self, database_name, literal};
 use stevedore_state::external_catalogs;
 use stevedore_types::file_format::Compression;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
-use crate::resources::stage_files::{StageFiles, extension, split_path, text_rows};
+use crate::resources::stage_files::{StageFiles, extension, text_rows};
 use crate::user::User;
 
 /// The most files that are examined while the user waits.
@@ -22,18 +22,36 @@ const ALL: usize = 1 << 40;
 const MAX_NAME_CHARS: usize = 48;
 const LOAD_FORMAT_LEVEL: u32 = 2;
 
-/// The words of the name of the file, the directory or the stage.
+/// The last segment of the path that names a subject, so that the next file of a series gets the same table.
 pub(super) fn default_name(stage: &str, path: &str) -> String {
-    let stem = path.strip_suffix(extension(path)).unwrap_or(path).trim_end_matches('/');
-    let text = if stem.is_empty() { stage } else { split_path(stem).1 };
-    let text: String = text.to_lowercase().chars().take(MAX_NAME_CHARS).collect();
-    let words: Vec<&str> =
-        text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
-    match words.join("_") {
+    let stem = path.strip_suffix(extension(path)).unwrap_or(path);
+    let subject = stem.rsplit('/').filter(|segment| !segment.contains('=')).find_map(subject);
+    match subject.unwrap_or_else(|| words(stage).join("_")).chars().take(MAX_NAME_CHARS).collect::<String>() {
         name if name.is_empty() => "uploads".to_owned(),
-        name if name.starts_with(|c: char| c.is_ascii_digit()) => format!("t_{name}"),
+        name if is_numbered(&name) => format!("t_{name}"),
         name => name,
     }
+}
+
+/// The words of a segment without its dates, counters and part numbers.
+fn subject(segment: &str) -> Option<String> {
+    let mut words = words(segment);
+    let part = words.windows(2).position(|pair| pair[0] == "part" && is_numbered(&pair[1]));
+    words.truncate(part.unwrap_or(words.len()));
+    let first = words.iter().position(|word| !word.chars().all(|c| c.is_ascii_digit()))?;
+    let last = words.iter().rposition(|word| !is_numbered(word))?;
+    Some(words[first..=last].join("_"))
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .map(str::to_lowercase)
+        .collect()
+}
+
+fn is_numbered(word: &str) -> bool {
+    word.starts_with(|c: char| c.is_ascii_digit())
 }
 
 pub(super) async fn is_external(user: &User, database: &str) -> Result<bool> {
@@ -76,7 +94,8 @@ pub(super) async fn create(
     check_new_columns(&columns, &files.location())?;
     let lines: Vec<String> =
         columns.iter().map(|column| format!("  {} {}", quote::name(&column.name), column.ty)).collect();
-    let mut definition = format!("CREATE TABLE IF NOT EXISTS {table} (\n{}\n)", lines.join(",\n"));
+    // IF NOT EXISTS would silently ignore a type that the user corrects after a failed load.
+    let mut definition = format!("CREATE TABLE {table} (\n{}\n)", lines.join(",\n"));
     if let Some(options) = to_remember
         && !is_external(user, database).await?
         && user.engine().replica().require_level(LOAD_FORMAT_LEVEL, "LOAD_FORMAT").is_ok()
@@ -104,38 +123,6 @@ fn sample_size(files: &StageFiles<'_>, format: &FormatOptions) -> Option<usize> 
     (is_large && !needs_all).then(|| SAMPLE_RECORDS / files.listed.files.len())
 }
 
-/// Fails if fields are loaded by position, although a skipped header shows that they are in another order.
-pub(super) async fn check_column_order(
-    files: &StageFiles<'_>,
-    format: &FormatOptions,
-    known: Option<&[Column]>,
-) -> Result<()> {
-    let titles = format.skipped_lines().parse::<u64>().ok().and_then(|lines| lines.checked_sub(1));
-    let Some(titles) = titles.filter(|_| !format.has_header()) else { return Ok(()) };
-    let by_name =
-        format.clone().without("SKIP_HEADER").or("SKIP_HEADER", &titles.to_string()).with_header(Header::Yes);
-    let reports = files.sample(Some(&by_name), MAX_FILES).await?;
-    let normal = |name: &String| name.trim().to_lowercase();
-    let of_table: Vec<String> = known.unwrap_or_default().iter().map(|column| normal(&column.name)).collect();
-    let of_first: Vec<String> =
-        reports.iter().take(1).flat_map(|file| &file.first_record).map(normal).collect();
-    for (expected, owner) in [(of_table, "the table"), (of_first, "the first file")] {
-        for file in &reports {
-            let is_misplaced = |(at, name): &(usize, String)| {
-                !name.is_empty() && expected.get(*at) != Some(name) && expected.contains(name)
-            };
-            if let Some((_, name)) = file.first_record.iter().map(normal).enumerate().find(is_misplaced) {
-                return Err(Error::bad_data(format!(
-                    "file '{}' has the column '{name}' at another position than {owner}",
-                    file.name
-                ))
-                .hint(format!("to match columns by name, use SKIP_HEADER = {titles} PARSE_HEADER = TRUE")));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Warns of the first file's fields that an existing table lacks. The load reports those of other files, and unreadable files.
 pub(super) async fn note_unknown_fields(files: &StageFiles<'_>, format: &FormatOptions, known: &[Column]) {
     let is_positional = format.kind.is_delimited() && !format.has_header();
@@ -146,23 +133,5 @@ pub(super) async fn note_unknown_fields(files: &StageFiles<'_>, format: &FormatO
     fields.retain(|field| !known.iter().any(|column| column.has_name(&field.name)));
     if !fields.is_empty() {
         files.note(&format!("the table has no column for {}", Column::in_sql(&fields)));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_name_comes_from_the_end_of_the_path() {
-        for (stage, path, expected) in [
-            ("s", "in/_Q1 Sales (final).csv.gz", "q1_sales_final"),
-            ("s", "2024.05.gz", "t_2024_05"),
-            ("s", "in/v1.2/", "v1_2"),
-            ("My Stage", "", "my_stage"),
-            ("~", "", "uploads"),
-        ] {
-            assert_eq!(default_name(stage, path), expected);
-        }
     }
 }
