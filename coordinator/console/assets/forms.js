@@ -70,6 +70,18 @@ export async function showResults(id, url, delayMs = 0) {
   showResults(id, url, RETRY_MS);
 }
 
+/**
+ * Locks the options of a proposal while its statements are edited, because changing one would replace them.
+ * @param {EventTarget | null} target
+ * @param {boolean} isEdited
+ */
+function protectEdits(target, isEdited) {
+  const discard = target instanceof Element && target.closest("#proposal")?.querySelector("[type=reset]");
+  if (!discard) return;
+  discard.toggleAttribute("hidden", !isEdited);
+  for (const field of document.querySelectorAll("[data-instant] [name]")) field.toggleAttribute("disabled", isEdited);
+}
+
 function continueSearch() {
   const url = document.getElementById("result")?.dataset.continue;
   if (url) showResults("result", url);
@@ -89,7 +101,10 @@ document.addEventListener("submit", async (event) => {
   form.ariaBusy = null;
 });
 
+document.addEventListener("reset", ({ target }) => protectEdits(target, false));
+
 document.addEventListener("input", ({ target }) => {
+  protectEdits(target, true);
   const form = target instanceof Element ? target.closest("form") : null;
   if (form?.dataset.instant === undefined) return;
   history.replaceState(null, "", `?${fieldsOf(form)}`);

@@ -28,14 +28,14 @@ async function refresh() {
   } else if (response.status >= 500 && !showsFailure) {
     reportOutage(page.querySelector("#failure p")?.textContent ?? response.statusText);
   } else {
-    showMessage("connection", null);
+    showMessage("outage", null);
     if (!isOutdated) update("content", page);
   }
 }
 
 /** @param {string} reason */
 function reportOutage(reason) {
-  showMessage("connection", `This page may be out of date: ${reason}. Retrying…`);
+  showMessage("outage", `This page may be out of date: ${reason}. Retrying…`);
 }
 
 schedule();

@@ -82,7 +82,7 @@ function isSameElement(current, next) {
 
 /**
  * Shows a message above the page, or removes it.
- * @param {"connection" | "messages"} id
+ * @param {"outage" | "messages"} id
  * @param {string | Element | null} message
  */
 export function showMessage(id, message) {

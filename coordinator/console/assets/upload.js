@@ -51,6 +51,7 @@ function upload(file, item, overwrite) {
   const progress = Object.assign(document.createElement("progress"), { value: 0, ariaLabel: "Upload progress" });
   item.replaceChildren(progress, visible(file.name));
   unfinished += 1;
+  summarize();
   queue = queue.then(async () => {
     const { status, response } = await send(file, overwrite, progress);
     if (status === 200) {
@@ -64,8 +65,22 @@ function upload(file, item, overwrite) {
       item.replaceChildren(badge("bad", "Failed"), visible(`${file.name}: ${message}${hint ? `; ${hint}` : ""}`));
     }
     unfinished -= 1;
+    summarize();
     if (unfinished === 0) await showResults("result", location.href);
   });
+}
+
+function summarize() {
+  /** @param {string} selector */
+  const count = (selector) => area?.querySelectorAll(selector).length ?? 0;
+  const [total, existing, failed] = [count("li"), count(".warning"), count(".bad")];
+  const parts = [`${count(".good")} of ${total} ${total === 1 ? "file" : "files"} uploaded`];
+  if (existing > 0) parts.push(`${existing} not replaced`);
+  if (failed > 0) parts.push(`${failed} failed`);
+  if (unfinished > 0) parts.push("keep this page open…");
+  area?.querySelector(".card")?.removeAttribute("hidden");
+  area?.querySelector("[role=status]")?.replaceChildren(parts.join(", "));
+  area?.querySelector("header button")?.toggleAttribute("hidden", existing < 2);
 }
 
 /** @param {FileList | null | undefined} files */
@@ -82,6 +97,9 @@ if (area) {
   input?.addEventListener("change", () => {
     uploadAll(input.files);
     input.value = "";
+  });
+  area.querySelector("header button")?.addEventListener("click", () => {
+    for (const replace of area.querySelector("ul")?.querySelectorAll("button") ?? []) replace.click();
   });
   // The whole page accepts files, or the browser would open one that misses the area.
   for (const type of /** @type {const} */ (["dragover", "dragleave", "drop"])) {

@@ -21,7 +21,7 @@ use tracing::Instrument;
 
 use super::auth::caller_of;
 use crate::engine::job_keys::{display_key, stored_key};
-use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job};
+use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, seen_job};
 use crate::jobs::progress::display_phase;
 use crate::security::sign_in::Caller;
 
@@ -41,11 +41,7 @@ impl Jobs {
     async fn job_message(&self, view: &dyn ReadView, job: &Job) -> Result<v1::Job> {
         let spec = jobs::job_spec(view, job.id)?;
         let progress = self.engine.progress().totals(job).await;
-        let waits_for = match job.phase {
-            JobPhase::Claiming => self.engine.lacking(&job.group).await,
-            JobPhase::Running if !job.all_accepted() => self.engine.lacking(&job.group).await,
-            _ => String::new(),
-        };
+        let waits_for = if needs_worker(job) { self.engine.lacking(&job.group).await } else { String::new() };
         Ok(v1::Job {
             waits_for,
             job_id: job.id.to_string(),

@@ -47,7 +47,7 @@ use self::class::{Class, ResultKind};
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::{Engine, Execution, SessionChange, change_values};
 pub use self::jobs::{JobProgress, SubmittedJob};
-pub(crate) use self::listing::jobs::seen_job;
+pub(crate) use self::listing::jobs::{needs_worker, seen_job};
 pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
 pub use self::session::handle::{
     DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,

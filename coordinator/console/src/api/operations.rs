@@ -13,7 +13,7 @@ use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::load_details::LoadDetails;
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
-use stevedore_types::Result;
+use stevedore_types::{Error, Result};
 
 use super::builder::Builder;
 use crate::resources::corrections::{Revert, Verify};
@@ -273,6 +273,10 @@ async fn upload(
     Upload { path, overwrite }: Upload,
     body: Body,
 ) -> Result<Uploaded> {
+    if user.call.header("content-type").is_some_and(|value| value.starts_with("multipart/form-data")) {
+        return Err(Error::not_supported("an upload as a multipart form")
+            .hint("send the file as the body, as curl --upload-file does"));
+    }
     let if_exists = if overwrite { IfExists::Replace } else { IfExists::Fail };
     let size = user.backend.upload(&user.call, &stage, &path, if_exists, body).await?;
     Ok(Uploaded { path, size })

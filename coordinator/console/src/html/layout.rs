@@ -109,7 +109,7 @@ impl Page {
     fn main(&self, content: Markup) -> Markup {
         html! {
             main {
-                div #connection role="status" {}
+                div #outage role="status" {}
                 div #messages role="alert" {}
                 div #content tabindex="-1" data-refresh=[self.refresh_seconds] {
                     div.heading {

@@ -8,8 +8,8 @@ use crate::html::format::{count, label};
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
 use crate::html::widgets::{
-    badge, hidden_fields, load_link, number_cell, pager, problem_cell, select_field, short_id, table,
-    table_link, time,
+    badge, hidden_fields, load_link, number_cell, or_dash, pager, problem_cell, select_field, short_id,
+    table, table_link, time,
 };
 use crate::request::Query;
 use crate::user::User;
@@ -33,7 +33,7 @@ pub(super) fn file_search(page: &FilePage, here: &Url) -> Markup {
     let if_empty = match continuation {
         Some(_) => "No match so far. The search continues…",
         None if !here.get("page_token").is_empty() => "No further files match.",
-        None => "No files match. A file appears here once a load or a pipe has seen it.",
+        None => "No files match. A file appears here once it is queued, loaded or rejected.",
     };
     html! {
         form.fields role="search" data-instant {
@@ -57,12 +57,17 @@ pub(super) fn file_table(files: &[SourceFile], if_empty: &str) -> Markup {
     let headings = ["File", "Status", "Table", "#Rows", "#Rejected", "When", "Load", "#Actions"];
     table(&headings, files, if_empty, |file| {
         let load = file.load.as_deref().filter(|_| file.can_open_load);
+        let is_ambiguous =
+            files.iter().any(|other| other.name == file.name && other.location != file.location);
+        let (action, forget) =
+            if file.status == FileStatus::Reverted { ("Allow reload…", "true") } else { ("Revert…", "") };
         html! {
             td.text.muted[!file.is_latest] title=[&file.location] {
                 (file.name)
                 @if !file.is_latest { " (earlier load)" }
+                @if is_ambiguous && file.location.is_some() { small { "From " (or_dash(file.location.as_ref())) } }
                 @if let Some(reason) = &file.reason {
-                    small { @if let Some(line) = file.line { "Line " (count(line)) ": " } (reason) }
+                    small { @if let Some(line) = file.line { "line " (count(line)) ": " } (reason) }
                 }
             }
             td { (badge(file.status.as_str())) }
@@ -81,7 +86,9 @@ pub(super) fn file_table(files: &[SourceFile], if_empty: &str) -> Markup {
             }
             td.number {
                 @if let (Some(database), Some(name), Some(file)) = (&file.database, &file.table, &file.revert_name) {
-                    a.button href=(url(&["tables", database, name, "revert"]).with("file", file)) { "Revert…" }
+                    a.button href=(url(&["tables", database, name, "revert"]).with("file", file).with("forget", forget)) {
+                        (action)
+                    }
                 }
             }
         }

@@ -2,9 +2,11 @@
 
 use maud::{Markup, html};
 use serde::Deserialize;
+use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_coordinator::engine::monitor::load_details::{LoadDetails, RevertState};
-use stevedore_coordinator::engine::monitor::load_files::{LoadFileFilter, LoadFilePage};
+use stevedore_coordinator::engine::monitor::load_files::{LoadFileFilter, LoadFilePage, SkipReason};
 use stevedore_coordinator::engine::monitor::loads::LoadKind;
+use stevedore_sql::quote::{identifier, literal, table_name};
 
 use super::loads::{cancel_button, has_errors, load_status, progress};
 use super::{ActionResult, PAGE_SIZE, PageResult};
@@ -20,6 +22,9 @@ use crate::request::{Path, Query};
 use crate::resources::loads::{self, Retried};
 use crate::resources::rejected_rows::{self, RejectedRowFilter, RejectedRowPage, Span};
 use crate::user::User;
+
+const ALREADY_LOADED: &str = "There were no new files. To add rows from a loaded file, such as another sheet of a workbook, \
+                              use FORCE = TRUE.";
 
 #[derive(Deserialize)]
 pub(super) struct Parameters {
@@ -41,20 +46,26 @@ pub(super) async fn show(
     let is_copy = load.kind == LoadKind::Copy;
     let files = engine.load_files(&who, id, &LoadFileFilter { limit: PAGE_SIZE, ..files }).await?;
     let mut rejected = None;
-    if is_copy && load.ended && has_errors(load) {
+    if is_copy && load.ended && has_errors(load) && details.revert != RevertState::Reverted {
         let filter = RejectedRowFilter { file, page_token: rows_token, limit: Some(10) };
         rejected = Some(rejected_rows::list(&user, id, &filter).await);
     }
-    let all_files = html! {
+    let tools = html! {
+        @if let Some(sql) = rejected.as_ref().and_then(|page| modify_column(&details, page.as_ref().ok()?)) {
+            a.button href=(url(&["sql"]).with("sql", &sql)) { "Change column type…" }
+        }
         @if !here.get("file").is_empty() { a href=(url(&["loads", &load.id])) { "Show those of all files" } }
     };
     let content = html! {
         @if let Some(error) = &load.error { (error_message(error)) }
         (warnings(&details.notes))
+        @if load.ended && load.files_total == 0 && details.skipped.iter().any(|files| files.reason == SkipReason::AlreadyLoaded) {
+            (warnings([ALREADY_LOADED]))
+        }
         @if !load.ended { div.card.stack { (progress(load)) } }
         (totals(&details))
         @if let Some(rejected) = rejected {
-            (card_with("Rejected rows", all_files, or_error(rejected, |page| rejected_list(&page, &here))))
+            (card_with("Rejected rows", tools, or_error(rejected, |page| rejected_list(&page, &here))))
         }
         div.columns {
             (code_card("Statement", &details.statement))
@@ -68,7 +79,9 @@ pub(super) async fn show(
     };
     let status = html! {
         (load_status(load))
-        @if matches!(details.revert, RevertState::Reverted | RevertState::PartlyReverted) { (badge(details.revert.as_str())) }
+        @if matches!(details.revert, RevertState::Reverted | RevertState::PartlyReverted) {
+            (badge(&format!("{} or replaced", details.revert.as_str())))
+        }
     };
     let kind = label(if is_copy { "load" } else { load.kind.as_str() });
     let page = Page::within(Section::LOADS, &format!("{kind} {}", short_id(&load.id)));
@@ -95,11 +108,29 @@ fn actions(details: &LoadDetails) -> Markup {
     let load = &details.load;
     html! {
         @if !load.ended { (cancel_button(load)) }
+        @if let Some(statement) = details.retry.as_ref().filter(|_| load.pipe.is_none()) {
+            a.button href=(url(&["sql"]).with("sql", &script_of(statement))) { "Edit statement" }
+        }
         @if details.retry.is_some() { (post_button(url(&["loads", &load.id, "retry"]), "Retry")) }
         @if let (true, Some(database), Some(name)) = (details.revert.is_possible(), &load.database, &load.table) {
             a.button href=(url(&["tables", database, name, "revert"]).with("load", &load.id)) { "Revert…" }
         }
     }
+}
+
+/// A script that runs a statement with its database and settings.
+fn script_of(Statement { sql, database, settings }: &Statement) -> String {
+    let database =
+        database.iter().filter(|name| *name != "default").map(|name| format!("USE {};\n", identifier(name)));
+    let settings = settings.iter().map(|(name, value)| format!("SET {name} = {};\n", literal(value)));
+    database.chain(settings).chain([sql.clone()]).collect()
+}
+
+/// The statement for the case that the first invalid value is correct, and its column's type is not.
+fn modify_column(LoadDetails { load, .. }: &LoadDetails, page: &RejectedRowPage) -> Option<String> {
+    let row = page.rows.iter().find(|row| row.error_code.as_deref() == Some("invalid_value"))?;
+    let name = table_name(load.database.as_ref()?, load.table.as_ref()?);
+    Some(format!("ALTER TABLE {name} MODIFY COLUMN {} <new type>", identifier(row.column.as_ref()?)))
 }
 
 fn totals(LoadDetails { load, .. }: &LoadDetails) -> Markup {
@@ -110,12 +141,11 @@ fn totals(LoadDetails { load, .. }: &LoadDetails) -> Markup {
     if load.kind == LoadKind::Revert || load.rows_deleted > 0 {
         shown.push(("Deleted rows", count(load.rows_deleted)));
     }
+    if load.rejected_rows > 0 {
+        shown.push(("Rejected", count(load.rejected_rows)));
+    }
     if load.kind == LoadKind::Copy {
-        shown.extend([
-            ("Rejected", count(load.rejected_rows)),
-            ("Files", count(load.files_total)),
-            ("Size", bytes(load.bytes_total)),
-        ]);
+        shown.extend([("Files", count(load.files_total)), ("Size", bytes(load.bytes_total))]);
     }
     shown.push(("Duration", duration(load.duration_ms)));
     figures(&shown)
@@ -163,7 +193,7 @@ fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
             td.text {
                 a href=(url(&["files"]).with("name", &file.name)) { (file.name) }
                 @if let Some(error) = &file.first_error {
-                    small { @if let Some(line) = file.first_error_line { "Line " (count(line)) ": " } (error) }
+                    small { @if let Some(line) = file.first_error_line { "line " (count(line)) ": " } (error) }
                 }
             }
             td {
@@ -209,7 +239,7 @@ fn rejected_list(page: &RejectedRowPage, here: &Url) -> Markup {
         }
         @if let Some(reason) = page.reason {
             footer { "Only the first error of each file is shown. " (reason.explanation()) }
-        } @else if let Some(rejects) = &page.table {
+        } @else if let Some(rejects) = page.table.as_ref().filter(|_| !page.rows.is_empty()) {
             footer { "These rows are in the table " (table_link(Some(&rejects.database), Some(&rejects.name))) "." }
         }
         (pager(here, "rows_token", page.next_page_token.as_deref()))

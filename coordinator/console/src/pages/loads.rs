@@ -3,6 +3,9 @@
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::loads::{Load, LoadPhase};
 use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadPage};
+use stevedore_state::accounts::Object;
+use stevedore_types::Result;
+use stevedore_types::privilege::Privilege;
 
 use super::{PAGE_SIZE, PageResult, REFRESH_SECONDS};
 use crate::html::format::{bytes, count, duration, label, seconds};
@@ -21,8 +24,17 @@ pub(super) async fn list(user: User, here: Url, Query(filter): Query<LoadFilter>
         (tabs("Kind", &first, "all_kinds", here.get("all_kinds"), &[("", "Loads and reverts"), ("true", "All jobs")]))
         (tabs("State", &first, "state", here.get("state"), &[("", "All"), ("running", "Running"), ("failed", "Failed")]))
     };
-    let content = html! { div.card { (load_table(&page, &here)) } };
+    let content = html! { div.card { (load_table(&page, &here)) } (visibility_note(&user).await?) };
     Ok(Page::of(Section::LOADS).actions(filters).refresh(REFRESH_SECONDS).render(&user, content))
+}
+
+pub(super) async fn visibility_note(user: &User) -> Result<Markup> {
+    let sees_all = user.engine().rights(&user.who()).await?.may(Privilege::Super, &Object::Everything)?;
+    Ok(html! {
+        @if !sees_all {
+            p.muted { "Other users' loads are not listed. " a href="/files" { "The file search" } " covers all your tables." }
+        }
+    })
 }
 
 pub(super) fn load_table(page: &LoadPage, here: &Url) -> Markup {
@@ -31,7 +43,7 @@ pub(super) fn load_table(page: &LoadPage, here: &Url) -> Markup {
     let if_empty = if page.next_page_token.is_some() {
         "No loads yet. The next page has older ones."
     } else {
-        "No loads."
+        "No loads to show."
     };
     let rows = table(&headings, &page.loads, if_empty, |load| {
         html! {

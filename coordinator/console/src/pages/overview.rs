@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter};
+use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::Load;
 use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
+use stevedore_types::Result;
 
-use super::loads::{cancel_button, load_status, progress};
+use super::loads::{cancel_button, load_status, progress, visibility_note};
 use super::pipes::pipe_table;
 use super::{PageResult, REFRESH_SECONDS};
 use crate::html::charts::{Series, bars};
@@ -34,15 +36,12 @@ const SERIES: [Series; 2] = [
 
 pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFilter>) -> PageResult {
     let (engine, who) = (user.engine(), user.who());
-    let [running, failed] = [LoadState::Running, LoadState::Failed].map(|state| LoadFilter {
-        state: Some(state),
-        limit: Some(MAX_ROWS),
-        ..LoadFilter::default()
-    });
+    let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, 3 * MAX_ROWS)]
+        .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
     let (activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
         engine.activity(&who, &filter),
         engine.loads(&who, &running),
-        engine.loads(&who, &failed),
+        failed_loads(&user, &failed),
         pipes::list(&user),
         tasks::list(&user),
         cluster::get(&user)
@@ -52,7 +51,8 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
         (volume(&activity))
         (card_with("Running loads", view_all("/loads?state=running"), running_table(&running.loads)))
         (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes))))
-        (card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed.loads, &tasks)))
+        (card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed, &tasks)))
+        (visibility_note(&user).await?)
     };
     let periods = tabs("Period", &here, "period", activity.period.as_str(), &PERIODS);
     Ok(Page::of(Section::OVERVIEW)
@@ -129,19 +129,39 @@ fn most_urgent(mut pipes: Vec<Pipe>) -> Vec<Pipe> {
     pipes
 }
 
-fn failure_table(loads: &[Load], tasks: &[Task]) -> Markup {
-    let loads = loads.iter().map(|load| {
+/// Loads with their first errors. Of the attempts that failed in the same way, only the latest is returned.
+async fn failed_loads(user: &User, filter: &LoadFilter) -> Result<Vec<(Load, String)>> {
+    let (engine, who, mut failures) = (user.engine(), user.who(), Vec::<(Load, String)>::new());
+    let first_file = LoadFileFilter { only_errors: true, limit: Some(1), page_token: None };
+    for load in engine.loads(&who, filter).await?.loads {
+        let error = match &load.error {
+            Some(error) => Some(error.message.clone()),
+            // The load's record may have just expired.
+            None => engine.load_files(&who, load.id.parse()?, &first_file).await.ok().and_then(|mut page| {
+                let file = page.files.pop()?;
+                Some(format!("file '{}': {}", file.name, file.first_error?))
+            }),
+        };
+        let error = error.unwrap_or_else(|| counted(load.rejected_rows, "rejected row"));
+        if failures.iter().all(|(later, same)| {
+            (&later.database, &later.table, same) != (&load.database, &load.table, &error)
+        }) {
+            failures.push((load, error));
+        }
+        if failures.len() == MAX_ROWS {
+            break;
+        }
+    }
+    Ok(failures)
+}
+
+fn failure_table(loads: &[(Load, String)], tasks: &[Task]) -> Markup {
+    let loads = loads.iter().map(|(load, error)| {
         let cells = html! {
             td { (load_link(&load.id)) }
             td { (table_link(load.database.as_deref(), load.table.as_deref())) }
             td { (load_status(load)) }
-            td.text {
-                @match (&load.error, load.failed_files) {
-                    (Some(error), _) => (error.message),
-                    (None, Some(files @ 1..)) => { (counted(files, "file")) " failed" },
-                    (None, _) => { (counted(load.rejected_rows, "row")) " rejected" },
-                }
-            }
+            td.text { (error) }
         };
         (load.created_on, cells)
     });

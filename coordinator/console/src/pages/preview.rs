@@ -78,7 +78,8 @@ pub(super) async fn show_proposal(
         Err(_) => (here.get("database"), here.get("table")),
     };
     let modes = [("once", "Once"), ("continuous", "Continuously, with a pipe")];
-    let policies = [("abort", "Do not load the file"), ("keep", "Keep them in a rejects table")];
+    let changes = [("skip", "Skip"), ("replace", "Replace their rows")];
+    let policies = [("abort", "Fail (a pipe skips the file)"), ("keep", "Keep them in a rejects table")];
     let content = html! {
         form.fields data-instant="proposal" {
             (hidden_fields(&here, &["path", "pattern", "file_format"]))
@@ -86,6 +87,7 @@ pub(super) async fn show_proposal(
             (text_field("Table", "table", name, ""))
             (select_field("Mode", "mode", here.get("mode"), modes))
             (select_field("Bad rows", "on_error", here.get("on_error"), policies))
+            (select_field("Changed files", "on_change", here.get("on_change"), changes))
             noscript { button { "Apply" } }
         }
         div #proposal.sections { (or_error(proposal, |proposal| statements(&proposal, &stage))) }
@@ -100,7 +102,7 @@ fn statements(proposal: &Proposal, stage: &str) -> Markup {
     html! {
         @if proposal.table_exists {
             div.message.active {
-                p { "The table " (table_link(Some(&proposal.database), Some(&proposal.table))) " exists. The rows will be added to it." }
+                p { "The table " (table_link(Some(&proposal.database), Some(&proposal.table))) " exists. Files that it has not loaded yet are added to it." }
             }
         }
         (warnings(&proposal.notes))

@@ -25,7 +25,8 @@ pub(super) async fn dry_run(
         div.message.active {
             p {
                 "Nothing has changed yet. Reverting deletes " strong { (counted(total.rows_deleted, "row")) } " of "
-                (counted(result.file_count, "file")) " from " (name.table) " in one commit. The files stay in their stage."
+                (counted(result.file_count, "file")) " from " (name.table) " in one commit. "
+                "It does not restore replaced rows or purged files."
             }
         }
         (card("Dry run", file_table(&result)))
@@ -43,7 +44,10 @@ pub(super) async fn dry_run(
                     "Keep " (counted(total.rows_unknown, "row")) " whose source is unknown"
                 }
             }
-            label { input type="checkbox" name="forget" value="true"; "Allow the unchanged files to be loaded again" }
+            label {
+                input type="checkbox" name="forget" value="true" checked[revert.forget];
+                "Allow the unchanged files to be loaded again"
+            }
             div.actions { button.danger { "Revert" } a.button href=(table_url.with("tab", "files")) { "Back to the table" } }
         }
     };

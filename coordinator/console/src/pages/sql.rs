@@ -74,6 +74,7 @@ pub(super) fn editor(action: Url, sql: &str) -> Markup {
             }
             footer.actions {
                 span { kbd { "Ctrl" } " + " kbd { "Enter" } " runs all statements in a new session." }
+                button type="reset" hidden { "Discard edits" }
                 button.primary { "Run" }
             }
         }

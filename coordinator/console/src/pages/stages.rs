@@ -86,7 +86,10 @@ pub(super) async fn browse(
                     (icon(UPLOAD_ICON)) "Drop files here, or " span { "choose files" }
                     input type="file" multiple;
                 }
-                ul aria-label="Uploads" aria-live="polite" {}
+                div.card hidden {
+                    header { strong role="status" {} button type="button" hidden { "Replace all" } }
+                    ul.scroll aria-label="Uploads" tabindex="0" {}
+                }
             }
         }
         form.fields role="search" data-instant {
