@@ -38,9 +38,10 @@ fn crates_import_only_what_the_architecture_allows() {
         ("decode", "types"),
         ("encode", "types decode"),
         ("coordinator", "types storage iceberg server status proto state raft sql"),
+        ("console", "types server proto state sql decode coordinator"),
         ("worker", "types storage iceberg server status proto walk decode encode"),
     ];
-    let binary = ("stevedore".to_owned(), "types storage server status proto sql coordinator worker");
+    let binary = ("stevedore".to_owned(), "types storage server status proto sql coordinator console worker");
     for (package, allowed) in
         allowed.map(|(name, allowed)| (format!("stevedore-{name}"), allowed)).into_iter().chain([binary])
     {
