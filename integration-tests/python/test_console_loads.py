@@ -179,7 +179,7 @@ def test_statements_that_cannot_be_reproduced_have_no_retry(console: Console) ->
 def test_a_batch_is_retried_through_its_pipe(console: Console) -> None:
     target = Target(console, {"a.csv": "x\n"})
     target.load()
-    console.sql(f"CREATE PIPE \"My pipe\" MAX_DELAY = 0 AS {target.copy} SETTLE_TIME = 0")
+    console.sql(f'CREATE PIPE "My pipe" MAX_DELAY = 0 AS {target.copy} SETTLE_TIME = 0')
     console.sql('ALTER PIPE "My pipe" REFRESH')
     batch = wait_for(lambda: target.loads(pipe="My pipe", state="failed") or None)[-1]
     assert batch["pipe"] == "My pipe"

@@ -82,7 +82,7 @@ monitoring:
   labels: {}              # labels that your Prometheus selects
 
 # Set a host to expose the HTTP port (probes, metrics, scaling) outside Kubernetes.
-# With coordinators.config.http_sql, this also exposes SQL for Databend clients.
+# With coordinators.config.http_sql, this also exposes the web console and SQL for Databend clients.
 ingress:
   host: ""
   className: ""
