@@ -153,6 +153,18 @@ def test_the_revert_name_selects_one_of_many_files_of_the_same_name(
     assert "@kept" not in str(find(console.user(f"DELETE ON default.{feed.table}")))
 
 
+def test_a_url_is_hidden_like_its_stage(console: Console, feed: LocalPipe) -> None:
+    feed.write("a.csv", 1)
+    feed.sql(feed.copy_statement())
+    on_table = f"ALL ON default.{feed.table}"
+    outsider = console.user(on_table, f"READ ON STAGE {console.stage({})}")
+    [file] = find(outsider, name="a.csv")
+    assert (file["status"], file["location"], file["revert_name"]) == ("loaded", None, None)
+    assert not find(outsider, name=feed.folder.name) and not find(outsider, name="fs:///")
+    [file] = find(console.user(on_table, f"READ ON STAGE {feed.name}"), name=feed.folder.name)
+    assert file["location"] == f"fs://{file['revert_name']}" == f"fs://{feed.folder}/a.csv"
+
+
 def test_bad_filters_are_refused(console: Console) -> None:
     for query in [{"page_token": "e30"}, {"name": "a" * 3_000}, {"status": "lost"}]:
         assert console.api.error("GET", "files", **query)["status"] == 400

@@ -102,7 +102,8 @@ impl FileStatus {
 pub struct SourceFile {
     /// The path within its stage. For an upload of `stevedore load`, the name of the local file.
     pub name: String,
-    /// A URL without its query string, or `@stage/path`. Null for uploads, and internal stages that are dropped or hidden.
+    /// A URL without its query string, or `@stage/path`. Null for uploads, for internal stages that are dropped or hidden, and
+    /// if the user can see neither the load nor a stage that contains the file.
     pub location: Option<String>,
     pub database: Option<String>,
     /// Null if a pipe's table is dropped or hidden.
@@ -127,7 +128,7 @@ pub struct SourceFile {
     /// The line of the first error, from 1.
     pub line: Option<u64>,
     /// The name with which `REVERT FILE` selects the loads of this file and of no other. Set for a file that is loaded, or
-    /// reverted and not loaded again, if the user has DELETE on the table and it is not external.
+    /// reverted and not loaded again, if the user may see its URL and has DELETE on the table, which must not be external.
     pub revert_name: Option<String>,
 }
 

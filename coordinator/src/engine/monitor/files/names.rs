@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use regex::bytes::{Regex, RegexBuilder};
 use stevedore_sql::ast::LocationRef;
 use stevedore_state::accounts::{Object, Rights, Seen};
-use stevedore_state::catalog;
+use stevedore_state::catalog::{self, StageKind};
 use stevedore_types::file_identity::StoreIdentity;
-use stevedore_types::location::internal_identity;
+use stevedore_types::location::{Location, internal_identity};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
+use super::SourceFile;
 use crate::engine::names::location_of;
 use crate::engine::session::handle::DEFAULT_USER;
 use crate::jobs::loads::addresses::{root_url, unique_url, url, without_query};
@@ -27,6 +28,8 @@ pub(super) struct Names<'a> {
     in_stage: Option<(StoreIdentity, String)>,
     /// The stages that the user can see, by the identity that they have if they are internal.
     stages: BTreeMap<StoreIdentity, StageName>,
+    /// The URLs of the external stages that the user can see, or `None` if they may see every URL.
+    stage_urls: Option<Vec<String>>,
 }
 
 struct StageName {
@@ -46,8 +49,13 @@ impl<'a> Names<'a> {
         let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
         let pattern = pattern.map_err(|e| Error::invalid(format!("cannot search for this name: {e}")))?;
 
-        let mut stages = BTreeMap::new();
+        let (mut stages, mut stage_urls) = (BTreeMap::new(), Vec::new());
         for stage in catalog::stages(view)? {
+            if let StageKind::External { url: text, .. } = &stage.kind
+                && let Ok(base) = Location::parse(text)
+            {
+                stage_urls.push(url(&base.identity(&BTreeMap::new()), base.path()));
+            }
             let is_plain =
                 stage.name == stage.name.to_lowercase() && !stage.name.contains(['/', '~', '"', '`']);
             let is_usable = is_plain && rights.may(Privilege::Read, &Object::Stage(stage.id))?;
@@ -68,12 +76,15 @@ impl<'a> Names<'a> {
         stages.insert(resolve("@~/")?.0, StageName { root: "@~/".to_owned(), is_usable: true });
         // Text that is not the path of a stage may still be part of a name.
         let in_stage = if text.starts_with('@') { resolve(text).ok() } else { None };
-        Ok(Self { text, pattern, in_stage, stages })
+        let stage_urls = (!rights.may(Privilege::Super, &Object::Everything)?).then_some(stage_urls);
+        Ok(Self { text, pattern, in_stage, stages, stage_urls })
     }
 
     pub(super) fn of_store<'s>(&'s self, store: &'s StoreIdentity) -> StoreNames<'s> {
         let stage = self.stages.get(store);
-        let root = match store.kind == internal_identity("").kind {
+        let is_internal = store.kind == internal_identity("").kind;
+        let stage_urls = self.stage_urls.as_deref().filter(|_| !is_internal);
+        let root = match is_internal {
             true => stage.map(|stage| stage.root.clone()),
             false => Some(root_url(store)),
         };
@@ -83,7 +94,7 @@ impl<'a> Names<'a> {
                 root.as_deref().and_then(|root| self.text.strip_prefix(root)).or(self.text.strip_prefix('/'))
             }
         };
-        StoreNames { store, pattern: &self.pattern, prefix, root, stage }
+        StoreNames { store, pattern: &self.pattern, prefix, root, stage, stage_urls }
     }
 }
 
@@ -94,6 +105,7 @@ pub(super) struct StoreNames<'a> {
     prefix: Option<&'a str>,
     root: Option<String>,
     stage: Option<&'a StageName>,
+    stage_urls: Option<&'a [String]>,
 }
 
 impl StoreNames<'_> {
@@ -109,6 +121,21 @@ impl StoreNames<'_> {
         };
         self.pattern.as_str().is_empty()
             || (has_text(path) && std::str::from_utf8(path).is_ok_and(shows_text))
+    }
+
+    /// Removes a file's URL unless the user can see its load or a stage that contains it. Returns `None` if only that URL matched.
+    pub(super) fn redact(&self, path: &str, file: SourceFile) -> Option<SourceFile> {
+        let url = url(self.store, path);
+        if file.can_open_load
+            || self.stage_urls.is_none_or(|stages| stages.iter().any(|stage| url.starts_with(stage)))
+        {
+            return Some(file);
+        }
+        self.pattern.is_match(file.name.as_bytes()).then_some(SourceFile {
+            location: None,
+            revert_name: None,
+            ..file
+        })
     }
 
     pub(super) fn shown<'p>(&self, name: &'p str) -> &'p str {

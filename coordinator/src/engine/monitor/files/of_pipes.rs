@@ -67,7 +67,8 @@ impl PipeSearch<'_> {
             let files = pipes::files(view, id, "", Some(&after), PAGE)?;
             let is_last = files.len() < PAGE;
             for file in first.take().into_iter().chain(files) {
-                if let Some(found) = self.result(&file)?
+                if let Some(found) =
+                    self.result(&file)?.and_then(|found| self.names.redact(&file.path, found))
                     && !page.push(source, &file.path, 0, found)
                 {
                     return Ok(());

@@ -102,7 +102,8 @@ impl StoreSearch<'_> {
         for (index, event) in events.iter().enumerate().skip(first) {
             if self.search.wants(event.status)
                 && !self.is_listed_elsewhere(path, event)?
-                && !page.push(&self.source, path, index, self.result(path, event, index == 0)?)
+                && let Some(file) = self.names.redact(path, self.result(path, event, index == 0)?)
+                && !page.push(&self.source, path, index, file)
             {
                 break;
             }
