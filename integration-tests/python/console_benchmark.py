@@ -89,10 +89,13 @@ def search_all(console: Console, name: str) -> str:
 
 def measure_pages(console: Console, pipe: LocalPipe, load_id: str, file: str) -> None:
     table, stage = f"/tables/default/{pipe.table}", f"/stages/{pipe.name}"
+    [found] = [found for page in console.api.pages("files", name=file) for found in page["files"]]
     paths = [
         *["/", "/files?name=part", f"/files?name={file}", "/files?name=missing", "/files?status=rejected"],
         *["/loads", f"/loads/{load_id}", "/stages", stage, f"{stage}?path=batch-00000/"],
-        *["/tables", table, f"{table}?tab=files", f"{table}?tab=snapshots"],
+        *[f"{stage}/{page}?path=batch-00000/" for page in ["preview", "load"]],
+        *["/tables", table, *[f"{table}?tab={tab}" for tab in ["files", "loads", "snapshots", "health", "verify"]]],
+        *[f"{table}/revert?file={found['revert_name']}", f"{table}/revert?load={load_id}"],
         *["/pipes", f"/pipes/{pipe.name}", "/tasks", "/streams", "/cluster", "/sql"],
     ]
     print(" first ms median ms  max ms")
