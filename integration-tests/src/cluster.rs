@@ -291,15 +291,20 @@ impl Cluster {
             assert!(start.elapsed() < TIMEOUT, "the cluster has no database within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        if self.coordinators.iter().all(|node| node.binary.is_none()) {
-            self.raised().await;
-        }
+        // All coordinators start with the same binary, which may be that of a release.
+        let status = client.admin().cluster_status(v1::ClusterStatusRequest::default()).await.unwrap();
+        let members = status.into_inner().coordinators;
+        self.raised_to(members.iter().map(|member| member.feature_level).max().unwrap_or(0)).await;
     }
 
     /// Waits until the feature level reaches that of the version under test.
     pub async fn raised(&self) {
+        self.raised_to(KNOWN_LEVEL).await;
+    }
+
+    async fn raised_to(&self, level: u32) {
         let start = Instant::now();
-        while self.leader().await.1.feature_level < KNOWN_LEVEL {
+        while self.leader().await.1.feature_level < level {
             assert!(start.elapsed() < TIMEOUT, "the feature level is not raised within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -230,16 +230,15 @@ async fn leaders_first_and_back_again() {
     work.goes_on().await;
     // Nothing that the release cannot read has been written yet.
     assert_eq!(cluster.leader().await.1.feature_level, released_level);
-    for option in ["SETTLE_TIME = 1 SECOND", "MARKER_FILE = '_SUCCESS'"] {
-        let stage = format!("CREATE STAGE waiting COPY_OPTIONS = ({option})");
-        let error = cluster.client(first).await.query(&stage).await.unwrap_err().to_string();
-        assert!(error.contains("is new in"), "{error}");
-    }
-    // These options belong to level 1.
-    for option in ["LOSSLESS", "HIVE_PARTITIONING"] {
-        let stage = format!("CREATE OR REPLACE STAGE newer COPY_OPTIONS = ({option} = TRUE)");
+    for (option, value, level) in [
+        ("LOSSLESS", "TRUE", 1),
+        ("HIVE_PARTITIONING", "TRUE", 1),
+        ("SETTLE_TIME", "1 SECOND", 2),
+        ("MARKER_FILE", "'_SUCCESS'", 2),
+    ] {
+        let stage = format!("CREATE OR REPLACE STAGE newer COPY_OPTIONS = ({option} = {value})");
         let result = cluster.client(first).await.query(&stage).await;
-        if released_level == 0 {
+        if released_level < level {
             let error = result.unwrap_err().to_string();
             assert!(error.contains(&format!("{option} is new in")), "{error}");
         } else {
@@ -325,10 +324,11 @@ async fn a_signed_url_is_not_loaded_again() {
     assert!(!format!("{:?}", run(&client, "SHOW STAGES").await).contains("hush"));
 }
 
-/// Rows without a source must not be taken for deleted rows, or a correction would be added to them.
+/// Releases below level 2 write rows without a source. These must not be taken for deleted rows, or a correction would be added
+/// to them.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
-async fn rows_that_the_release_wrote_have_unknown_sources() {
+async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
     const TABLES: [&str; 3] = ["old_cluster", "old_worker", "old_rewrite"];
     let mut cluster = small_released_cluster().await;
     let (file, client) = (cluster.files().join("a.csv"), cluster.client(0).await);
@@ -339,6 +339,7 @@ async fn rows_that_the_release_wrote_have_unknown_sources() {
         run(&client, &format!("CREATE TABLE {table} (a INT)")).await;
     }
     run(&client, "COPY INTO old_cluster FROM @s").await;
+    let records_sources = cluster.leader().await.1.feature_level >= 2;
     cluster.change_coordinator(0, None).await;
     cluster.raised().await;
     let client = cluster.client(0).await;
@@ -356,6 +357,14 @@ async fn rows_that_the_release_wrote_have_unknown_sources() {
         let sources = format!("SELECT count(*), count(source$file) FROM {table}");
         let replace = format!("COPY INTO {table} FROM @s ON_CHANGE = REPLACE");
         let revert = format!("REVERT FILE 'a.csv' IN {table}");
+        if records_sources {
+            assert_eq!(run(&client, &sources).await, [["2", "2"]], "{table}");
+            run(&client, &replace).await;
+            assert_eq!(run(&client, &format!("SELECT a FROM {table}")).await, [["3"]], "{table}");
+            run(&client, &revert).await;
+            assert_eq!(run(&client, &sources).await, [["0", "0"]], "{table}");
+            continue;
+        }
         for sql in [&replace, &revert] {
             let error = client.query(sql).await.expect_err(sql).to_string();
             assert!(error.contains("2 rows of 'a.csv': the source is unknown"), "{sql}: {error}");

@@ -19,6 +19,7 @@ use stevedore_types::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL};
 const FROZEN: [&str; RELEASED_LEVEL as usize + 1] = [
     "2dbb95a8f82c92ad7b450a0b9d9f9db4120e860410233c80e670cdad3672dec9",
     "40d7e090e5b4a75cbe7c2886fec2a720cf6214f9e64c98256f54bf3922d76d26",
+    "ba0319ec43a361f439bc28076304ed6f0510210a1273092dfd25b14fa21cc8c9",
 ];
 
 fn recorded(level: u32) -> Vec<u8> {
