@@ -24,6 +24,7 @@ pub(crate) use put::{Upload, upload_file};
 use sha2::{Digest, Sha256};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{LocationRef, Statement};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, Result};
 use tokio::io::AsyncReadExt;
 
@@ -34,6 +35,7 @@ use crate::local_files::about;
 const DEFAULT_PARALLEL: u32 = 4;
 /// Maximum number of attempts per file.
 const ATTEMPTS: u32 = 4;
+const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(200));
 /// Size of the chunks that are read and sent.
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -165,7 +167,7 @@ pub(crate) async fn retried<T, F: Future<Output = Result<T>>>(once: impl Fn() ->
     loop {
         match once().await {
             Err(error) if error.is_retryable() && attempt < ATTEMPTS => {
-                tokio::time::sleep(Duration::from_millis(200 << attempt)).await;
+                tokio::time::sleep(BACKOFF.exponential(attempt)).await;
                 attempt += 1;
             }
             other => return other,

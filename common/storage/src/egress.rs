@@ -22,8 +22,8 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use rand::Rng as _;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::error::{Error, Result};
 
 use super::failure::carried;
@@ -396,8 +396,7 @@ impl HttpService for PolicyService {
 
 /// Returns the delay before the next attempt, with jitter.
 pub(crate) fn backoff(attempt: u32) -> Duration {
-    let ceiling = 100u64 << attempt.min(5);
-    Duration::from_millis(rand::rng().random_range(ceiling / 2..=ceiling))
+    Backoff::new(Duration::from_millis(100), Duration::from_millis(3_200)).with_jitter().exponential(attempt)
 }
 
 fn is_connect_timeout(e: &HttpError) -> bool {

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use http::{HeaderMap, StatusCode};
-use rand::Rng as _;
+use stevedore_types::backoff::Backoff;
 
 /// How long to keep retrying a busy store.
 pub(crate) const BUSY_BUDGET: Duration = Duration::from_secs(90);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_PAUSE).with_jitter();
 const FAILURES: u32 = 4;
 
 /// The kind of a retryable failure.
@@ -66,8 +67,7 @@ impl Attempts {
     /// Returns the delay before the next attempt, or `None` to give up. `spent` is the time since the first attempt.
     pub(crate) fn pause(&mut self, failure: Failure, spent: Duration) -> Option<Duration> {
         self.failed += 1;
-        let ceiling = MAX_PAUSE.min(Duration::from_millis(100 << self.failed.min(10)));
-        let pause = ceiling.mul_f64(rand::rng().random_range(0.5..=1.0));
+        let pause = BACKOFF.exponential(self.failed);
         match failure {
             Failure::Broken => {
                 self.broken += 1;

@@ -3,6 +3,8 @@
 //! Does no network I/O and imports no other crate of the workspace. The features `iceberg` and `object-store` add
 //! conversions from and to those libraries; the state machine, the SQL parser and the decoders build without them.
 
+#[doc(hidden)]
+pub mod backoff;
 pub mod case_variants;
 pub mod checksum;
 pub mod clock;

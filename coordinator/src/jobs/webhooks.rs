@@ -6,6 +6,7 @@ use chrono::{DateTime, SecondsFormat};
 use stevedore_state::catalog;
 use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{self, NotificationIntegration};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{DAY_MS, UnixMillis};
 use stevedore_types::{Error, Result};
 use url::Url;
@@ -15,11 +16,7 @@ use crate::tables::stores::Stores;
 
 /// Limits one attempt, from name resolution to the response headers.
 const DEADLINE: Duration = Duration::from_secs(10);
-const MAX_BACKOFF: Duration = Duration::from_secs(300);
-
-pub(crate) fn backoff(failures: u32) -> Duration {
-    Duration::from_secs(1 << failures.min(9)).min(MAX_BACKOFF)
-}
+pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 /// Makes one attempt. `payload` takes the id of the cluster.
 ///

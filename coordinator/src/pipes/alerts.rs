@@ -27,7 +27,7 @@ pub(super) async fn deliver(replica: Replica, stores: Arc<Stores>, pipe: Pipe) {
             Err(error) => {
                 failures += 1;
                 tracing::warn!(pipe = pipe.name, %error, tries = failures, "could not deliver an alert yet");
-                webhooks::backoff(failures)
+                webhooks::BACKOFF.exponential(failures)
             }
         };
         tokio::time::sleep(pause).await;

@@ -1,16 +1,18 @@
 //! How the record of a pipe's file changes. Pure logic.
 
+use std::time::Duration;
+
 use stevedore_state::pipes::{FileState, FileUpdate, Origin, PipeFile};
 use stevedore_types::Error;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{DAY_MS, UnixMillis};
 use stevedore_types::file_identity::{FileVersion, OnChange};
 
 use super::ledger_status::LedgerStatus;
 
 const MAX_ATTEMPTS: u32 = 3;
-const FIRST_BACKOFF_MS: i64 = 2_000;
-const MAX_BACKOFF_MS: i64 = 120_000;
-const MAX_WAIT_MS: i64 = 600_000;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120)).with_factor(4);
+const WAIT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
 const MAX_REASON_CHARS: usize = 1_000;
 
 /// Shortens a message for the state.
@@ -85,12 +87,12 @@ impl Transition {
         if self.file.state.is_final() {
             return self.wait_in(self.file.state, &self.file.reason);
         }
-        let backoff_ms = 4_i64.saturating_pow(self.file.attempts).saturating_mul(FIRST_BACKOFF_MS);
+        let backoff_ms = RETRY_BACKOFF.exponential(self.file.attempts).as_millis() as i64;
         self.file.attempts = self.file.attempts.saturating_add(1);
         if self.file.attempts >= MAX_ATTEMPTS && !error.is_transient() {
             return self.give_up(FileState::Failed, &error.to_string());
         }
-        self.put(FileState::Retrying, self.now_ms + backoff_ms.min(MAX_BACKOFF_MS), &error.to_string())
+        self.put(FileState::Retrying, self.now_ms + backoff_ms, &error.to_string())
     }
 
     /// A job that has committed did not claim the file.
@@ -122,7 +124,8 @@ impl Transition {
 
     /// The longer a file has waited, the less often it is examined.
     fn wait_in(&self, state: FileState, reason: &str) -> FileUpdate {
-        let pause_ms = ((self.now_ms - self.file.received_on_ms) / 2).clamp(FIRST_BACKOFF_MS, MAX_WAIT_MS);
+        let waited = Duration::from_millis((self.now_ms - self.file.received_on_ms).max(0).unsigned_abs());
+        let pause_ms = WAIT_BACKOFF.proportional(waited, 2).as_millis() as i64;
         self.put(state, self.now_ms + pause_ms, reason)
     }
 

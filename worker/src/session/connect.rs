@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::select_all;
-use rand::Rng;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::coordinator_message::Message as FromCoordinator;
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
@@ -11,6 +10,7 @@ use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{CoordinatorMessage, Register, WorkerMessage};
 use stevedore_server::tls::Role;
 use stevedore_status::{Dialer, error_of_status};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -23,8 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keepalive interval. A connection that does not respond is dropped, because its coordinator is unreachable.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-const MAX_PAUSE: Duration = Duration::from_secs(3);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3)).with_jitter();
 
 /// An open session.
 pub(super) struct Connection {
@@ -101,8 +100,7 @@ impl Coordinators {
 /// The delay before the next attempt. It grows with the time since the last session, and has jitter so that the workers of a
 /// cluster do not all reconnect at once.
 fn pause(without_session: Duration) -> Duration {
-    let longest = (without_session / 8).clamp(SHORTEST_PAUSE, MAX_PAUSE);
-    rand::rng().random_range(longest / 2..=longest)
+    BACKOFF.proportional(without_session, 8)
 }
 
 async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<RegistrationResponse> {

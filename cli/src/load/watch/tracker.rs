@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use stevedore_types::backoff::Backoff;
+
 use crate::local_files::LocalFile;
 
 pub(super) struct Tracker {
@@ -17,7 +19,7 @@ pub(super) struct Tracker {
 struct State {
     /// `None` if nothing remains to be done for this version.
     due_at: Option<Instant>,
-    retry_delay: Duration,
+    last_delay: Duration,
 }
 
 impl Tracker {
@@ -28,7 +30,7 @@ impl Tracker {
     /// Takes the result of a scan, and forgets all other files. Returns the files that are due, sorted by path.
     pub(super) fn observe(&mut self, files: Vec<LocalFile>, now: Instant) -> Vec<LocalFile> {
         let mut known = std::mem::take(&mut self.files);
-        let new = || State { due_at: now.checked_add(self.settle_time), retry_delay: Duration::from_secs(1) };
+        let new = || State { due_at: now.checked_add(self.settle_time), last_delay: Duration::ZERO };
         self.files = files
             .into_iter()
             .map(|file| known.remove_entry(&file).unwrap_or_else(|| (file, new())))
@@ -45,8 +47,8 @@ impl Tracker {
     /// The files are due again after a delay that doubles with each call.
     pub(super) fn retry(&mut self, files: &[LocalFile], max_delay: Duration, now: Instant) {
         self.update(files, |state| {
-            let delay = state.retry_delay.min(max_delay);
-            *state = State { due_at: Some(now + delay), retry_delay: delay * 2 };
+            let delay = Backoff::new(Duration::from_secs(1), max_delay).after(state.last_delay);
+            *state = State { due_at: Some(now + delay), last_delay: delay };
         });
     }
 

@@ -15,6 +15,7 @@ use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
 use stevedore_sql::load::{Detected, FormatOptions};
 use stevedore_status::error_of_status;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
@@ -46,8 +47,7 @@ use crate::source::FileSource;
 
 /// Maximum number of attempts when another load keeps removing the uploaded files.
 const ATTEMPTS: u32 = 10;
-/// Delay before the second attempt. It grows with each further attempt.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(100));
 
 /// A load in progress.
 pub(super) struct Work<'a> {
@@ -171,7 +171,7 @@ impl<'a> Work<'a> {
                 Tried::Done => return Ok(()),
                 Tried::Retry(_) if attempt < ATTEMPTS => {
                     self.check_settled().await?;
-                    sleep(PAUSE * attempt).await;
+                    sleep(BACKOFF.linear(attempt)).await;
                     attempt += 1;
                 }
                 Tried::Retry(error) => return Err(error),

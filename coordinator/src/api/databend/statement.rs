@@ -10,6 +10,7 @@ use arrow::datatypes::SchemaRef;
 use futures::FutureExt;
 use serde_json::Value;
 use stevedore_sql::ast::{self, TransactionControl};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
@@ -18,8 +19,8 @@ use super::session::Session;
 use crate::api::http::Call;
 use crate::engine::{DATABEND, Engine, Execution, IDEMPOTENCY_KEY, IDENTIFY_AS, StatementHandle};
 
-/// A kill may arrive before there is a job or query to cancel. It is retried after this delay, with backoff.
-const KILL_AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// A kill may arrive before there is a job or query to cancel, so it is retried.
+const KILL_BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(50));
 /// A statement that runs longer than this is described, because bendsql handles Ctrl-C only once it knows the columns.
 const DESCRIBE_AFTER: Duration = Duration::from_millis(800);
 
@@ -121,13 +122,11 @@ impl Statement {
         tokio::select! {
             biased;
             () = killed.cancelled() => {
-                let mut pause = KILL_AGAIN_AFTER;
-                loop {
-                    tokio::time::sleep(pause).await;
+                for failures in 0.. {
+                    tokio::time::sleep(KILL_BACKOFF.exponential(failures)).await;
                     if self.engine.cancel(self.handle.id, &self.handle.who).await == Ok(true) {
                         break;
                     }
-                    pause = pause.saturating_mul(2);
                 }
             }
             () = abandoned.cancelled() => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use stevedore_state::command::Command;
 use stevedore_types::Result;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
 use stevedore_types::ids::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -14,10 +15,8 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::leadership::while_leading;
 use crate::cluster::replica::Replica;
 
-/// The delay between rounds of requests.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The first retries come sooner, because the coordinators of a new cluster start together.
-const FIRST_ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Raises the level when possible, whenever this node is the leader, until shutdown.
 pub async fn keep_raised(replica: Replica, shutdown: CancellationToken) {
@@ -26,7 +25,7 @@ pub async fn keep_raised(replica: Replica, shutdown: CancellationToken) {
 }
 
 async fn raise(replica: Replica, term: CancellationToken) {
-    let mut pause = FIRST_ASK_AGAIN_AFTER;
+    let mut pause = Duration::ZERO;
     let raised = async {
         loop {
             match try_to_raise(&replica).await {
@@ -34,8 +33,8 @@ async fn raise(replica: Replica, term: CancellationToken) {
                 Ok(false) => {}
                 Err(error) => tracing::debug!(%error, "the feature level was not raised yet"),
             }
+            pause = BACKOFF.after(pause);
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(ASK_AGAIN_AFTER);
         }
     };
     tokio::select! {

@@ -57,7 +57,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                 Some((run, Err(error))) => {
                     let (count, at) = failed.entry(run).or_insert((0, Instant::now()));
                     *count += 1;
-                    *at = Instant::now() + webhooks::backoff(*count);
+                    *at = Instant::now() + webhooks::BACKOFF.exponential(*count);
                     tracing::warn!(%run, %error, tries = *count, "a webhook did not accept a notification");
                     under_way.remove(&run);
                 }

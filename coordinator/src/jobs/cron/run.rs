@@ -14,6 +14,7 @@ use stevedore_state::command::Command;
 use stevedore_state::external_catalogs;
 use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
 use stevedore_state::{catalog, jobs};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TaskRun, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
@@ -29,7 +30,7 @@ use crate::jobs::schedule::TASK_SESSION_PREFIX;
 
 /// How long a run retries transient failures.
 const TIMEOUT: Duration = Duration::from_secs(120);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How often a run checks whether the first worker has joined its warehouse.
 const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -93,7 +94,7 @@ fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<Transactio
 pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
     Attempt::new(engine, number).wait_for_workers().await;
     let since = Instant::now();
-    let mut pause = Duration::from_millis(100);
+    let mut pause = Duration::ZERO;
     loop {
         let (error, query) = match Attempt::new(engine, number).carry_out().await {
             Ok(()) => return,
@@ -108,8 +109,8 @@ pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
         } else {
             tracing::info!(run = %number, %error, "retrying a step of a run");
         }
+        pause = BACKOFF.after(pause);
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_PAUSE);
     }
 }
 

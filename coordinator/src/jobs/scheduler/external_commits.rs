@@ -12,6 +12,7 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::{CommitStep, Link, MAX_ATTEMPTS, OpenCommit};
 use stevedore_state::jobs::{self, Job};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, Result};
 
@@ -31,7 +32,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Transient errors for this long put an open commit in doubt.
 const DOUBT_AFTER: Duration = Duration::from_secs(20);
 const MIN_RECHECK: Duration = Duration::from_millis(500);
-const MAX_RECHECK: Duration = Duration::from_secs(60);
+const RECHECK_BACKOFF: Backoff = Backoff::new(MIN_RECHECK, Duration::from_secs(60));
 /// The table's owner may have deleted the data files of an older job as orphans.
 const CHECK_FILES_AFTER_MS: i64 = 3_600_000;
 const CONCURRENCY: usize = 16;
@@ -52,7 +53,7 @@ pub(super) async fn commit(context: &Context, job: JobId, table: TableId) -> Res
             return Err(if is_outage(&error) { error } else { blocked(&link, open) });
         }
         // One job checks for the whole commit. A new name of the table is tried at once.
-        let until = Instant::now() + (failing_for / 10).clamp(MIN_RECHECK, MAX_RECHECK);
+        let until = Instant::now() + RECHECK_BACKOFF.proportional(failing_for, 10);
         let is_first = open.jobs.first() == Some(&job) || !open.jobs.contains(&job);
         loop {
             tokio::time::sleep(MIN_RECHECK).await;
@@ -129,10 +130,9 @@ impl Operation for JobGroup<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         if attempt.conflict.is_some() {
             metrics::counter!("stevedore_commit_conflicts_total").increment(1);
-            tokio::time::sleep(
-                FIRST_PAUSE.mul_f64(rand::random::<f64>() + f64::from((1 << self.stalled) - 1)),
-            )
-            .await;
+            let jitter = FIRST_PAUSE.mul_f64(rand::random());
+            let pause = Backoff::unbounded(FIRST_PAUSE).exponential(self.stalled).saturating_sub(jitter);
+            tokio::time::sleep(pause).await;
         }
         if !is_loading(self.context, self.job)? {
             return Ok(None);

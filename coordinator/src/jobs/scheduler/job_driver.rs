@@ -22,6 +22,7 @@ use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState
 use stevedore_state::ledger::LedgerChange;
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::{Notify, broadcast};
@@ -58,6 +59,7 @@ const SMALL_BYTES: u64 = 64 << 10;
 const MAX_TRIES: u32 = 8;
 /// The lower limit while files are listed: no work is lost yet, and the user should learn quickly that a bucket is unreachable.
 const MAX_TRIES_OF_LISTING: u32 = 3;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(12_800));
 
 /// One coordinator's job driver. It is active only while its node is the leader.
 pub struct Driver {
@@ -525,7 +527,7 @@ impl Driver {
             // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < most) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
-                tokio::time::sleep(Duration::from_millis(100 << tries.min(7))).await;
+                tokio::time::sleep(BACKOFF.exponential(tries)).await;
                 continue;
             }
             return self.abort(id, error).await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use stevedore_state::jobs::{Job, JobPhase};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind};
 use tokio::time::Instant;
@@ -96,7 +97,7 @@ fn decide(max_wait: Duration, waited: Duration, outage: Option<&Outage>, error: 
         _ => (waited, max_wait),
     };
     if waited < max_wait {
-        return Verdict::Retry((waited / 4).clamp(MIN_PAUSE, MAX_PAUSE));
+        return Verdict::Retry(Backoff::new(MIN_PAUSE, MAX_PAUSE).proportional(waited, 4));
     }
     let what = if is_outage(error) { "catalog" } else { "warehouse" };
     let error = error.clone().context(format!("the {what} has been unavailable for {} s", waited.as_secs()));

@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use stevedore_state::event_sources::MessageOutcome;
 use stevedore_storage::queue::{Queue, Receipt};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -29,10 +30,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A gauge expires unless it is set regularly.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
-
-fn backoff(failures: u32) -> Duration {
-    Duration::from_millis(125 << failures.min(16)).min(MAX_BACKOFF)
-}
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(125), MAX_BACKOFF);
 
 fn next_concurrency(current: usize, received: usize) -> usize {
     let next = match received {
@@ -97,7 +95,7 @@ impl Receiver {
                 failures = 0;
             } else if polls.is_empty() {
                 failures = failures.saturating_add(1);
-                sleep(backoff(failures)).await;
+                sleep(BACKOFF.exponential(failures)).await;
             }
             concurrency = result.map_or(1, |received| next_concurrency(concurrency, received));
             while polls.len() < concurrency {
@@ -144,7 +142,7 @@ impl Receiver {
                     results[0].as_ref().err().filter(|error| error.kind() != ErrorKind::ResourceExhausted);
                 self.observe(Step::Deliver, error);
                 failures = failures.saturating_add(1);
-                sleep(error.map_or(IDLE_INTERVAL, |_| backoff(failures))).await;
+                sleep(error.map_or(IDLE_INTERVAL, |_| BACKOFF.exponential(failures))).await;
                 continue;
             }
             self.observe(Step::Deliver, None);

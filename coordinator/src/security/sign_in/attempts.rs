@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
@@ -96,10 +97,11 @@ impl Attempts {
             return Err(too_many(wait));
         }
         // `free` is the number of unthrottled attempts, and `longest` the maximum wait in ms.
-        let mut count = |key: Key, free: u32, longest: i64| {
+        let mut count = |key: Key, free: u32, longest: u64| {
             let known = tries.entry(key).or_default();
             if let Some(over) = known.add(now_ms).checked_sub(free) {
-                known.next_ms = now_ms + (1_000_i64 << over.min(16)).min(longest);
+                let backoff = Backoff::new(Duration::from_secs(1), Duration::from_millis(longest));
+                known.next_ms = now_ms + backoff.exponential(over).as_millis() as i64;
             }
             known.count
         };

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::event::Event;
 use stevedore_types::Result;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::TableId;
 use tokio::sync::Semaphore;
 use tokio::sync::broadcast::error::RecvError;
@@ -36,10 +37,8 @@ use crate::tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, 
 const EVERY: Duration = Duration::from_secs(1);
 /// How often all tables are checked.
 const ALL_EVERY_MS: i64 = 3_600_000;
-/// The minimum interval between compactions of a table, unless its files pile up.
-const COMPACT_EVERY_MS: i64 = 10_000;
-/// How many times the interval doubles after failed compactions.
-const MAX_DOUBLINGS: u32 = 8;
+/// The minimum interval between compactions of a table, unless its files pile up. It doubles after each failure.
+const COMPACTION_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(2_560));
 /// Files have piled up if there are this many more than at the last check.
 const PILE: u64 = 200;
 /// Snapshots expire in batches of this size, so that not every commit triggers another commit.
@@ -292,7 +291,7 @@ impl TableMaintenance {
         if more < compaction::FEWEST as u64 && totals.delete_files == seen.delete_files {
             return Ok(false);
         }
-        let pause = COMPACT_EVERY_MS << seen.failures.min(MAX_DOUBLINGS);
+        let pause = COMPACTION_BACKOFF.exponential(seen.failures).as_millis() as i64;
         let is_pile = more >= PILE && seen.failures == 0 && !seen.gave_way;
         if seen.compaction.is_some() || (!is_pile && seen.compacted_ms + pause > now_ms) {
             return Ok(true);

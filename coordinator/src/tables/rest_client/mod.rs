@@ -26,6 +26,7 @@ use stevedore_sql::connection::ConnectionOptions;
 use stevedore_state::external_catalogs::{CatalogId, ExternalName};
 use stevedore_storage::RequestSigner;
 use stevedore_storage::egress::EgressPolicy;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
@@ -36,7 +37,7 @@ use self::http::{Response, Transport, parse_url};
 
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const MAX_TRIES: u32 = 4;
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(100));
 /// Ends a listing whose page tokens never do.
 const MAX_PAGES: usize = 10_000;
 const MAX_RECENT_TABLES: u64 = 64;
@@ -190,7 +191,7 @@ impl RestClient {
             if tries == MAX_TRIES || !(may_repeat || (body.is_none() && is_outage(&error))) {
                 return Err(Failure { error: error.context(format!("catalog '{}'", self.name)), is_denied });
             }
-            tokio::time::sleep(FIRST_PAUSE * (1 << tries)).await;
+            tokio::time::sleep(BACKOFF.exponential(tries)).await;
         }
     }
 

@@ -1,11 +1,12 @@
 //! A cache of the issuer's keys. Cached keys are used while the issuer is unreachable. They are fetched again when they are
 //! old, or when a token names an unknown key.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jsonwebtoken::{DecodingKey, Header};
 use parking_lot::Mutex;
+use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
@@ -14,14 +15,15 @@ use super::source::{KeySource, PublicKey};
 /// Keys are fetched again at this age, because the issuer may have withdrawn one.
 const OLD_AFTER_MS: i64 = 3_600_000;
 /// The pause between fetches. It doubles whenever a fetch finds nothing new, since anyone can name a key that does not exist.
-const PAUSE_MS: RangeInclusive<i64> = 1_000..=60_000;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_PAUSE);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 struct Known {
     keys: Vec<PublicKey>,
     fetched_ms: UnixMillis,
     tried_ms: UnixMillis,
-    pause_ms: i64,
+    pause: Duration,
     /// Whether the last fetch has failed.
     is_away: bool,
 }
@@ -91,7 +93,7 @@ impl Keys {
             if known.keys.is_empty() || now_ms - known.fetched_ms < OLD_AFTER_MS {
                 return;
             }
-            known.is_away && now_ms - known.tried_ms < 2 * *PAUSE_MS.end()
+            known.is_away && now_ms - known.tried_ms < 2 * MAX_PAUSE.as_millis() as i64
         };
         let keys = self.clone();
         // Runs in a separate task, so that it continues if the caller is cancelled.
@@ -113,19 +115,19 @@ impl Keys {
         {
             let mut known = self.known.lock();
             // A clock that was set back does not block the fetch.
-            if (0..known.pause_ms).contains(&(now_ms - known.tried_ms)) {
+            if (0..known.pause.as_millis() as i64).contains(&(now_ms - known.tried_ms)) {
                 return;
             }
             known.tried_ms = now_ms;
         }
         let fetched = self.source.keys().await;
         let mut known = self.known.lock();
-        known.pause_ms = (known.pause_ms * 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
+        known.pause = BACKOFF.after(known.pause);
         known.is_away = fetched.is_err();
         match fetched {
             Ok(keys) => {
                 if keys.iter().any(|key| known.keys.iter().all(|old| old.id != key.id)) {
-                    known.pause_ms = *PAUSE_MS.start();
+                    known.pause = BACKOFF.exponential(0);
                 }
                 known.keys = keys;
                 known.fetched_ms = now_ms;
