@@ -1,0 +1,82 @@
+"""Each case is a module of the fixture crate. `«old¦new»` marks what changes after the release."""
+
+BREAKS = {
+    "removed_module": "«pub mod a {}¦»",
+    "private_function": "«pub¦» fn f() {}",
+    "removed_reexport": "pub struct A; «pub use A as B;¦»",
+    "removed_glob": "pub mod a { pub fn f() {} } «pub use a::*;¦»",
+    "removed_glob_of_private_module": "mod a { pub fn f() {} } «pub use a::*;¦»",
+    "reexport_becomes_another_type": "pub struct A; «pub use A as B;¦pub struct B;»",
+    "reexport_loses_constructor": "pub struct A(pub u8); «pub use A as B;¦pub type B = A;»",
+    "parameter_type": "pub fn f(_: «u8¦u16») {}",
+    "parameter_beside_unnameable_type": "mod a { pub struct A; } pub fn f(_: a::A, _: «u8¦u16») {}",
+    "new_parameter": "pub struct A; impl A { pub fn f(&self«¦, _: u8») {} }",
+    "coercible_result": "pub fn f() -> &'static «str¦String» { loop {} }",
+    "mutable_receiver": "pub struct A; impl A { pub fn f(&«¦mut» self) {} }",
+    "removed_receiver": "pub struct A; impl A { pub fn f(«self¦_: Self») {} }",
+    "longer_borrow": "pub struct A; impl A { pub fn f<'a>(&'a self, _: &«¦'a» u8) -> &u8 { &0 } }",
+    "stricter_bound": "pub fn f<T: Clone«¦ + Send»>(_: T) {}",
+    "no_longer_const": "pub «const¦» fn f() {}",
+    "becomes_unsafe": "pub «¦unsafe» fn f() {}",
+    "future_output": "pub async fn f() -> «u8¦u16» { 0 }",
+    "future_not_send": "pub async fn f() { «¦let _held = std::rc::Rc::new(0);» async {}.await }",
+    "generic_future_not_send": "pub async fn f<T>(_: T) { «¦let _held = std::rc::Rc::new(0);» async {}.await }",
+    "opaque_result": "pub fn f() -> impl Iterator<Item = u8>« + Clone¦» { 0..1 }",
+    "field_type": "#[non_exhaustive] pub struct A { pub a: «u8¦u16» }",
+    "new_field": "pub struct A { pub a: u8, «¦pub b: u8» }",
+    "new_hidden_field": "pub struct A { pub a: u8, «¦#[doc(hidden)] pub b: u8» }",
+    "new_tuple_field": "pub struct A(pub u8, «¦pub u8»);",
+    "new_variant": "pub enum A { B, «¦C» }",
+    "variant_field_type": "pub enum A { B(«u8¦u16») }",
+    "variant_becomes_constant": "pub enum Growing { «B¦C» } «¦impl Growing { pub const B: Self = Self::C; }»",
+    "enum_becomes_non_exhaustive": "«¦#[non_exhaustive]» pub enum A { B }",
+    "listed_struct_becomes_non_exhaustive": "«¦#[non_exhaustive]» pub struct Growing { pub a: u8 }",
+    "listed_struct_gains_private_field": "pub struct Growing { pub a: u8, «¦b: u8» }",
+    "variant_of_listed_enum_gains_field": "pub enum Growing { A { a: u8, «¦b: u8» } }",
+    "constant_type": "pub const A: «u8¦u16» = 0;",
+    "associated_constant_type": "pub struct A; impl A { pub const B: «u8¦u16» = 0; }",
+    "static_type": "pub static A: «u8¦u16» = 0;",
+    "alias_target": "pub type A<T> = std::collections::«HashSet¦BTreeSet»<T>;",
+    "default_argument": "pub type A<T, E = «u8¦u16»> = Result<T, E>;",
+    "removed_macro": "#[macro_export] macro_rules! m { () => {} } «pub use m as renamed;¦»",
+    "new_required_method": "pub trait A { «¦fn f(&self);» }",
+    "removed_default": "pub trait A { fn f(&self)« {}¦;» }",
+    "overridden_signature": "pub trait A { fn f(&«mut¦» self) {} }",
+    "new_supertrait": "pub trait A«¦: Send» {}",
+    "removed_supertrait": "pub trait A«: Send¦» {}",
+    "new_associated_bound": "pub trait A { type B«¦: Clone»; }",
+    "removed_associated_bound": "pub trait A { type B«: Clone¦»; }",
+    "not_dyn_compatible": "pub trait A { «¦fn f<T>(&self) {}» }",
+    "removed_derive": "«#[derive(Clone)]¦» pub struct A<T>(T);",
+    "removed_impl_for_foreign_type": "pub struct A; «impl From<&A> for u8 { fn from(_: &A) -> u8 { 0 } }¦»",
+    "removed_blanket_impl": "pub trait A {} «impl<T: Clone> A for T {}¦»",
+    "associated_type": "pub trait A { type B; } impl A for u8 { type B = «u8¦u16»; }",
+    "not_send": "pub struct A(«u8¦std::sync::MutexGuard<'static, u8>»);",
+    "not_sync": "pub struct A(«u8¦std::cell::Cell<u8>»);",
+    "method_behind_facade": "pub use internal::Changed;",
+    "glob_behind_facade": "pub use internal::shrinking::*;",
+}
+
+COMPATIBLE = {
+    "new_items": "pub struct A; «¦pub fn f() {} impl A { pub fn f() {} }»",
+    "non_exhaustive_struct_grows": "#[non_exhaustive] pub struct A { pub a: u8, «¦b: u8» }",
+    "non_exhaustive_enum_grows": "#[non_exhaustive] pub enum A { B, «¦C» }",
+    "listed_struct_grows": "pub struct Growing { pub r#type: u8, «¦pub b: u8» }",
+    "listed_enum_grows": "pub enum Growing { A, «¦B» }",
+    "private_fields_change": "pub struct A { pub a: u8, «b: u8¦c: u16» }",
+    "new_provided_method": "pub trait A: Send + 'static { fn f(&self, a: &u8) -> &u8; «¦fn g(&self) {}» }",
+    "hidden_item_is_removed": "«#[doc(hidden)] pub fn f() {}¦»",
+    "future_was_never_send": "pub async fn f(_: std::rc::Rc<u8>) {}",
+    "type_moves_to_another_crate": "«pub struct A(pub u8);¦pub use internal::Moved as A;» pub fn f(_: A) {}",
+    "function_named_like_private_module": "mod a { pub(crate) mod f {} pub fn f() {} } pub use a::f;",
+    "bounded_type": "pub struct A<'a, R: std::io::Read>(&'a R);",
+    "unnameable_type": "mod a { pub struct A; } pub fn f() -> a::A { a::A }",
+}
+
+INTERNAL_CRATE = """
+#![doc(hidden)]
+mod private { pub struct Changed; impl Changed { «pub fn f() {}¦» } }
+pub use private::Changed;
+pub mod shrinking { pub mod nested { «pub fn f() {}¦» } }
+«pub struct NotReexported;¦pub struct Moved(pub u8);»
+"""
