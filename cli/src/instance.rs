@@ -15,6 +15,7 @@ use stevedore_coordinator::node::StartOptions;
 use stevedore_server::container;
 use stevedore_server::http_port::Metrics;
 use stevedore_server::tls::ServerTls;
+use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::NodeId;
 use stevedore_types::secret::Secret;
 use stevedore_types::worker_group::WorkerGroup;
@@ -125,10 +126,30 @@ impl Instance {
         Self::start_with(config, Vec::new(), StartOptions::default(), metrics).await
     }
 
+    /// [`Instance::start`] with a clock that a test controls.
+    #[doc(hidden)]
+    pub async fn start_with_clock(
+        config: InstanceConfig,
+        clock: Arc<dyn Clock>,
+        metrics: Metrics,
+    ) -> Result<Self> {
+        Self::launch(config, Vec::new(), StartOptions::default(), clock, metrics).await
+    }
+
     pub(crate) async fn start_with(
         config: InstanceConfig,
         warehouse_options: Vec<(String, String)>,
+        options: StartOptions,
+        metrics: Metrics,
+    ) -> Result<Self> {
+        Self::launch(config, warehouse_options, options, Arc::new(SystemClock), metrics).await
+    }
+
+    async fn launch(
+        config: InstanceConfig,
+        warehouse_options: Vec<(String, String)>,
         mut options: StartOptions,
+        clock: Arc<dyn Clock>,
         metrics: Metrics,
     ) -> Result<Self> {
         let record = config.data_dir.join(WAREHOUSE_RECORD);
@@ -155,7 +176,7 @@ impl Instance {
         let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
         options.cluster_token = Some(token.clone());
         options.web_routes = Some(stevedore_console::routes);
-        let coordinator = Coordinator::start_with_options(
+        let coordinator = Coordinator::start_with_clock(
             CoordinatorConfig {
                 node_id,
                 cluster_id: LOCAL_CLUSTER.to_owned(),
@@ -194,6 +215,7 @@ impl Instance {
                 audit: config.audit,
             },
             options,
+            clock,
             metrics,
             shutdown.clone(),
         )

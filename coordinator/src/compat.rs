@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use iceberg::spec::{SnapshotRef, TableMetadata};
 use stevedore_iceberg::row_lineage::JOB_ID;
+use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::storage_type::StorageType;
@@ -134,7 +135,8 @@ impl Committer {
 
     #[deprecated(since = "0.3.0", note = "writes a metadata file that no catalog knows")]
     pub async fn expire(&self, metadata_location: &str, snapshots: &[i64]) -> Result<Prepared> {
-        let pending = self.plan_expire(&*self.load(metadata_location).await?, snapshots).await?;
+        let pending =
+            self.plan_expire(&*self.load(metadata_location).await?, snapshots, SystemClock.now_ms()).await?;
         self.write_version(metadata_location, &pending).await
     }
 

@@ -151,20 +151,32 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
+        Self::start_with_clock(config, options, Arc::new(SystemClock), metrics, asked)
+    }
+
+    /// [`Coordinator::start_with_options`] with a clock that a test controls.
+    #[doc(hidden)]
+    pub fn start_with_clock(
+        config: CoordinatorConfig,
+        options: StartOptions,
+        clock: Arc<dyn Clock>,
+        metrics: Metrics,
+        asked: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self>> {
         // Boxed, or everything that it starts would be compiled in the caller's crate, which is built after all the others.
-        Box::pin(Self::started(config, options, metrics, asked))
+        Box::pin(Self::started(config, options, clock, metrics, asked))
     }
 
     async fn started(
         mut config: CoordinatorConfig,
         options: StartOptions,
+        clock: Arc<dyn Clock>,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> Result<Self> {
         let shutdown = CancellationToken::new();
         config.validate()?;
         crate::cluster::data_folder::prepare(&config.data_dir)?;
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let client_listener = bind(config.listen, "client").await?;
         let cluster_listener = bind(config.cluster_listen, "cluster").await?;
         let client_address = client_listener.local_addr()?;
@@ -214,7 +226,7 @@ impl Coordinator {
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());
         let progress = Arc::new(ProgressBoard::default());
-        let vitals = NodeStats::new(warehouse.clone());
+        let vitals = NodeStats::new(warehouse.clone(), replica.timer().clone());
         let queries = vitals.queries.clone();
         let directory =
             WorkerDirectory::new(replica.clone(), peers.clone(), workers.clone(), tokens.clone(), queries);

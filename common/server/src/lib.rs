@@ -4,4 +4,6 @@ pub mod container;
 pub mod http_port;
 pub mod process_metrics;
 pub mod telemetry;
+#[doc(hidden)]
+pub mod timer;
 pub mod tls;

@@ -2,8 +2,10 @@
 //! state machine's `apply` never uses one, because the leader timestamps commands.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 /// Milliseconds since the Unix epoch.
 pub type UnixMillis = i64;
@@ -14,6 +16,31 @@ pub const DAY_MS: i64 = 24 * 3_600_000;
 pub trait Clock: fmt::Debug + Send + Sync {
     /// The current time, in milliseconds since the Unix epoch.
     fn now_ms(&self) -> UnixMillis;
+
+    /// How far a test has advanced this clock beyond real time. Never decreases. Unlike a step of the wall clock, skipped time
+    /// counts towards waits.
+    #[doc(hidden)]
+    fn skipped(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Completes when the skipped time exceeds the given value.
+    #[doc(hidden)]
+    fn wait_for_skip(&self, _skipped: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(std::future::pending())
+    }
+
+    /// What this clock showed at a real time, such as a file's modification time.
+    #[doc(hidden)]
+    fn to_clock_ms(&self, real_ms: UnixMillis) -> UnixMillis {
+        real_ms
+    }
+
+    /// The real time at which this clock reaches `clock_ms`.
+    #[doc(hidden)]
+    fn to_real_ms(&self, clock_ms: UnixMillis) -> UnixMillis {
+        clock_ms
+    }
 }
 
 /// The machine's clock.

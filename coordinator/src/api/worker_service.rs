@@ -126,7 +126,7 @@ impl WorkerSessions {
                     return;
                 }
             };
-            if !self.workers.heard(&info, session, self.replica.now_ms()) {
+            if !self.workers.heard(&info, session, self.replica.real_now_ms()) {
                 tracing::info!(worker = %info.id, "a worker sent a message in an abandoned session and must register again");
                 return;
             }
@@ -198,7 +198,8 @@ impl WorkerSessions {
             }
         }
         let patience = self.scheduling.lease_ms / 2;
-        for attempt in self.workers.reconcile(worker, session, &running, self.replica.now_ms(), patience) {
+        for attempt in self.workers.reconcile(worker, session, &running, self.replica.real_now_ms(), patience)
+        {
             tracing::warn!(%attempt, %worker, "a worker lost a slice");
             // This counts as a failure, so that a slice that always breaks the worker's session is not retried forever.
             let error = Error::unavailable(format!("worker '{worker}' lost the slice"));
@@ -416,7 +417,8 @@ impl WorkerService for WorkerSessions {
                 flight_token: token.expose().clone(),
             };
             send(&outbox, coordinator_message::Message::Registered(registered)).await;
-            let (session, lost) = self.workers.register(info.clone(), outbox.clone(), self.replica.now_ms());
+            let (session, lost) =
+                self.workers.register(info.clone(), outbox.clone(), self.replica.real_now_ms());
             for attempt in lost {
                 tracing::info!(%attempt, worker = %info.id, "a restarted worker lost a slice");
             }

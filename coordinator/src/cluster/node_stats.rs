@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use stevedore_server::timer::Timer;
 use stevedore_storage::Store;
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
@@ -40,8 +41,8 @@ pub(crate) struct BackupStatus {
 }
 
 impl NodeStats {
-    pub(crate) fn new(warehouse: Store) -> Self {
-        let warehouse = Arc::new(WarehouseHealth::new(warehouse));
+    pub(crate) fn new(warehouse: Store, timer: Timer) -> Self {
+        let warehouse = Arc::new(WarehouseHealth::new(warehouse, timer));
         Self { queries: Arc::default(), disk: Arc::default(), warehouse, backups: Arc::default() }
     }
 
@@ -49,7 +50,7 @@ impl NodeStats {
     pub(crate) fn trouble(&self) -> String {
         let disk = Some(self.disk.trouble()).filter(|trouble| !trouble.is_empty());
         let warehouse = self.warehouse.outage().map(|outage| {
-            let seconds = outage.since.elapsed().as_secs();
+            let seconds = self.warehouse.timer().elapsed(outage.since).as_secs();
             format!(
                 "the warehouse has been unavailable for {seconds} s: {}",
                 outage.error.message_with_context()

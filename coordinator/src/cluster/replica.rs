@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stevedore_raft::{Event as RaftEvent, ProposeError, RaftHandle, Role};
+use stevedore_server::timer::Timer;
 use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{Command, Envelope};
 use stevedore_state::event::Event;
@@ -52,7 +53,7 @@ struct Inner {
     peers: Arc<Peers>,
     proposer: String,
     sequence: AtomicU64,
-    clock: Arc<dyn Clock>,
+    timer: Timer,
     events: broadcast::Sender<Event>,
     /// The feature level when it was last read from the state. It never decreases.
     level: AtomicU32,
@@ -68,7 +69,7 @@ impl Replica {
             peers,
             proposer: Uuid::new_v4().simple().to_string(),
             sequence: AtomicU64::new(1),
-            clock,
+            timer: Timer::new(clock),
             events,
             level: AtomicU32::new(0),
             checkpoint_requests: OnceLock::new(),
@@ -212,7 +213,7 @@ impl Replica {
                 command.level()
             )));
         }
-        let envelope = Envelope { proposer, sequence, time_ms: self.inner.clock.now_ms(), command };
+        let envelope = Envelope { proposer, sequence, time_ms: self.now_ms(), command };
         envelope.encode().map(Bytes::from)
     }
 
@@ -322,7 +323,21 @@ impl Replica {
 
     /// The time of the clock that timestamps commands.
     pub fn now_ms(&self) -> i64 {
-        self.inner.clock.now_ms()
+        self.clock().now_ms()
+    }
+
+    /// The time of day without the time that a test has skipped. For limits on running work, such as leases.
+    pub(crate) fn real_now_ms(&self) -> i64 {
+        self.clock().to_real_ms(self.now_ms())
+    }
+
+    pub(crate) fn clock(&self) -> &dyn Clock {
+        self.inner.timer.clock()
+    }
+
+    /// For waits and deadlines that follow the clock.
+    pub(crate) fn timer(&self) -> &Timer {
+        &self.inner.timer
     }
 }
 

@@ -13,7 +13,6 @@ use stevedore_state::view::ReadView;
 use stevedore_types::ids::TableId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::core::Engine;
@@ -159,12 +158,13 @@ impl Engine {
             external.storage(&self.stores, uri).await?;
         }
         let (mut link, writer) = self.link(&external).await?;
-        let deadline = Instant::now() + DOUBT_TIMEOUT;
+        let timer = self.replica.timer();
+        let deadline = timer.now() + DOUBT_TIMEOUT;
         while let Some(open) = link.open.as_ref().filter(|open| open.doubt.is_some()) {
-            if Instant::now() > deadline {
+            if timer.now() > deadline {
                 return Err(blocked(&link, open));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            timer.sleep(POLL_INTERVAL).await;
             (link, _) = require_link(&*self.replica.local(), link.table)?;
         }
         let is_expected = RestCatalog::is_expected(&link, writer, external.metadata());

@@ -56,7 +56,7 @@ impl Engine {
             return Ok(recorded_statement(handle).map(|statement| (statement, result)));
         }
         let kept_ms = self.scheduling.retry_period_ms();
-        let is_too_old = age_ms(handle.id, self.replica.now_ms()).is_some_and(|age| age > kept_ms);
+        let is_too_old = age_ms(handle.id, self.replica.clock()).is_some_and(|age| age > kept_ms);
         if is_too_old && jobs::job(&*view, JobId(handle.id))?.is_none() {
             return Err(Error::invalid(format!(
                 "the ticket of statement {} has expired: results are kept for {} days, so it may have run already",

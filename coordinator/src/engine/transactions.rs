@@ -98,7 +98,7 @@ impl Engine {
 
     /// Rejects an id older than the retained records, since it may belong to a transaction that has ended.
     fn check_recent(&self, id: TransactionId) -> Result<()> {
-        match age_ms(id.0, self.replica.now_ms()) {
+        match age_ms(id.0, self.replica.clock()) {
             Some(age) if age < self.scheduling.retry_period_ms() => Ok(()),
             _ => Err(unknown(id)),
         }
@@ -287,15 +287,15 @@ impl Engine {
     pub(super) fn watched(&self, handle: &StatementHandle, execution: Execution) -> Execution {
         let Some(TransactionRef { id, .. }) = handle.transaction else { return execution };
         let replica = self.replica.clone();
-        let (signed, unrecorded) = (tokio::time::Instant::now(), self.failed.clone());
+        let (signed, unrecorded) = (replica.timer().now(), self.failed.clone());
         let watched = futures::stream::unfold(
             (execution.batches, replica, unrecorded, signed),
             move |(mut batches, replica, unrecorded, mut signed)| async move {
                 let batch = batches.next().await?;
                 if let Err(error) = &batch {
                     fail(&replica, &unrecorded, id, error).await;
-                } else if signed.elapsed() > KEEPALIVE_INTERVAL {
-                    signed = tokio::time::Instant::now();
+                } else if replica.timer().elapsed(signed) > KEEPALIVE_INTERVAL {
+                    signed = replica.timer().now();
                     let sign = propose(&replica, TransactionCommand::Touch { id });
                     if let Err(error) = sign.await {
                         tracing::debug!(transaction = %id, %error, "failed to record client activity for a transaction");

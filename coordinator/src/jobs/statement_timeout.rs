@@ -33,7 +33,7 @@ pub(crate) fn exceeded(timeout: Duration) -> Error {
 pub(crate) async fn watch_jobs(context: Context) {
     let mut timeouts = HashMap::new();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        context.replica.timer().sleep(CHECK_INTERVAL).await;
         let Ok(live) = jobs::live_jobs(&*context.replica.local()) else { continue };
         let mut known = std::mem::take(&mut timeouts);
         for id in live {

@@ -30,7 +30,7 @@ pub(super) async fn deliver(replica: Replica, stores: Arc<Stores>, pipe: Pipe) {
                 webhooks::BACKOFF.exponential(failures)
             }
         };
-        tokio::time::sleep(pause).await;
+        replica.timer().sleep(pause).await;
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn record(replica: &Replica, pipe: &Pipe, bound: &BoundPipe) ->
     let mut files = bound.source.store.list(&prefix, ListOptions::default());
     let (mut page, mut hashes) = (0, Vec::new());
     while let Some(file) = files.try_next().await? {
-        if file.version.last_modified_ms <= pipe.created_on_ms {
+        if file.version.last_modified_ms <= replica.clock().to_real_ms(pipe.created_on_ms) {
             hashes.push(hash(&file.path, &file.version));
         }
         if hashes.len() == PAGE {

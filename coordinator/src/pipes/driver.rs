@@ -127,13 +127,13 @@ impl Pacer {
     async fn run(&mut self, step: impl Future<Output = Result<UnixMillis>>) {
         self.changes.mark_unchanged();
         match panic_as_error(step).await {
-            Ok(next_ms) => {
-                let pause = Duration::from_millis((next_ms - self.replica.now_ms()).max(0).unsigned_abs());
-                let _ = tokio::time::timeout(pause, self.changes.changed()).await;
-            }
+            Ok(next_ms) => tokio::select! {
+                _ = self.changes.changed() => {}
+                () = self.replica.timer().sleep_until_ms(next_ms) => {}
+            },
             Err(error) => {
                 tracing::info!(pipe = self.pipe, %error, "retrying a step of a pipe");
-                tokio::time::sleep(POLL_INTERVAL).await;
+                self.replica.timer().sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -145,7 +145,7 @@ async fn maintain(replica: Replica) {
         if let Err(error) = maintain_once(&replica).await {
             tracing::debug!(%error, "the maintenance of pipes was postponed");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        replica.timer().sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -99,12 +99,13 @@ impl Lister {
         }
         let expects_events = pipe.definition.integration.is_some() && !is_requested;
         let grace_ms = pipe.definition.list_interval_ms.unwrap_or(u64::MAX).min(EVENT_GRACE_MS) as i64;
-        let now_ms = replica.now_ms();
+        let (clock, now_ms) = (replica.clock(), replica.now_ms());
+        let recent = clock.to_real_ms(now_ms - grace_ms)..=clock.to_real_ms(now_ms + grace_ms);
         let search = FileSearch {
             origin: if expects_events { Origin::Missed } else { Origin::Listing },
             existing: ExistingFiles::read(replica, &pipe).await?,
             prefix: pipe.scope.prefix.clone(),
-            skipped_times: expects_events.then_some(now_ms - grace_ms..=now_ms + grace_ms),
+            skipped_times: expects_events.then_some(recent),
             pipe,
             bound,
         };

@@ -174,7 +174,7 @@ impl Loader {
 
     async fn stall(&self, cause: StallCause, error: &Error) -> Result<()> {
         self.set_stall(Some(Stall { cause, error: clipped(error) })).await?;
-        tokio::time::sleep(STALL_PAUSE).await;
+        self.replica.timer().sleep(STALL_PAUSE).await;
         Ok(())
     }
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use stevedore_server::timer::Timer;
 use stevedore_storage::Store;
 use stevedore_types::{Error, ErrorKind};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// An empty file, within the warehouse.
 const PROBE_PATH: &str = "_stevedore/probe";
@@ -39,14 +40,20 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct WarehouseHealth {
     warehouse: Store,
+    timer: Timer,
     state: Mutex<State>,
     /// The start and kind of the last probe. Locked while one runs, so that concurrent callers share the next.
     last_probe: tokio::sync::Mutex<Option<(Instant, Probe)>>,
 }
 
 impl WarehouseHealth {
-    pub(crate) fn new(warehouse: Store) -> Self {
-        Self { warehouse, state: Mutex::default(), last_probe: tokio::sync::Mutex::default() }
+    pub(crate) fn new(warehouse: Store, timer: Timer) -> Self {
+        Self { warehouse, timer, state: Mutex::default(), last_probe: tokio::sync::Mutex::default() }
+    }
+
+    /// The timer that measures outages.
+    pub(crate) fn timer(&self) -> &Timer {
+        &self.timer
     }
 
     pub(crate) fn outage(&self) -> Option<Outage> {
@@ -55,7 +62,7 @@ impl WarehouseHealth {
 
     /// The current outage; probes the warehouse if none is known.
     pub(crate) async fn check(&self, probe: Probe) -> Option<Outage> {
-        let asked_at = Instant::now();
+        let asked_at = self.timer.now();
         if self.outage().is_none() {
             let mut last = self.last_probe.lock().await;
             let is_answered = last.is_some_and(|(started, kind)| started > asked_at && kind >= probe);
@@ -77,7 +84,7 @@ impl WarehouseHealth {
         ];
         let is_named = !root.authority().is_empty() && names.iter().any(|name| message.contains(name));
         (error.is_retryable() && is_named)
-            || self.state.lock().recovered_at.is_some_and(|at| at.elapsed() < AFTERMATH)
+            || self.state.lock().recovered_at.is_some_and(|at| self.timer.elapsed(at) < AFTERMATH)
     }
 
     /// Probes periodically, until the future is dropped.
@@ -87,16 +94,16 @@ impl WarehouseHealth {
             if self.outage().is_some() {
                 // Only a write proves that the outage is over.
                 self.probe(&mut last, Probe::Write).await;
-            } else if last.is_none_or(|(started, _)| started.elapsed() >= IDLE_INTERVAL) {
+            } else if last.is_none_or(|(started, _)| self.timer.elapsed(started) >= IDLE_INTERVAL) {
                 self.probe(&mut last, Probe::Read).await;
             }
             drop(last);
-            sleep(OUTAGE_INTERVAL).await;
+            self.timer.sleep(OUTAGE_INTERVAL).await;
         }
     }
 
     async fn probe(&self, last: &mut Option<(Instant, Probe)>, probe: Probe) {
-        let started = Instant::now();
+        let started = self.timer.now();
         let request = async {
             match probe {
                 Probe::Write => self.warehouse.put(PROBE_PATH, Bytes::new()).await,
@@ -113,9 +120,9 @@ impl WarehouseHealth {
         match (result, state.outage.take()) {
             (Ok(()), None) => {}
             (Ok(()), Some(outage)) => {
-                let seconds = outage.since.elapsed().as_secs();
+                let seconds = self.timer.elapsed(outage.since).as_secs();
                 tracing::info!(warehouse, seconds, "the warehouse is available again");
-                state.recovered_at = Some(Instant::now());
+                state.recovered_at = Some(self.timer.now());
             }
             (Err(error), Some(outage)) => state.outage = Some(Outage { error, ..outage }),
             (Err(error), None) => {

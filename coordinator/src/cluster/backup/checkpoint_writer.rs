@@ -11,7 +11,7 @@ use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint};
@@ -73,9 +73,9 @@ impl Writer {
     async fn run(mut self) {
         let mut requests = self.replica.checkpoint_requests();
         let mut events = self.replica.events();
-        let mut ticks = interval(RETRY_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut is_due, mut refresh_at, mut retry_at) = (false, Instant::now(), Instant::now());
+        let timer = self.replica.timer().clone();
+        let mut ticks = timer.interval(RETRY_INTERVAL);
+        let (mut is_due, mut refresh_at, mut retry_at) = (false, timer.now(), Instant::now());
         loop {
             let leads = self.replica.is_leader();
             let mut waiting = Vec::new();
@@ -86,7 +86,8 @@ impl Writer {
                     is_due |= self.note(event);
                     continue;
                 }
-                now = ticks.tick() => {
+                () = ticks.tick() => {
+                    let now = timer.now();
                     if !leads {
                         refresh_at = now;
                     } else if refresh_at <= now {

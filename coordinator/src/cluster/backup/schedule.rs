@@ -51,7 +51,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
     let mut keys = backups.keys.needed();
     loop {
         pause_point("backups").await;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        backups.replica.timer().sleep(POLL_INTERVAL).await;
         let now_ms = backups.replica.now_ms();
         let needed = backups.keys.needed();
         if needed != keys {

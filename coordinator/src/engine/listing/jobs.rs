@@ -6,7 +6,6 @@ use stevedore_proto::v1;
 use stevedore_state::accounts::{Requester, Rights};
 use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
 use stevedore_state::view::ReadView;
-use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -153,7 +152,7 @@ impl Engine {
     /// `phase` is the job's [`display_phase`].
     pub(crate) async fn with_progress(&self, job: Job, spec: JobSpec, phase: JobPhase) -> ListedJob {
         let totals = self.progress.totals(&job).await;
-        let until_ms = job.ended_on_ms.unwrap_or_else(|| SystemClock.now_ms());
+        let until_ms = job.ended_on_ms.unwrap_or_else(|| self.replica.now_ms());
         // The clock of the coordinator that created the job may be ahead of this one.
         let duration_ms = u64::try_from(until_ms - job.created_on_ms).unwrap_or(0);
         let pace = Pace::of(phase, &totals, duration_ms);

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use stevedore_proto::v1;
+use stevedore_server::timer::Timer;
 use stevedore_sql::ast::AnalyzedQuery;
 use stevedore_state::accounts::Rights;
 use stevedore_types::schema::TableSchema;
@@ -133,7 +134,11 @@ impl Engine {
         relations: &[RelationPlan],
     ) -> Result<(SchemaRef, Vec<DataType>)> {
         let (group, query) = (handle.group()?, new_query(handle));
-        let stopped = stopped(query.token.clone(), statement_timeout::of(&handle.settings));
+        let stopped = stopped(
+            self.replica.timer().clone(),
+            query.token.clone(),
+            statement_timeout::of(&handle.settings),
+        );
         let listed = async {
             tokio::time::sleep(LISTED_AFTER).await;
             let _running = self.list_query(query);
@@ -160,7 +165,12 @@ impl Engine {
         let group = handle.group()?;
         let query = new_query(handle);
         let progress = Arc::clone(&query.progress);
-        let mut stopped = stopped(query.token.clone(), statement_timeout::of(&handle.settings)).boxed();
+        let mut stopped = stopped(
+            self.replica.timer().clone(),
+            query.token.clone(),
+            statement_timeout::of(&handle.settings),
+        )
+        .boxed();
         // List it before calling the worker, since an aggregate does nearly all its work before its first batch.
         let running = self.list_query(query);
         let (schema, batches) = tokio::select! {
@@ -258,14 +268,14 @@ impl Drop for Running {
 }
 
 /// Waits until a query is cancelled or times out, and returns its error.
-async fn stopped(token: CancellationToken, timeout: Option<Duration>) -> Error {
+async fn stopped(timer: Timer, token: CancellationToken, timeout: Option<Duration>) -> Error {
     match timeout {
         None => token.cancelled().await,
-        Some(timeout) => {
-            if tokio::time::timeout(timeout, token.cancelled()).await.is_err() {
-                return statement_timeout::exceeded(timeout);
-            }
-        }
+        Some(timeout) => tokio::select! {
+            biased;
+            () = token.cancelled() => {}
+            () = timer.sleep(timeout) => return statement_timeout::exceeded(timeout),
+        },
     }
     Error::cancelled("the query was cancelled")
 }

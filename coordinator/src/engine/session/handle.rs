@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_sql::session::Session;
 use stevedore_sql::variables::Variables;
 use stevedore_state::accounts::{Identity, Requester};
+use stevedore_types::clock::Clock;
 use stevedore_types::ids::{TransactionId, derived_id};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
@@ -199,9 +200,11 @@ impl StatementHandle {
 }
 
 /// The age of an id that contains the time of its creation, in milliseconds. Ids derived from keys contain none.
-pub(crate) fn age_ms(id: Uuid, now_ms: i64) -> Option<i64> {
-    let (seconds, _) = id.get_timestamp()?.to_unix();
-    Some(now_ms - i64::try_from(seconds.saturating_mul(1_000)).ok()?)
+pub(crate) fn age_ms(id: Uuid, clock: &dyn Clock) -> Option<i64> {
+    let (seconds, nanos) = id.get_timestamp()?.to_unix();
+    let real_ms = seconds.saturating_mul(1_000).saturating_add(u64::from(nanos / 1_000_000));
+    let created_seconds = clock.to_clock_ms(i64::try_from(real_ms).ok()?) / 1_000;
+    Some(clock.now_ms() - created_seconds * 1_000)
 }
 
 /// The kind of a statement, as reported to a client before it runs.

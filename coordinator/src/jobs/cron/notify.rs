@@ -25,6 +25,7 @@ const CONCURRENCY: usize = 16;
 
 /// Delivers failures until the future is dropped.
 pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
+    let timer = engine.replica().timer();
     let mut tries: JoinSet<(TaskRun, Result<()>)> = JoinSet::new();
     let mut under_way: HashSet<TaskRun> = HashSet::new();
     let mut failed: HashMap<TaskRun, (u32, Instant)> = HashMap::new();
@@ -36,7 +37,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
         });
         for notification in waiting {
             let run = notification.run;
-            let due = failed.get(&run).is_none_or(|(_, at)| *at <= Instant::now());
+            let due = failed.get(&run).is_none_or(|(_, at)| *at <= timer.now());
             if due && under_way.len() < CONCURRENCY && under_way.insert(run) {
                 let (engine, stores) = (engine.clone(), stores.clone());
                 tries.spawn(async move { (run, one_try(&engine, &stores, &notification).await) });
@@ -44,7 +45,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
         }
         drop(view);
         tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = timer.sleep(POLL_INTERVAL) => {}
             Some(ended) = tries.join_next() => match propagate_panic(ended) {
                 Some((run, Ok(()))) => {
                     failed.remove(&run);
@@ -55,9 +56,9 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                     under_way.remove(&run);
                 }
                 Some((run, Err(error))) => {
-                    let (count, at) = failed.entry(run).or_insert((0, Instant::now()));
+                    let (count, at) = failed.entry(run).or_insert((0, timer.now()));
                     *count += 1;
-                    *at = Instant::now() + webhooks::BACKOFF.exponential(*count);
+                    *at = timer.now() + webhooks::BACKOFF.exponential(*count);
                     tracing::warn!(%run, %error, tries = *count, "a webhook did not accept a notification");
                     under_way.remove(&run);
                 }

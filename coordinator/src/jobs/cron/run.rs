@@ -17,7 +17,6 @@ use stevedore_state::{catalog, jobs};
 use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TaskRun, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::cluster::pause_point::pause_point;
@@ -93,14 +92,15 @@ fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<Transactio
 /// Executes a run to its end. Never returns before the run has ended, but the future can be dropped.
 pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
     Attempt::new(engine, number).wait_for_workers().await;
-    let since = Instant::now();
+    let timer = engine.replica().timer();
+    let since = timer.now();
     let mut pause = Duration::ZERO;
     loop {
         let (error, query) = match Attempt::new(engine, number).carry_out().await {
             Ok(()) => return,
             Err(failed) => failed,
         };
-        if since.elapsed() > TIMEOUT && !matches!(error.kind(), ErrorKind::OutcomeUnknown) {
+        if timer.elapsed(since) > TIMEOUT && !matches!(error.kind(), ErrorKind::OutcomeUnknown) {
             let command = TaskCommand::EndRun { run: number, end: RunEnd::Failed(error), query };
             match engine.replica().propose(Command::Task(command)).await {
                 Ok(_) => return count("failed"),
@@ -110,7 +110,7 @@ pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
             tracing::info!(run = %number, %error, "retrying a step of a run");
         }
         pause = BACKOFF.after(pause);
-        tokio::time::sleep(pause).await;
+        timer.sleep(pause).await;
     }
 }
 

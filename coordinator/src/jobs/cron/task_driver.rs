@@ -18,7 +18,6 @@ use stevedore_types::ids::TaskRun;
 use stevedore_types::{ErrorKind, Result};
 use tokio::sync::broadcast;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -85,7 +84,8 @@ impl CronDriver {
         let mut driven: HashSet<TaskRun> = HashSet::new();
         let mut notifying = JoinSet::new();
         notifying.spawn(notify::deliver(self.engine.clone(), self.stores.clone()));
-        let mut trimmed = Instant::now();
+        let timer = self.engine.replica().timer();
+        let mut trimmed = timer.now();
         loop {
             let look = async {
                 let wait = match self.run_pass(&mut runs, &mut driven).await {
@@ -95,8 +95,8 @@ impl CronDriver {
                         POLL_INTERVAL
                     }
                 };
-                if trimmed.elapsed() > TRIM_EVERY {
-                    trimmed = Instant::now();
+                if timer.elapsed(trimmed) > TRIM_EVERY {
+                    trimmed = timer.now();
                     if let Err(error) = self.trim().await {
                         tracing::debug!(%error, "could not delete old runs yet");
                     }
@@ -109,7 +109,7 @@ impl CronDriver {
             };
             tokio::select! {
                 () = term.cancelled() => break,
-                () = tokio::time::sleep(wait) => {}
+                () = timer.sleep(wait) => {}
                 Some(ended) = runs.join_next() => if let Some(run) = propagate_panic(ended) {
                     driven.remove(&run);
                 },

@@ -3,6 +3,7 @@
 use stevedore_state::jobs::LoadOptions;
 use stevedore_storage::{FileTally, MarkerFiles};
 use stevedore_types::Result;
+use stevedore_types::clock::Clock;
 use stevedore_types::file_identity::FileEntry;
 
 use crate::tables::stores::ResolvedSource;
@@ -19,14 +20,16 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Returns `None` if all files are ready. `now_ms` must precede the listing.
-    pub(super) fn of(source: &ResolvedSource, options: &LoadOptions, now_ms: i64) -> Option<Self> {
+    /// Returns `None` if all files are ready. The call must precede the listing.
+    pub(super) fn of(source: &ResolvedSource, options: &LoadOptions, clock: &dyn Clock) -> Option<Self> {
         // A pipe applies both options before it forms a batch.
         if options.pipe.is_some() {
             return None;
         }
-        let cutoff_ms =
-            options.settle_time_ms.filter(|ms| *ms > 0).map(|ms| now_ms.saturating_sub_unsigned(ms));
+        let cutoff_ms = options
+            .settle_time_ms
+            .filter(|ms| *ms > 0)
+            .map(|ms| clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(ms)));
         let markers = options
             .marker_file
             .as_ref()

@@ -171,7 +171,7 @@ impl<'a> Screening<'a> {
             ledger: (!is_empty).then_some(ledger),
             rejections,
             uploads,
-            readiness: Readiness::of(source, options, replica.now_ms()),
+            readiness: Readiness::of(source, options, replica.clock()),
             namesakes,
             partial: FileTally::default(),
             changed: FileTally::default(),

@@ -90,8 +90,7 @@ impl JobCleanup {
     /// Runs until the term ends.
     pub(super) async fn run(mut self, term: CancellationToken) {
         let mut events = self.context.replica.events();
-        let mut rounds = tokio::time::interval(EVERY);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut rounds = self.context.replica.timer().interval(EVERY);
         loop {
             tokio::select! {
                 () = term.cancelled() => return,

@@ -3,7 +3,7 @@
 //! The job that holds the table's lock finishes the open commit, and then commits all jobs that are ready.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -39,12 +39,13 @@ const CONCURRENCY: usize = 16;
 
 /// Returns when the job has ended. It fails only while the job is in no open commit.
 pub(super) async fn commit(context: &Context, job: JobId, table: TableId) -> Result<()> {
+    let timer = context.replica.timer();
     let mut failing_since = None;
     while is_loading(context, job)? {
         let Err(error) = run(context, job, table).await else { continue };
         let (link, _) = require_link(&*context.replica.local(), table)?;
         let Some(open) = &link.open else { return Err(error) };
-        let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
+        let failing_for = timer.elapsed(*failing_since.get_or_insert_with(|| timer.now()));
         let is_in_doubt = !error.is_transient() || failing_for >= DOUBT_AFTER;
         if is_in_doubt && let Err(error) = report_doubt(context, &link, &error).await {
             tracing::debug!(%job, %error, "the doubt about a commit was not recorded");
@@ -53,13 +54,13 @@ pub(super) async fn commit(context: &Context, job: JobId, table: TableId) -> Res
             return Err(if is_outage(&error) { error } else { blocked(&link, open) });
         }
         // One job checks for the whole commit. A new name of the table is tried at once.
-        let until = Instant::now() + RECHECK_BACKOFF.proportional(failing_for, 10);
+        let until = timer.now() + RECHECK_BACKOFF.proportional(failing_for, 10);
         let is_first = open.jobs.first() == Some(&job) || !open.jobs.contains(&job);
         loop {
-            tokio::time::sleep(MIN_RECHECK).await;
+            timer.sleep(MIN_RECHECK).await;
             let (now, _) = require_link(&*context.replica.local(), table)?;
             let has_changed = now.name != link.name || now.open.is_none() || now.number != link.number;
-            if has_changed || (is_first && Instant::now() >= until) {
+            if has_changed || (is_first && timer.now() >= until) {
                 break;
             }
         }
@@ -132,7 +133,7 @@ impl Operation for JobGroup<'_> {
             metrics::counter!("stevedore_commit_conflicts_total").increment(1);
             let jitter = FIRST_PAUSE.mul_f64(rand::random());
             let pause = Backoff::unbounded(FIRST_PAUSE).exponential(self.stalled).saturating_sub(jitter);
-            tokio::time::sleep(pause).await;
+            self.context.replica.timer().sleep(pause).await;
         }
         if !is_loading(self.context, self.job)? {
             return Ok(None);

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use stevedore_proto::v1::coordinator_message::Message;
@@ -30,17 +30,18 @@ type Tables = Vec<(ExternalName, Uuid)>;
 
 /// Runs until it is aborted.
 pub(super) async fn run(context: Context, workers: Arc<Workers>) {
-    let (mut known, mut delete_at) = (HashMap::new(), Instant::now());
+    let timer = context.replica.timer();
+    let (mut known, mut delete_at) = (HashMap::new(), timer.now());
     loop {
-        tokio::time::sleep(RENEW_EVERY).await;
+        timer.sleep(RENEW_EVERY).await;
         if !matches!(external_catalogs::writer(&*context.replica.local()), Ok(Some(_))) {
             continue;
         }
         if let Err(error) = renew_all(&context, &workers, &mut known).await {
             tracing::debug!(%error, "the renewal of credentials was postponed");
         }
-        if delete_at <= Instant::now() {
-            delete_at = Instant::now() + DELETE_RECORDS_EVERY;
+        if delete_at <= timer.now() {
+            delete_at = timer.now() + DELETE_RECORDS_EVERY;
             tokio::spawn(delete_old_records(context.clone()));
         }
     }
@@ -100,7 +101,7 @@ async fn renew(
 
 async fn delete_old_records(context: Context) {
     let store = context.stores.warehouse().store();
-    let before_ms = context.replica.now_ms() - context.scheduling.keep_load_records_ms;
+    let before_ms = context.replica.real_now_ms() - context.scheduling.keep_load_records_ms;
     let delete = async {
         sweep::delete_files(store, &sweep::files_before(store, external_records::FOLDER, before_ms).await?)
             .await

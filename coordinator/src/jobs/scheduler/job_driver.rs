@@ -83,7 +83,8 @@ pub struct Driver {
 impl Driver {
     /// Creates a driver for this node's workers. Its jobs do not wait out warehouse outages.
     pub fn new(context: Context, workers: Arc<Workers>) -> Arc<Self> {
-        let health = Arc::new(WarehouseHealth::new(context.stores.warehouse().store().clone()));
+        let warehouse = context.stores.warehouse().store().clone();
+        let health = Arc::new(WarehouseHealth::new(warehouse, context.replica.timer().clone()));
         Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
     }
 
@@ -130,7 +131,7 @@ impl Driver {
         tracing::info!("leading: driving jobs");
         self.leasing.lock().clear();
         *self.helpers.lock() = Helpers::default();
-        let led_since = self.context.replica.now_ms();
+        let led_since = self.context.replica.real_now_ms();
         let mut events = self.context.replica.events();
         let mut jobs: JoinSet<JobId> = JoinSet::new();
         let mut driven: HashSet<JobId> = HashSet::new();
@@ -200,7 +201,7 @@ impl Driver {
         }
         let view = self.context.replica.local();
         let view = &*view;
-        let now = self.context.replica.now_ms();
+        let now = self.context.replica.real_now_ms();
         let lease_ms = self.context.scheduling.lease_ms;
         for lost in self.workers.expire(now, lease_ms) {
             self.release(lost, "its worker sent no heartbeat for longer than the lease");
@@ -354,7 +355,7 @@ impl Driver {
         };
         let CommandResult::Leased { attempt } = replica.propose(command).await? else { return Ok(()) };
         let attempt = AttemptKey { slice: *slice, attempt };
-        let now = replica.now_ms();
+        let now = replica.real_now_ms();
         self.workers.assigned(worker, attempt, now);
         let spec = self.spec(attempt).await.and_then(|spec| match spec.encoded_len() {
             bytes if bytes < MAX_MESSAGE_BYTES => Ok(spec),
@@ -515,7 +516,7 @@ impl Driver {
                     Verdict::Unrelated => {}
                     Verdict::Retry(pause) => {
                         tracing::info!(job = %id, %error, "a job is waiting for the warehouse or a catalog");
-                        tokio::time::sleep(pause).await;
+                        self.context.replica.timer().sleep(pause).await;
                         continue;
                     }
                     Verdict::GiveUp(error) => return self.abort(id, error).await,
@@ -527,7 +528,7 @@ impl Driver {
             // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < most) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
-                tokio::time::sleep(BACKOFF.exponential(tries)).await;
+                self.context.replica.timer().sleep(BACKOFF.exponential(tries)).await;
                 continue;
             }
             return self.abort(id, error).await;

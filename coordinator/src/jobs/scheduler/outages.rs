@@ -64,14 +64,14 @@ impl Outages {
         if self.max_wait.is_zero() || !is_known {
             return Verdict::Unrelated;
         }
-        let (now, progress) = (Instant::now(), (job.phase, job.accepted_slices));
+        let (now, progress) = (self.health.timer().now(), (job.phase, job.accepted_slices));
         let start = || Waiting { progress, since: now, retry_at: now };
         let mut waiting = self.waiting.lock();
         let waiting = waiting.entry(job.id).or_insert_with(start);
         if waiting.progress != progress {
             *waiting = start();
         }
-        let verdict = decide(self.max_wait, now - waiting.since, outage.as_ref(), error);
+        let verdict = decide(self.max_wait, now - waiting.since, outage.as_ref(), error, now);
         if let Verdict::Retry(pause) = verdict {
             waiting.retry_at = now + pause;
         }
@@ -80,7 +80,7 @@ impl Outages {
 
     /// Whether the job's slices must not start yet.
     pub(super) fn is_paused(&self, job: JobId) -> bool {
-        self.waiting.lock().get(&job).is_some_and(|waiting| Instant::now() < waiting.retry_at)
+        self.waiting.lock().get(&job).is_some_and(|waiting| self.health.timer().now() < waiting.retry_at)
     }
 
     pub(super) fn retain(&self, is_live: impl Fn(&JobId) -> bool) {
@@ -88,11 +88,17 @@ impl Outages {
     }
 }
 
-fn decide(max_wait: Duration, waited: Duration, outage: Option<&Outage>, error: &Error) -> Verdict {
+fn decide(
+    max_wait: Duration,
+    waited: Duration,
+    outage: Option<&Outage>,
+    error: &Error,
+    now: Instant,
+) -> Verdict {
     let (waited, max_wait) = match outage {
         // Counted from the start of the outage, so that later statements report wrong keys immediately.
         Some(outage) if outage.error.kind() == ErrorKind::PermissionDenied => {
-            (outage.since.elapsed(), max_wait / DENIED_DIVISOR)
+            (now - outage.since, max_wait / DENIED_DIVISOR)
         }
         _ => (waited, max_wait),
     };
@@ -114,7 +120,9 @@ mod tests {
 
     #[test]
     fn pauses_grow_until_the_time_is_up() {
-        let after = |waited| decide(DEFAULT_WAIT, seconds(waited), None, &Error::unavailable("no route"));
+        let after = |waited| {
+            decide(DEFAULT_WAIT, seconds(waited), None, &Error::unavailable("no route"), Instant::now())
+        };
         assert_eq!([after(0), after(8), after(299)], [MIN_PAUSE, seconds(2), MAX_PAUSE].map(Verdict::Retry));
         let expected = "the warehouse has been unavailable for 300 s: no route";
         assert!(matches!(after(300), Verdict::GiveUp(error) if error.to_string().contains(expected)));
@@ -124,7 +132,8 @@ mod tests {
     fn denied_access_is_awaited_for_a_fifth_of_the_time_from_its_start() {
         let error = Error::denied("unknown access key");
         let outage = Outage { since: Instant::now() - seconds(20), error: error.clone() };
-        let verdict = |max_wait| decide(seconds(max_wait), Duration::ZERO, Some(&outage), &error);
+        let verdict =
+            |max_wait| decide(seconds(max_wait), Duration::ZERO, Some(&outage), &error, Instant::now());
         assert!(matches!((verdict(3_000), verdict(100)), (Verdict::Retry(_), Verdict::GiveUp(_))));
     }
 }

@@ -74,7 +74,7 @@ impl Receiver {
                 Ok(queue) => break queue,
                 Err(error) => self.observe(Step::Receive, Some(&error)),
             }
-            sleep(MAX_BACKOFF).await;
+            self.inbox.replica.timer().sleep(MAX_BACKOFF).await;
         };
         let (received, to_deliver) = mpsc::channel(MAX_BATCH);
         let (delivered, to_delete) = mpsc::channel(MAX_BATCH);
@@ -95,7 +95,7 @@ impl Receiver {
                 failures = 0;
             } else if polls.is_empty() {
                 failures = failures.saturating_add(1);
-                sleep(BACKOFF.exponential(failures)).await;
+                self.inbox.replica.timer().sleep(BACKOFF.exponential(failures)).await;
             }
             concurrency = result.map_or(1, |received| next_concurrency(concurrency, received));
             while polls.len() < concurrency {
@@ -142,7 +142,8 @@ impl Receiver {
                     results[0].as_ref().err().filter(|error| error.kind() != ErrorKind::ResourceExhausted);
                 self.observe(Step::Deliver, error);
                 failures = failures.saturating_add(1);
-                sleep(error.map_or(IDLE_INTERVAL, |_| BACKOFF.exponential(failures))).await;
+                let pause = error.map_or(IDLE_INTERVAL, |_| BACKOFF.exponential(failures));
+                self.inbox.replica.timer().sleep(pause).await;
                 continue;
             }
             self.observe(Step::Deliver, None);

@@ -80,7 +80,7 @@ impl SignIn {
         let mut known = known_token(&*self.replica.local(), text)?;
         if known.is_none() {
             let tried = parts_of(text).map_or_else(|| "a token".to_owned(), |(id, _)| format!("token {id}"));
-            tokio::time::sleep(self.attempts.begin(&tried, from, self.replica.now_ms())?).await;
+            self.replica.timer().sleep(self.attempts.begin(&tried, from, self.replica.now_ms())?).await;
             // It may have just been created on another coordinator.
             known = known_token(&*self.replica.read().await?, text)?;
             if known.is_some() {

@@ -223,7 +223,7 @@ impl SignIn {
         if let Some(user) = remembered() {
             return enabled(user);
         }
-        tokio::time::sleep(self.attempts.begin(name, from, self.replica.now_ms())?).await;
+        self.replica.timer().sleep(self.attempts.begin(name, from, self.replica.now_ms())?).await;
         let is_right = self.passwords.is_right(user.as_ref(), password).await?;
         match user.as_ref().filter(|_| is_right) {
             Some(user) => {

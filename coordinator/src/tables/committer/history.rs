@@ -8,7 +8,7 @@ use iceberg::TableUpdate;
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
 use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_types::Result;
-use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
+use stevedore_types::clock::UnixMillis;
 
 use super::manifests::CONCURRENCY;
 use super::sweep::file_name;
@@ -142,10 +142,11 @@ impl Committer {
         &self,
         metadata: &TableMetadata,
         snapshots: &[i64],
+        now_ms: UnixMillis,
     ) -> Result<PendingCommit> {
         check_writable(metadata)?;
         let mut properties = super::create::missing_log_properties(metadata);
-        properties.insert(LAST_EXPIRY.to_owned(), SystemClock.now_ms().to_string());
+        properties.insert(LAST_EXPIRY.to_owned(), now_ms.to_string());
         let updates = vec![
             TableUpdate::RemoveSnapshots { snapshot_ids: snapshots.to_vec() },
             TableUpdate::SetProperties { updates: properties },

@@ -11,6 +11,7 @@ use iceberg::spec::{
 };
 use iceberg::table::Table;
 use stevedore_types::ErrorKind;
+use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::{Column, TableSchema};
@@ -494,7 +495,7 @@ async fn expiry_in_the_middle_of_the_history_frees_exactly_the_files_that_no_sna
             let expired: Vec<i64> = numbers.iter().map(|number| ids[*number]).collect();
             let before = committer.load(&location).await.unwrap();
             let named = committer.named_files(&location).await.unwrap();
-            let mut pending = committer.plan_expire(&before, &expired).await.unwrap();
+            let mut pending = committer.plan_expire(&before, &expired, SystemClock.now_ms()).await.unwrap();
             pending.updates.extend(record_gaps(&before, &expired).unwrap());
             location = committer.write_version(&location, &pending).await.unwrap().metadata_location;
             let mut unnamed = &named - &committer.named_files(&location).await.unwrap();

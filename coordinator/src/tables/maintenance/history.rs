@@ -44,7 +44,8 @@ pub async fn moment(context: &Context) -> Result<Moment> {
             return Ok(Moment { now_ms, unread_ms: 0 });
         }
         let oldest = i64::try_from(worker.oldest_read_ms).unwrap_or(i64::MAX);
-        unread_ms = unread_ms.min(worker.last_heartbeat_ms.saturating_sub(oldest));
+        let reading_since_ms = worker.last_heartbeat_ms.saturating_sub(oldest);
+        unread_ms = unread_ms.min(context.replica.clock().to_clock_ms(reading_since_ms));
     }
     Ok(Moment { now_ms, unread_ms: unread_ms - PLANNING_MS })
 }
@@ -139,7 +140,7 @@ impl Operation for Expiry<'_> {
         if expired.is_empty() {
             return Ok(None);
         }
-        let mut pending = committer.plan_expire(&base.metadata, &expired).await?;
+        let mut pending = committer.plan_expire(&base.metadata, &expired, replica.now_ms()).await?;
         if records_gaps {
             pending.updates.extend(gaps?);
         }
@@ -189,7 +190,8 @@ pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
 /// Lists a table's directory. Returns the expired load records, and the other files that are old enough to be orphans.
 pub(super) async fn old_files(context: &Context, table: &Table) -> Result<(Vec<String>, Vec<String>)> {
     let records_before_ms = context.replica.now_ms() - context.scheduling.keep_load_records_ms;
-    let older_than_ms = context.replica.now_ms() - context.scheduling.orphans_after_ms;
+    // Only their age protects the metadata files of a running commit, so it is measured in real time.
+    let older_than_ms = context.replica.real_now_ms() - context.scheduling.orphans_after_ms;
     let store = context.stores.warehouse().store();
     // The metadata file may have been deleted by now, if the table changes often.
     let folder = store.path_of_uri(table_directory(&table.metadata_location).trim_end_matches('/'))?;

@@ -61,8 +61,7 @@ pub(crate) async fn delete_unused(
 ) -> Result<()> {
     let name = journal.display().to_string();
     let mut journal = UnusedJournal::open(journal, &context.committer).await;
-    let mut rounds = tokio::time::interval(EVERY);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = context.replica.timer().interval(EVERY);
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
@@ -122,8 +121,7 @@ impl TableMaintenance {
     /// Runs until the term ends.
     pub(crate) async fn run(self, term: CancellationToken) {
         let mut events = self.context.replica.events();
-        let mut rounds = tokio::time::interval(EVERY);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut rounds = self.context.replica.timer().interval(EVERY);
         let mut changed = BTreeSet::new();
         let mut all_at_ms = 0;
         loop {

@@ -142,6 +142,7 @@ impl Transport {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the date comes from the catalog's clock")]
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     parse_retry_after(headers.get(RETRY_AFTER)?.to_str().ok()?, chrono::Utc::now())
 }

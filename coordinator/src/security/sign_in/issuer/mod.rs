@@ -95,8 +95,8 @@ impl SignIn {
                     tracing::warn!(user = %user.escape_debug(), ?from, %error, "a token was rejected");
                     if !is_genuine {
                         // User names cannot contain a colon, so these attempts are counted separately from password guesses.
-                        tokio::time::sleep(self.attempts.begin(&format!("token:{user}"), from, now_ms)?)
-                            .await;
+                        let pause = self.attempts.begin(&format!("token:{user}"), from, now_ms)?;
+                        self.replica.timer().sleep(pause).await;
                     }
                 }
                 Err(error)
