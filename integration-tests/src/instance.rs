@@ -2,14 +2,17 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use stevedore::client::Client;
 use stevedore::instance::{Instance, InstanceConfig, no_metrics};
+use stevedore_server::timer::TestClock;
 use tempfile::TempDir;
 
 /// A running embedded instance.
 pub struct TestInstance {
     instance: Option<Instance>,
+    clock: TestClock,
     url: String,
     http_address: Option<SocketAddr>,
     data: PathBuf,
@@ -37,14 +40,21 @@ impl TestInstance {
         config.allowed_fs_roots = vec![files.clone()];
         config.allow_private_network = true;
         change(&mut config);
-        let instance = Instance::start(config, no_metrics()).await.unwrap();
+        let clock = TestClock::default();
+        let instance =
+            Instance::start_with_clock(config, Arc::new(clock.clone()), no_metrics()).await.unwrap();
         let http_address = instance.http_address;
-        Self { url: instance.url(), http_address, instance: Some(instance), data, files, _root: root }
+        Self { url: instance.url(), http_address, instance: Some(instance), clock, data, files, _root: root }
     }
 
     /// A client with its own session.
     pub async fn client(&self) -> Client {
         Client::connect(&self.url).await.unwrap()
+    }
+
+    /// The coordinator's clock. It shows real time until it is advanced.
+    pub fn clock(&self) -> &TestClock {
+        &self.clock
     }
 
     /// The client port as a URL.

@@ -213,6 +213,7 @@ async fn a_transaction_ends_with_its_session() {
     let table =
         std::fs::read_dir(instance.data().join("warehouse/default")).unwrap().next().unwrap().unwrap();
     let metadata = || std::fs::read_dir(table.path().join("metadata")).unwrap().count();
+    instance.clock().advance(Duration::from_secs(60));
     let swept = async {
         while metadata() > 8 {
             sleep(Duration::from_millis(100)).await;

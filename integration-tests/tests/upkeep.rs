@@ -50,6 +50,7 @@ async fn many_small_inserts_end_in_few_files_with_every_row_once() {
     write(&instance).await;
     assert_eq!(number(&client, "SELECT count(*) FROM s").await, CLIENTS * INSERTS);
 
+    instance.clock().advance(Duration::from_secs(60));
     let started = Instant::now();
     loop {
         let files = number(&client, "SELECT files FROM system.table_health").await;
@@ -213,6 +214,7 @@ async fn purge_keeps_replaced_data_files_for_other_engines() {
     assert!(!orphan.exists());
 
     run(&client, "INSERT OVERWRITE t VALUES (2)").await;
+    instance.clock().advance(Duration::from_secs(60));
     wait::until("the first snapshot expires", || async {
         sleep(Duration::from_millis(500)).await;
         run(&client, "OPTIMIZE TABLE t PURGE").await[0][1] == "1"
@@ -220,6 +222,7 @@ async fn purge_keeps_replaced_data_files_for_other_engines() {
     .await;
     // Right after an expiry, an unknown file may be one that another coordinator has scheduled for deletion.
     purge_orphan().await;
+    instance.clock().advance(Duration::from_secs(60));
     wait::until("its manifest list is deleted", || async { !manifest_list.exists() }).await;
     assert!(replaced.exists() && orphan.exists());
     instance.stop().await;
