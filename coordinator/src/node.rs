@@ -8,6 +8,42 @@ use arrow_flight::flight_service_server::FlightServiceServer;
 use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use stevedore_admin::backup;
+use stevedore_admin::backup::Backups;
+use stevedore_admin::sealing;
+use stevedore_admin::sealing::Sealing;
+use stevedore_api::admin_service::Admin;
+use stevedore_api::auth::{AuthLayer, Authenticator};
+use stevedore_api::flight_sql::{FlightSql, FlightSqlServer, Locations};
+use stevedore_api::job_service::Jobs;
+use stevedore_api::ledger_service::Ledgers;
+use stevedore_api::probes::Readiness;
+use stevedore_api::raft_service::RaftMessages;
+use stevedore_api::sessions::Sessions;
+use stevedore_api::stage_service::StageFiles;
+use stevedore_api::web::Backend;
+use stevedore_api::worker_service::WorkerSessions;
+use stevedore_api::{databend, iceberg, scaling};
+use stevedore_cluster::config::{CoordinatorConfig, Stopping};
+use stevedore_cluster::members::bootstrap::{Placement, find_placement};
+use stevedore_cluster::members::cluster_marker::ClusterMarker;
+use stevedore_cluster::node_stats::NodeStats;
+use stevedore_cluster::peers::{PeerTransport, Peers};
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::security::audit::AuditLog;
+use stevedore_cluster::security::flight_tokens::FlightTokens;
+use stevedore_cluster::security::key_ring::KeyRing;
+use stevedore_cluster::security::sign_in::{Issuer, SignIn, first_user, passwords};
+use stevedore_cluster::state_machine::CommandMachine;
+use stevedore_cluster::worker_directory::WorkerDirectory;
+use stevedore_cluster::workers::Workers;
+use stevedore_cluster::{members, node_metrics};
+use stevedore_engine::{Engine, PipeBinder};
+use stevedore_jobs::maintenance;
+use stevedore_jobs::progress::{LiveProgress, ProgressBoard};
+use stevedore_jobs::scheduler::job_driver::Driver;
+use stevedore_jobs::scheduler::outages;
+use stevedore_jobs::scheduler::outages::Outages;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::admin_service_server::AdminServiceServer;
 use stevedore_proto::v1::job_service_server::JobServiceServer;
@@ -25,6 +61,10 @@ use stevedore_status::Dialer;
 use stevedore_status::port::{Incoming, only, tls_interceptor};
 use stevedore_storage::CredentialVendor;
 use stevedore_storage::StoragePolicy;
+use stevedore_tables::committer::Committer;
+use stevedore_tables::context::Context;
+use stevedore_tables::stores;
+use stevedore_tables::stores::Stores;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -34,45 +74,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
-use crate::api::admin_service::Admin;
-use crate::api::auth::{AuthLayer, Authenticator};
-use crate::api::flight_sql::{FlightSql, FlightSqlServer, Locations};
-use crate::api::job_service::Jobs;
-use crate::api::ledger_service::Ledgers;
-use crate::api::probes::Readiness;
-use crate::api::raft_service::RaftMessages;
-use crate::api::sessions::Sessions;
-use crate::api::stage_service::StageFiles;
-use crate::api::web::Backend;
-use crate::api::worker_service::WorkerSessions;
-use crate::api::{databend, iceberg, scaling};
-use crate::cluster::backup::Backups;
-use crate::cluster::members::bootstrap::{Placement, find_placement};
-use crate::cluster::members::cluster_marker::ClusterMarker;
-use crate::cluster::node_stats::NodeStats;
-use crate::cluster::peers::{PeerTransport, Peers};
-use crate::cluster::replica::Replica;
-use crate::cluster::state_machine::CommandMachine;
-use crate::cluster::worker_directory::WorkerDirectory;
-use crate::cluster::workers::Workers;
-use crate::cluster::{backup, members, node_metrics};
-use crate::config::{CoordinatorConfig, Stopping};
-use crate::context::Context;
-use crate::engine::Engine;
 use crate::jobs::cron::task_driver::CronDriver;
-use crate::jobs::progress::{LiveProgress, ProgressBoard};
-use crate::jobs::scheduler::job_driver::Driver;
-use crate::jobs::scheduler::outages;
-use crate::jobs::scheduler::outages::Outages;
-use crate::security::audit::AuditLog;
-use crate::security::flight_tokens::FlightTokens;
-use crate::security::key_ring::KeyRing;
-use crate::security::sealing;
-use crate::security::sealing::Sealing;
-use crate::security::sign_in::{Issuer, SignIn, first_user, passwords};
-use crate::tables::committer::Committer;
-use crate::tables::stores::Stores;
-use crate::tables::{maintenance, stores};
 
 /// How long shutdown waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(10);
@@ -176,7 +178,7 @@ impl Coordinator {
     ) -> Result<Self> {
         let shutdown = CancellationToken::new();
         config.validate()?;
-        crate::cluster::data_folder::prepare(&config.data_dir)?;
+        stevedore_cluster::data_folder::prepare(&config.data_dir)?;
         let client_listener = bind(config.listen, "client").await?;
         let cluster_listener = bind(config.cluster_listen, "cluster").await?;
         let client_address = client_listener.local_addr()?;
@@ -198,7 +200,7 @@ impl Coordinator {
                 allow_ambient_credentials: config.allow_ambient_credentials,
             },
         );
-        crate::cluster::data_folder::protect_warehouse(stores.warehouse());
+        stevedore_cluster::data_folder::protect_warehouse(stores.warehouse());
         let committer = Committer::new(stores.warehouse().file_io());
         let warehouse = stores.warehouse().store().clone();
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
@@ -214,7 +216,7 @@ impl Coordinator {
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
         let replica = Self::start_raft(&config, options.raft_tick, &place, &peers, clock.clone()).await?;
-        crate::cluster::data_folder::restrict_state(&config.data_dir);
+        stevedore_cluster::data_folder::restrict_state(&config.data_dir);
         members::bootstrap::is_founded(&config.data_dir)?;
         if config.join.is_some() {
             // Only this node's own state knows the other members.
@@ -233,7 +235,7 @@ impl Coordinator {
         let live = LiveProgress::new(progress.clone(), replica.clone());
         let measuring = shutdown
             .clone()
-            .run_until_cancelled_owned(crate::jobs::progress::measure(live.clone(), metrics.clone()));
+            .run_until_cancelled_owned(stevedore_jobs::progress::measure(live.clone(), metrics.clone()));
         let vendor = || CredentialVendor::new(stores.warehouse(), options.vending_role_arn.clone());
         let vendor = options.vends_credentials.then(vendor).transpose()?;
         if vendor.is_some() && config.http_listen.is_none() {
@@ -264,8 +266,8 @@ impl Coordinator {
         tasks.spawn(maintenance::delete_unused(context.clone(), journal, shutdown.clone()));
         let watched = context.clone();
         let timeouts =
-            crate::cluster::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
-                term.run_until_cancelled_owned(crate::jobs::statement_timeout::watch_jobs(watched.clone()))
+            stevedore_cluster::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
+                term.run_until_cancelled_owned(stevedore_jobs::statement_timeout::watch_jobs(watched.clone()))
                     .map(drop)
             });
         tasks.spawn(timeouts.map(Ok));
@@ -274,7 +276,10 @@ impl Coordinator {
             driving.await;
             Ok(())
         });
-        tasks.spawn(crate::pipes::driver::run(engine.clone(), stores.clone(), shutdown.clone()).map(Ok));
+        let binder = Arc::new(PipeBinder::new(engine.clone()));
+        tasks.spawn(
+            stevedore_pipes::driver::run(replica.clone(), binder, stores.clone(), shutdown.clone()).map(Ok),
+        );
         let scheduled = cron.run(shutdown.clone());
         tasks.spawn(async move {
             scheduled.await;
@@ -435,8 +440,12 @@ impl Coordinator {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
                 let catalog = iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
-                let pipes =
-                    crate::api::pipes::routes(engine.clone(), authenticator.clone(), stores.clone(), &config);
+                let pipes = stevedore_api::pipes::routes(
+                    engine.clone(),
+                    authenticator.clone(),
+                    stores.clone(),
+                    &config,
+                );
                 let web = options.web_routes.map(|routes| {
                     routes(Backend::new(engine.clone(), authenticator.clone(), admin, &config))
                 });

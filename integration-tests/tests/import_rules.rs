@@ -21,33 +21,31 @@ fn dependencies(package: &str, depth: u32) -> BTreeSet<String> {
     tree.lines().skip(1).filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
 
+/// The cells of the first table after a heading of `docs/internals/code-layout.md`.
+fn table_in_document(heading: &str) -> Vec<Vec<String>> {
+    let text = std::fs::read_to_string(root().join("docs/internals/code-layout.md")).unwrap();
+    let lines = text.lines().skip_while(|line| *line != heading).skip_while(|line| !line.starts_with('|'));
+    let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
+    rows.map(|row| row.split('|').skip(1).map(|cell| cell.trim().replace('`', "")).collect()).collect()
+}
+
+/// The directories of the workspace's crates.
+fn members() -> BTreeSet<String> {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let (list, _) = manifest.split_once("members = [").unwrap().1.split_once(']').unwrap();
+    list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
+}
+
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
-    let allowed = [
-        ("proto", ""),
-        ("walk", ""),
-        ("types", ""),
-        ("storage", "types"),
-        ("iceberg", "types"),
-        ("server", "types"),
-        ("status", "types server proto"),
-        ("common", "types storage iceberg server"),
-        ("state", "types"),
-        ("raft", "types state"),
-        ("sql", "types walk"),
-        ("decode", "types"),
-        ("encode", "types decode"),
-        ("coordinator", "types storage iceberg server status proto state raft sql"),
-        ("console", "types server proto state sql decode coordinator"),
-        ("worker", "types storage iceberg server status proto walk decode encode"),
-    ];
-    let binary = ("stevedore".to_owned(), "types storage server status proto sql coordinator console worker");
-    for (package, allowed) in
-        allowed.map(|(name, allowed)| (format!("stevedore-{name}"), allowed)).into_iter().chain([binary])
-    {
+    let crates = table_in_document("## Crates");
+    assert_eq!(crates.iter().map(|row| row[1].clone()).collect::<BTreeSet<_>>(), members());
+    for row in crates.iter().filter(|row| row[3] != "any") {
+        let package = if row[1] == "cli" { "stevedore".to_owned() } else { format!("stevedore-{}", row[0]) };
+        let allowed = row[3].replace("shared", "types, storage, iceberg, server, status, proto");
         for dependency in dependencies(&package, 1) {
             let Some(ours) = dependency.strip_prefix("stevedore-") else { continue };
-            assert!(allowed.split(' ').any(|name| name == ours), "{package} may not depend on {dependency}");
+            assert!(allowed.split(", ").any(|name| name == ours), "{package} may not depend on {dependency}");
         }
     }
 }
@@ -80,16 +78,21 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The modules in the first table after a heading of `docs/internals/code-layout.md`, from top to bottom.
-fn modules_in_document(heading: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root().join("docs/internals/code-layout.md")).unwrap();
-    let lines = text.lines().skip_while(|line| *line != heading).skip_while(|line| !line.starts_with('|'));
-    let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
-    let modules = rows.flat_map(|row| {
-        let names = row.split('|').nth(1).unwrap_or_default();
-        names.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>()
-    });
-    modules.collect()
+/// The source of the crate in `directory`, without `src/tests`.
+fn source_of(directory: &str) -> String {
+    let mut files = Vec::new();
+    let source = root().join(directory).join("src");
+    rust_files(&source, &mut files);
+    files.retain(|file| !file.starts_with(source.join("tests")));
+    files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect()
+}
+
+#[test]
+fn coordinator_crates_stay_small() {
+    for directory in members().iter().filter(|directory| directory.starts_with("coordinator")) {
+        let lines = source_of(directory).lines().count();
+        assert!(lines <= 25_000, "{directory} has {lines} lines: move a subject into a crate of its own");
+    }
 }
 
 /// Parses the paths at the start of `text`: one, or several in braces.
@@ -145,25 +148,25 @@ fn named_in(module: &[String], text: &str) -> Vec<Vec<String>> {
     named
 }
 
-/// Checks that the modules in `folder` match the document, and that each imports only modules listed below it. This rules out
+/// Checks that the modules of a crate match the document, and that each imports only modules listed below it. This rules out
 /// import cycles.
-fn check_layers(folder: &str, heading: &str) {
-    let source = root().join("coordinator/src");
-    let order = modules_in_document(heading);
-    let above: Vec<String> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
+fn check_layers(directory: &str) {
+    let source = root().join(directory).join("src");
+    let heading = format!("### `{directory}`");
+    let rows = table_in_document(&heading);
+    let order: Vec<String> = rows.iter().flat_map(|row| row[0].split(", ")).map(str::to_owned).collect();
     // A module of the table is `name` or `group::name`.
     let index_of = |path: &[String]| {
-        let path = path.strip_prefix(above.as_slice())?;
         order.iter().position(|known| (1..=path.len()).any(|length| path[..length].join("::") == *known))
     };
     let mut files = Vec::new();
-    rust_files(&source.join(folder), &mut files);
+    rust_files(&source, &mut files);
     let mut found = BTreeSet::new();
     for file in &files {
         let inside = file.strip_prefix(&source).unwrap().with_extension("");
         let parts = inside.iter().map(|part| part.to_str().unwrap().to_owned());
         let module: Vec<String> = parts.filter(|part| part != "mod" && part != "lib").collect();
-        let name = module[above.len()..].join("::");
+        let name = module.join("::");
         // A parent module may import all its children, and `compat` re-exports released items from everywhere.
         if name.is_empty()
             || name == "compat"
@@ -186,12 +189,14 @@ fn check_layers(folder: &str, heading: &str) {
 
 #[test]
 fn modules_of_the_coordinator_import_only_those_below_them() {
-    check_layers("", "## Modules of the coordinator");
+    for name in ["cluster", "tables", "jobs", "pipes", "admin"] {
+        check_layers(&format!("coordinator/{name}"));
+    }
 }
 
 #[test]
 fn modules_of_the_engine_import_only_those_below_them() {
-    check_layers("engine", "## Modules of the engine");
+    check_layers("coordinator/engine");
 }
 
 #[test]
@@ -206,9 +211,9 @@ fn imports_are_found_however_they_are_written() {
 
 #[test]
 fn the_scheduler_and_commits_never_write_the_state() {
-    for folder in ["jobs/scheduler", "tables"] {
+    for folder in ["jobs/src/scheduler", "jobs/src/maintenance", "tables/src"] {
         let mut files = Vec::new();
-        rust_files(&root().join("coordinator/src").join(folder), &mut files);
+        rust_files(&root().join("coordinator").join(folder), &mut files);
         for file in files {
             let text = std::fs::read_to_string(&file).unwrap();
             for forbidden in ["WriteBatch", "stevedore_raft::"] {

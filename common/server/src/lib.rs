@@ -2,6 +2,7 @@
 
 pub mod container;
 pub mod http_port;
+mod log_filter;
 pub mod process_metrics;
 pub mod telemetry;
 #[doc(hidden)]

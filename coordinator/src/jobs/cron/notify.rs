@@ -7,17 +7,16 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_cluster::supervisor::propagate_panic;
+use stevedore_engine::Engine;
+use stevedore_jobs::webhooks::{self, timestamp};
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Notification, Run, TaskCommand};
+use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
 use stevedore_types::ids::{TaskRun, derived_id};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-
-use crate::cluster::supervisor::propagate_panic;
-use crate::engine::Engine;
-use crate::jobs::webhooks::{self, timestamp};
-use crate::tables::stores::Stores;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_AHEAD: usize = 256;

@@ -8,6 +8,13 @@ use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
 use futures::StreamExt;
+use stevedore_cluster::pause_point::pause_point;
+use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_engine::{
+    Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
+    first_database,
+};
+use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
 use stevedore_sql::ast::{CatalogStatement, Statement, TransactionControl};
 use stevedore_state::accounts::{self, Grantee, Identity, Object};
 use stevedore_state::command::Command;
@@ -18,14 +25,6 @@ use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TaskRun, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
-
-use crate::cluster::pause_point::pause_point;
-use crate::cluster::supervisor::panic_as_error;
-use crate::engine::{
-    Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
-    first_database,
-};
-use crate::jobs::schedule::TASK_SESSION_PREFIX;
 
 /// How long a run retries transient failures.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,10 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use stevedore_cluster::config::DAY_MS;
+use stevedore_cluster::leadership::while_leading;
+use stevedore_cluster::pause_point::pause_point;
+use stevedore_cluster::supervisor::propagate_panic;
+use stevedore_engine::Engine;
+use stevedore_jobs::schedule::Ticks;
 use stevedore_state::command::Command;
 use stevedore_state::event::Event;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, Tick};
 use stevedore_state::view::ReadView;
+use stevedore_tables::stores::Stores;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TaskRun;
 use stevedore_types::{ErrorKind, Result};
@@ -22,13 +29,6 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{notify, run};
-use crate::cluster::leadership::while_leading;
-use crate::cluster::pause_point::pause_point;
-use crate::cluster::supervisor::propagate_panic;
-use crate::config::DAY_MS;
-use crate::engine::Engine;
-use crate::jobs::schedule::Ticks;
-use crate::tables::stores::Stores;
 
 /// The state is polled at this interval, regardless of events and schedules.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,155 @@
+//! Checkpoints: the current version of every table and the offset of every stream, at one index of the log.
+//!
+//! Only the replicated state knows which metadata files were committed and how far streams were consumed, so coordinators
+//! copy that to the warehouse whenever it changes. Each cluster writes to a directory named after its founder, because log
+//! indexes of a lost cluster and of its restored successor cannot be compared.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use serde::{Deserialize, Serialize};
+use stevedore_jobs::maintenance::descriptions::Description;
+use stevedore_state::streams::{self, Stream};
+use stevedore_state::view::ReadView;
+use stevedore_state::{catalog, jobs};
+use stevedore_storage::{ListOptions, Store};
+use stevedore_tables::committer::sweep;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+/// How far another coordinator's clock may be ahead of the leader's clock, which timestamps table versions.
+pub(crate) const CLOCK_SKEW_MS: i64 = 5_000;
+const SUFFIX: &str = ".json.zst";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    /// Identifies the catalog; a restore keeps it.
+    pub(crate) catalog_created_on_ms: UnixMillis,
+    /// Everything that happened before this time is included.
+    pub(crate) taken_on_ms: UnixMillis,
+    /// Jobs that could still commit.
+    pub(crate) live_jobs: BTreeSet<JobId>,
+    /// Excludes dropped tables.
+    pub(crate) tables: Vec<TableState>,
+    pub(crate) streams: Vec<StreamState>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TableState {
+    pub(crate) id: TableId,
+    pub(crate) description: Description,
+    pub(crate) metadata_location: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StreamState {
+    pub(crate) database: String,
+    /// Tables that are newer than a backup get new ids when it is restored.
+    pub(crate) table_uuid: Option<Uuid>,
+    pub(crate) stream: Stream,
+}
+
+impl Checkpoint {
+    /// Reads every table and stream. Blocks.
+    pub(crate) fn of(view: &dyn ReadView, taken_on_ms: UnixMillis) -> Result<Self> {
+        let (mut tables, mut streams) = (Vec::new(), Vec::new());
+        for database in catalog::databases(view)? {
+            for table in catalog::tables(view, database.id)? {
+                let description = Description::of(&table, &database.name);
+                tables.push(TableState {
+                    id: table.id,
+                    description,
+                    metadata_location: table.metadata_location,
+                });
+            }
+            for stream in streams::streams_of(view, database.id)? {
+                let table_uuid = catalog::table_by_id(view, stream.table)?.map(|table| table.uuid);
+                streams.push(StreamState { database: database.name.clone(), table_uuid, stream });
+            }
+        }
+        Ok(Self {
+            catalog_created_on_ms: catalog::cluster(view)?.map_or(0, |cluster| cluster.created_on_ms),
+            taken_on_ms,
+            live_jobs: jobs::live_jobs(view)?.into_iter().collect(),
+            tables,
+            streams,
+        })
+    }
+
+    pub(crate) fn encode(&self) -> Result<Bytes> {
+        let json =
+            serde_json::to_vec(self).map_err(|e| Error::internal(format!("encoding a checkpoint: {e}")))?;
+        Ok(zstd::encode_all(&json[..], 1)?.into())
+    }
+
+    /// The newest checkpoint of a cluster, and its log index.
+    pub(crate) async fn read_newest(warehouse: &Store, founder: &str) -> Result<Option<(u64, Self)>> {
+        let Some(applied) = list(warehouse, founder).await?.pop() else { return Ok(None) };
+        let path = path(founder, applied);
+        let file = warehouse.open_current(&path).await?;
+        let bytes = file.read_all(file.size()).await?;
+        let decoded = zstd::decode_all(&bytes[..]).and_then(|json| Ok(serde_json::from_slice(&json)?));
+        let checkpoint = decoded.map_err(|e| {
+            Error::bad_data(format!("the checkpoint '{}' is damaged: {e}", warehouse.uri(&path)))
+                .hint("delete all files in its directory to restore without a checkpoint")
+        })?;
+        Ok(Some((applied, checkpoint)))
+    }
+}
+
+pub(crate) fn folder(founder: &str) -> String {
+    format!("_stevedore/checkpoints/{founder}/")
+}
+
+pub(crate) fn path(founder: &str, applied: u64) -> String {
+    format!("{}{applied:020}{SUFFIX}", folder(founder))
+}
+
+/// The log indexes of a cluster's checkpoints, ascending.
+async fn list(warehouse: &Store, founder: &str) -> Result<Vec<u64>> {
+    let files: Vec<_> = warehouse.list(&folder(founder), ListOptions::default()).try_collect().await?;
+    let index = |path: &str| sweep::file_name(path).strip_suffix(SUFFIX)?.parse().ok();
+    let mut indexes: Vec<u64> = files.iter().filter_map(|file| index(&file.path)).collect();
+    indexes.sort_unstable();
+    Ok(indexes)
+}
+
+/// Deletes all checkpoints of a cluster but the newest.
+pub(crate) async fn delete_outdated(warehouse: &Store, founder: &str) -> Result<()> {
+    let mut indexes = list(warehouse, founder).await?;
+    indexes.pop();
+    let paths: Vec<String> = indexes.into_iter().map(|applied| path(founder, applied)).collect();
+    sweep::delete_files(warehouse, &paths).await
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn the_highest_index_of_a_cluster_wins_in_any_order_of_writing() {
+        let warehouse = Store::in_memory();
+        let taken_on = |taken_on_ms| Checkpoint {
+            catalog_created_on_ms: 0,
+            taken_on_ms,
+            live_jobs: BTreeSet::new(),
+            tables: Vec::new(),
+            streams: Vec::new(),
+        };
+        for (founder, applied, time) in [("new", 10, 1), ("new", 9, 2), ("lost", 500, 3)] {
+            warehouse.put(&path(founder, applied), taken_on(time).encode().unwrap()).await.unwrap();
+        }
+        delete_outdated(&warehouse, "new").await.unwrap();
+        assert_eq!(list(&warehouse, "new").await.unwrap(), [10]);
+        assert_eq!(Checkpoint::read_newest(&warehouse, "new").await.unwrap(), Some((10, taken_on(1))));
+        assert_eq!(Checkpoint::read_newest(&warehouse, "other").await.unwrap(), None);
+
+        warehouse.put(&path("new", 11), "garbage".into()).await.unwrap();
+        let error = Checkpoint::read_newest(&warehouse, "new").await.unwrap_err();
+        assert!(error.to_string().contains("11.json.zst' is damaged"), "{error}");
+    }
+}

@@ -1,0 +1,168 @@
+//! Keeps the warehouse's checkpoint current.
+//!
+//! The leader writes one after each change. Any coordinator writes one on request, before it acknowledges a statement whose
+//! effect a restore could not detect otherwise ([`Replica::checkpoint_requests`]).
+
+use std::time::Duration;
+
+use stevedore_cluster::members::cluster_marker;
+use stevedore_cluster::pause_point::pause_point;
+use stevedore_cluster::replica::Replica;
+use stevedore_state::event::Event;
+use stevedore_state::jobs::JobPhase;
+use stevedore_storage::Store;
+use stevedore_types::{Error, Result};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint};
+
+/// From this feature level on every possible leader writes checkpoints, so a restore can rely on the newest.
+const LEVEL: u32 = 2;
+/// The average time between checkpoints under sustained commits.
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
+/// The unused intervals that can be saved up for a burst of commits.
+const BURST: Duration = Duration::from_secs(8);
+/// The pause after reading the catalog, as a multiple of the time that took.
+const REST: u32 = 20;
+/// A checkpoint without changes still proves that older uncommitted versions have failed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until shutdown.
+pub async fn keep(replica: Replica, warehouse: Store, shutdown: CancellationToken) {
+    let (wrote_for, founders) = watch::channel(String::new());
+    let writer = Writer {
+        replica,
+        warehouse: warehouse.clone(),
+        founder: None,
+        written: None,
+        wrote_for,
+        next_write: Instant::now().checked_sub(BURST).unwrap_or_else(Instant::now),
+        is_failing: false,
+    };
+    shutdown.run_until_cancelled(async { tokio::join!(writer.run(), clean_up(&warehouse, founders)) }).await;
+}
+
+async fn clean_up(warehouse: &Store, mut founders: watch::Receiver<String>) {
+    while founders.changed().await.is_ok() {
+        sleep(CLEANUP_INTERVAL).await;
+        let founder = founders.borrow_and_update().clone();
+        if let Err(error) = checkpoint::delete_outdated(warehouse, &founder).await {
+            tracing::debug!(%error, "outdated checkpoints were not deleted");
+        }
+    }
+}
+
+struct Writer {
+    replica: Replica,
+    warehouse: Store,
+    founder: Option<String>,
+    /// The last checkpoint written. `None` forces the next one, even if no table or stream has changed.
+    written: Option<Checkpoint>,
+    /// Notified with the founder after each write.
+    wrote_for: watch::Sender<String>,
+    next_write: Instant,
+    is_failing: bool,
+}
+
+impl Writer {
+    async fn run(mut self) {
+        let mut requests = self.replica.checkpoint_requests();
+        let mut events = self.replica.events();
+        let timer = self.replica.timer().clone();
+        let mut ticks = timer.interval(RETRY_INTERVAL);
+        let (mut is_due, mut refresh_at, mut retry_at) = (false, timer.now(), Instant::now());
+        loop {
+            let leads = self.replica.is_leader();
+            let mut waiting = Vec::new();
+            tokio::select! {
+                Some(request) = requests.recv() => waiting.push(request),
+                () = sleep_until(self.next_write.max(retry_at)), if is_due && leads => {}
+                event = events.recv() => {
+                    is_due |= self.note(event);
+                    continue;
+                }
+                () = ticks.tick() => {
+                    let now = timer.now();
+                    if !leads {
+                        refresh_at = now;
+                    } else if refresh_at <= now {
+                        (is_due, self.written, self.founder) = (true, None, None);
+                        refresh_at = now + REFRESH_INTERVAL;
+                    }
+                    continue;
+                }
+            }
+            waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
+            is_due = !self.try_write().await;
+            if is_due {
+                retry_at = Instant::now() + RETRY_INTERVAL;
+            }
+            for request in waiting {
+                let _ = request.send(());
+            }
+        }
+    }
+
+    /// Returns whether the event requires a checkpoint.
+    fn note(&mut self, event: std::result::Result<Event, RecvError>) -> bool {
+        match event {
+            Ok(Event::TableChanged { .. } | Event::CatalogChanged) => true,
+            // The job may have left a metadata file behind, and a restore must know that it was not committed.
+            Ok(Event::JobChanged { phase: JobPhase::Aborted | JobPhase::Cancelled, .. })
+            | Err(RecvError::Lagged(_)) => {
+                self.written = None;
+                true
+            }
+            Ok(_) | Err(RecvError::Closed) => false,
+        }
+    }
+
+    /// Returns whether the warehouse's checkpoint is current afterwards.
+    async fn try_write(&mut self) -> bool {
+        pause_point("checkpoint").await;
+        let result = self.write().await;
+        if let Err(error) = &result
+            && !self.is_failing
+        {
+            tracing::warn!(%error, "no checkpoint was written: a restore would miss the latest changes");
+        }
+        self.is_failing = result.is_err();
+        result.unwrap_or(false)
+    }
+
+    async fn write(&mut self) -> Result<bool> {
+        if self.replica.level()? < LEVEL {
+            return Ok(false);
+        }
+        if self.founder.is_none() {
+            self.founder = cluster_marker::own_founder(&self.replica, &self.warehouse).await?;
+        }
+        let Some(founder) = self.founder.clone() else { return Ok(false) };
+        let taken_on_ms = self.replica.now_ms() - if self.replica.is_leader() { 0 } else { CLOCK_SKEW_MS };
+        self.replica.handle().read_index().await?;
+        let view = self.replica.handle().state_view();
+        let applied = view.applied();
+        let read = tokio::task::spawn_blocking(move || {
+            let started = Instant::now();
+            let checkpoint = Checkpoint::of(&view, taken_on_ms)?;
+            let bytes = checkpoint.encode()?;
+            Ok::<_, Error>((checkpoint, bytes, started.elapsed()))
+        });
+        let (new, bytes, took) =
+            read.await.map_err(|e| Error::internal(format!("taking a checkpoint: {e}")))??;
+        let (now, pause) = (Instant::now(), MIN_INTERVAL.max(took * REST));
+        self.next_write = self.next_write.clamp(now.checked_sub(BURST).unwrap_or(now), now) + pause;
+        if self.written.as_ref().is_some_and(|old| old.tables == new.tables && old.streams == new.streams) {
+            return Ok(true);
+        }
+        self.warehouse.put(&checkpoint::path(&founder, applied), bytes).await?;
+        self.written = Some(new);
+        self.wrote_for.send_replace(founder);
+        Ok(true)
+    }
+}

@@ -1,0 +1,7 @@
+//! Operations on the whole state of a cluster: backup, restore, and the rotation of sealing keys.
+
+#![doc(hidden)]
+
+pub mod backup;
+pub mod restore;
+pub mod sealing;

@@ -1,0 +1,333 @@
+//! Flight SQL on the client port.
+//!
+//! Takes Flight calls, calls the [`Engine`], and returns Arrow streams. A statement that changes something runs when its
+//! `FlightInfo` is requested (drivers need not fetch its result), in `DoPut`, or when polling starts. A query runs in `DoGet`.
+//! Preparing a statement or calling `GetSchema` runs nothing. Tickets are [`StatementHandle`]s, so redeeming one twice, on any
+//! coordinator, runs the statement once.
+
+mod abilities;
+mod extensions;
+mod finished;
+mod ingest;
+mod metadata;
+mod prepared;
+mod service;
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use arrow_flight::encode::FlightDataEncoderBuilder;
+use arrow_flight::error::FlightError;
+use arrow_flight::sql::{Any, Command, ProstMessageExt, TicketStatementQuery};
+use arrow_flight::{FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, Ticket};
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt, TryStreamExt};
+use prost::Message;
+pub use service::{FlightSqlServer, Locations};
+use stevedore_cluster::security::sign_in::{Caller, Credential, SignIn};
+pub use stevedore_engine::CATALOG;
+use stevedore_engine::{
+    Description, Engine, Execution, IDEMPOTENCY_KEY, SessionChange, StatementHandle, StatementKind,
+    TransactionRef,
+};
+use stevedore_sql::ast;
+use stevedore_state::accounts::{Identity, Principal};
+use stevedore_status::status_of;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, Result};
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+use tonic::{Request, Response, Status};
+use uuid::Uuid;
+
+use crate::auth::caller_of;
+use crate::sessions::{ClientSession, SESSION_COOKIE, Sessions, key_of_call, session_id};
+
+type DoGetStream = Pin<Box<dyn Stream<Item = std::result::Result<FlightData, Status>> + Send + 'static>>;
+
+/// The Flight SQL handlers. [`FlightSqlServer`] wraps them to add the calls that arrow-flight's blanket implementation omits.
+#[derive(Clone)]
+pub struct FlightSql {
+    engine: Arc<Engine>,
+    sessions: Arc<Sessions>,
+    prepared: Arc<prepared::PreparedStatements>,
+    info: Arc<metadata::StaticInfo>,
+    finished: Arc<finished::FinishedStatements>,
+    sign_in: Arc<SignIn>,
+}
+
+impl FlightSql {
+    /// # Errors
+    /// Internal, if the static metadata cannot be built.
+    pub fn new(engine: Arc<Engine>, sessions: Arc<Sessions>, sign_in: Arc<SignIn>) -> Result<Self> {
+        Ok(Self {
+            engine,
+            sessions,
+            prepared: Arc::new(prepared::PreparedStatements::default()),
+            info: Arc::new(metadata::StaticInfo::new()?),
+            finished: Arc::default(),
+            sign_in,
+        })
+    }
+
+    fn session(
+        &self,
+        metadata: &MetadataMap,
+        caller: &Caller,
+    ) -> std::result::Result<(ClientSession, bool), Status> {
+        self.sessions.of_request(metadata, caller).map_err(status_of)
+    }
+
+    /// Creates a statement handle in the transaction that the client specifies, or else in its session's transaction.
+    async fn handle(
+        &self,
+        session: &ClientSession,
+        sql: String,
+        transaction: Option<&[u8]>,
+    ) -> std::result::Result<StatementHandle, Status> {
+        let mut session = session.clone();
+        if session.take_key(&sql) {
+            self.sessions.update(&session.id, |kept| drop(kept.settings.remove(IDEMPOTENCY_KEY)));
+        }
+        let handle = session.statement(sql, named_transaction(transaction).map_err(status_of)?);
+        self.in_session(handle).await
+    }
+
+    /// Puts the handle in its session's current transaction, unless it already specifies one.
+    async fn in_session(&self, mut handle: StatementHandle) -> std::result::Result<StatementHandle, Status> {
+        if handle.transaction.is_none_or(|transaction| !transaction.named) {
+            handle.transaction =
+                self.engine.transaction_of_session(&handle.session).await.map_err(status_of)?;
+            handle.is_caught_up = true;
+        }
+        Ok(handle)
+    }
+
+    /// Decodes a handle that a client sent back, to run as that caller. Another user's handle is rejected and audited.
+    fn returned(&self, bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
+        let mut entry = self.engine.audit().begin(caller.user()).only_failure();
+        entry.action("REDEEM TICKET");
+        entry.end(returned(bytes, caller))
+    }
+
+    async fn run(&self, handle: &StatementHandle) -> std::result::Result<Execution, Status> {
+        let execution = self.engine.execute(handle).await.map_err(status_of)?;
+        if let Some(change) = &execution.session_change {
+            self.sessions.update(&handle.session, |session| {
+                // A ticket can name any session, but may change only a session of its owner.
+                if handle.who.principal == Principal::Nobody || session.user == handle.user {
+                    session.change(change);
+                }
+            });
+        }
+        Ok(execution)
+    }
+
+    /// Runs a statement and returns its row count. Reads all rows, since the statement completes only then.
+    async fn run_update(&self, handle: &StatementHandle) -> std::result::Result<i64, Status> {
+        let mut execution = self.run(handle).await?;
+        while let Some(batch) = execution.batches.next().await {
+            batch.map_err(status_of)?;
+        }
+        Ok(execution.affected.unwrap_or(0))
+    }
+}
+
+/// Decodes a handle that a client sent back, to run as that caller.
+fn returned(bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
+    let mut handle = StatementHandle::decode(bytes)?;
+    if caller.user().is_some_and(|user| user != handle.user) {
+        return Err(
+            Error::denied("the statement belongs to another user").hint("run it in a session of your own")
+        );
+    }
+    handle.who = Identity { roles: handle.who.roles, ..caller.who() };
+    Ok(handle)
+}
+
+/// Applies the call's idempotency key to the handle of a prepared statement.
+fn with_key(handle: StatementHandle, metadata: &MetadataMap) -> StatementHandle {
+    match key_of_call(metadata) {
+        Some(key) => StatementHandle { key, ..handle },
+        None => handle,
+    }
+}
+
+/// Parses a transaction id that was issued to the client.
+fn named_transaction(id: Option<&[u8]>) -> Result<Option<TransactionRef>> {
+    let Some(id) = id.filter(|id| !id.is_empty()) else { return Ok(None) };
+    let known = Uuid::from_slice(id).ok().filter(|id| id.get_version_num() == 7);
+    match known {
+        Some(id) => Ok(Some(TransactionRef { id: TransactionId(id), named: true })),
+        None => Err(Error::invalid("invalid transaction id").hint("get one from BeginTransaction")),
+    }
+}
+
+/// Rejects BEGIN if the client cannot return to the session that would hold the transaction.
+fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -> Result<()> {
+    if handle.transaction.is_some() || (!given && session.as_deref() == Some(handle.session.as_str())) {
+        return Ok(());
+    }
+    // This check avoids parsing most statements a second time.
+    let mut words = handle.sql.split(|c: char| !c.is_ascii_alphabetic());
+    let may_begin =
+        words.any(|word| word.eq_ignore_ascii_case("BEGIN") || word.eq_ignore_ascii_case("START"));
+    if !may_begin
+        || !matches!(
+            stevedore_sql::parse(&handle.sql),
+            Ok(ast::Statement::Transaction(ast::TransactionControl::Begin))
+        )
+    {
+        return Ok(());
+    }
+    Err(Error::invalid("BEGIN requires a session, but this client does not keep one").hint(format!(
+        "log in, or keep the cookie {SESSION_COOKIE}; ADBC keeps it if \
+         adbc.flight.sql.rpc.with_cookie_middleware is true"
+    )))
+}
+
+/// The `GetFlightInfo` response for a statement.
+fn statement_info(
+    handle: &StatementHandle,
+    description: &Description,
+    descriptor: FlightDescriptor,
+) -> std::result::Result<FlightInfo, Status> {
+    let mut handle = handle.clone();
+    handle.pins.clone_from(&description.pins);
+    let ticket = TicketStatementQuery { statement_handle: handle.encode().into() };
+    let mut info = info_of(&description.schema, &ticket, descriptor)?;
+    let mut more = serde_json::Map::new();
+    if description.is_job {
+        more.insert("job_id".to_owned(), handle.id.to_string().into());
+    }
+    if !description.notes.is_empty() {
+        more.insert("notes".to_owned(), description.notes.clone().into());
+    }
+    if !more.is_empty() {
+        info.app_metadata = serde_json::Value::from(more).to_string().into();
+    }
+    Ok(info)
+}
+
+fn info_of<M: ProstMessageExt>(
+    schema: &SchemaRef,
+    ticket: &M,
+    descriptor: FlightDescriptor,
+) -> std::result::Result<FlightInfo, Status> {
+    // No location: the client redeems the ticket where it got it.
+    let endpoint = FlightEndpoint::new().with_ticket(Ticket::new(ticket.as_any().encode_to_vec()));
+    Ok(FlightInfo::new()
+        .try_with_schema(schema)
+        .map_err(|e| status_of(e.into()))?
+        .with_endpoint(endpoint)
+        .with_descriptor(descriptor))
+}
+
+/// Encodes batches as Flight data, schema first, with every message well under the gRPC limit.
+fn encode(schema: SchemaRef, batches: BoxStream<'static, Result<RecordBatch>>) -> DoGetStream {
+    let batches = batches.map_err(|e| FlightError::Tonic(Box::new(status_of(e))));
+    let stream = FlightDataEncoderBuilder::new().with_schema(schema).build(batches).map_err(|e| match e {
+        FlightError::Tonic(status) => *status,
+        other => status_of(Error::internal(format!("encoding a result: {other}"))),
+    });
+    Box::pin(stream)
+}
+
+fn one_batch(batch: RecordBatch) -> DoGetStream {
+    encode(batch.schema(), futures::stream::iter([Ok(batch)]).boxed())
+}
+
+fn command_of(descriptor: &FlightDescriptor) -> std::result::Result<Command, Status> {
+    let any = Any::decode(&*descriptor.cmd)
+        .map_err(|e| status_of(Error::invalid(format!("the descriptor is not a Flight SQL command: {e}"))))?;
+    Command::try_from(any).map_err(|e| status_of(Error::invalid(format!("unknown Flight SQL command: {e}"))))
+}
+
+/// The header sent by a client that redeems the ticket of every statement. Nothing runs until then, so the client knows a job's
+/// id while the job is running.
+pub const DEFERRED: &str = "x-stevedore-deferred";
+
+/// The action that takes the `FlightInfo` of a running query and returns its `stevedore.v1.Progress`.
+pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
+/// Marks a call whose client specified no session.
+const GIVEN_SESSION: &str = "x-stevedore-given-session";
+
+/// Assigns a session to a call that has none, so that every handler finds one in the request.
+fn give_session<T>(request: &mut Request<T>) -> Option<AsciiMetadataValue> {
+    request.metadata_mut().remove(GIVEN_SESSION);
+    if session_id(request.metadata(), &caller_of(request.extensions())).is_some() {
+        return None;
+    }
+    let cookie = format!("{SESSION_COOKIE}={}", Uuid::new_v4().simple());
+    let value = cookie.parse().ok()?;
+    request.metadata_mut().append("cookie", value);
+    request.metadata_mut().insert(GIVEN_SESSION, AsciiMetadataValue::from_static("true"));
+    format!("{cookie}; Path=/").parse().ok()
+}
+
+/// Sets a cookie so that the client can keep its assigned session.
+fn with_cookie<T>(mut response: Response<T>, given: Option<AsciiMetadataValue>) -> Response<T> {
+    if let Some(value) = given {
+        response.metadata_mut().insert("set-cookie", value);
+    }
+    response
+}
+
+/// The schema to advertise when the statement is prepared, if it returns rows.
+fn advertised_schema(description: &Description) -> Option<&SchemaRef> {
+    match description.kind {
+        StatementKind::Query | StatementKind::RowsAndChanges => Some(&description.schema),
+        StatementKind::Dml | StatementKind::Ddl => None,
+    }
+}
+
+fn unsupported<T>(what: &str) -> std::result::Result<T, Status> {
+    Err(status_of(Error::not_supported_yet(what)))
+}
+
+impl FlightSql {
+    /// The credential for a client that has just created the first user. Drivers take it from the response header.
+    async fn first_user_credential(&self, session: &str) -> Option<AsciiMetadataValue> {
+        let mut user = None;
+        self.sessions.update(session, |session| user = session.first_user.take());
+        let token = self.sign_in.begin_session(&user?, Credential::Password).await.ok()?;
+        format!("Bearer {token}").parse().ok()
+    }
+
+    /// Builds the `GetFlightInfo` response, and first runs the statement if it changes something.
+    async fn run_for_info(
+        &self,
+        handle: &StatementHandle,
+        request: Request<FlightDescriptor>,
+    ) -> std::result::Result<FlightInfo, Status> {
+        let description = self.engine.describe(handle).await.map_err(status_of)?;
+        let (metadata, extensions, descriptor) = request.into_parts();
+        let call = (&metadata, &caller_of(&extensions));
+        self.run_described(handle, &description, call, descriptor).await
+    }
+
+    async fn run_described(
+        &self,
+        handle: &StatementHandle,
+        description: &Description,
+        (metadata, caller): (&MetadataMap, &Caller),
+        descriptor: FlightDescriptor,
+    ) -> std::result::Result<FlightInfo, Status> {
+        if description.kind != StatementKind::Query && !metadata.contains_key(DEFERRED) {
+            let given = metadata.contains_key(GIVEN_SESSION);
+            check_begin(handle, session_id(metadata, caller), given).map_err(status_of)?;
+            let execution = self.run(handle).await?;
+            let mut handle = handle.clone();
+            if let Some(SessionChange::SignedIn(user)) = &execution.session_change {
+                // The client will fetch the result as the newly signed-in user.
+                handle.user.clone_from(user);
+            }
+            if let Some(result) = finished::Finished::of(execution, &handle.user).await.map_err(status_of)? {
+                self.finished.keep(handle.id, result);
+            }
+            return statement_info(&handle, description, descriptor);
+        }
+        statement_info(handle, description, descriptor)
+    }
+}

@@ -1,0 +1,107 @@
+//! The routes of namespaces.
+
+use std::collections::BTreeMap;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::IntoResponse;
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use stevedore_types::Error;
+
+use super::App;
+use super::errors::{ApiError, ApiResult};
+use super::request::Context;
+use crate::http::json_response;
+
+#[derive(Deserialize)]
+struct CreateRequest {
+    namespace: Vec<String>,
+    properties: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+struct UpdateRequest {
+    updates: Option<BTreeMap<String, String>>,
+    removals: Option<Vec<String>>,
+}
+
+pub(super) async fn list(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
+    let names = match context.parameter("parent").filter(|parent| !parent.is_empty()) {
+        Some(parent) => {
+            app.engine.namespace_properties(&context.handle, &parent).await.map(|_| Vec::new())?
+        }
+        None => app.engine.list_namespaces(&context.handle).await?,
+    };
+    let (names, next) = context.page(names)?;
+    let namespaces: Vec<_> = names.into_iter().map(|name| [name]).collect();
+    Ok(json_response(&json!({"namespaces": namespaces, "next-page-token": next})))
+}
+
+pub(super) async fn create(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let CreateRequest { namespace, properties } = context.body(&app, body).await?;
+    let [name] = <[String; 1]>::try_from(namespace.clone()).map_err(|_| {
+        Error::not_supported("nested namespaces").hint("a namespace is a database, and has one level")
+    })?;
+    let handle = context.handle.clone();
+    let create =
+        async move { app.engine.create_namespace(&handle, &name, properties.unwrap_or_default()).await };
+    Ok(json_response(&json!({"namespace": namespace, "properties": context.change(create).await?})))
+}
+
+pub(super) async fn load(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
+    let name = context.namespace();
+    let properties = app.engine.namespace_properties(&context.handle, &name).await?;
+    Ok(json_response(&json!({"namespace": [name], "properties": properties})))
+}
+
+pub(super) async fn exists(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
+    app.engine.namespace_properties(&context.handle, &context.namespace()).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) async fn remove(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
+    let (handle, name) = (context.handle.clone(), context.namespace());
+    let dropped = context.change(async move { app.engine.drop_namespace(&handle, &name).await }).await;
+    dropped.map_err(|error| error.named(StatusCode::CONFLICT, "NamespaceNotEmptyException"))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(super) async fn update(
+    State(app): App,
+    Extension(mut context): Extension<Context>,
+    body: Body,
+) -> ApiResult {
+    let UpdateRequest { updates, removals } = context.body(&app, body).await?;
+    let (updates, removals) = (updates.unwrap_or_default(), removals.unwrap_or_default());
+    if let Some(key) = removals.iter().find(|key| updates.contains_key(*key)) {
+        let error = Error::invalid(format!("the property '{key}' is both updated and removed"));
+        return Err(ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, "UnprocessableEntityException", error));
+    }
+    let (handle, name) = (context.handle.clone(), context.namespace());
+    let update = async move {
+        let before = app.engine.namespace_properties(&handle, &name).await?;
+        let (removed, missing): (Vec<_>, Vec<_>) = removals.iter().partition(|key| before.contains_key(*key));
+        let response =
+            json!({"updated": Vec::from_iter(updates.keys()), "removed": removed, "missing": missing});
+        app.engine.update_namespace(&handle, &name, updates, removals).await.map(|()| response)
+    };
+    Ok(json_response(&context.change(update).await?))
+}
+
+pub(super) async fn list_views(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
+    app.engine.namespace_properties(&context.handle, &context.namespace()).await?;
+    Ok(json_response(&json!({"identifiers": []})))
+}
+
+pub(super) async fn load_view(Extension(context): Extension<Context>) -> ApiError {
+    let error =
+        Error::not_found(format!("view '{}' does not exist: this catalog has no views", context.table()));
+    ApiError::new(StatusCode::NOT_FOUND, "NoSuchViewException", error)
+}

@@ -1,0 +1,26 @@
+//! The coordinator's lowest layer: the replicated state, the members and workers of the cluster, and its security.
+//!
+//! Every other layer reads the state and proposes commands through a [`replica::Replica`]. A proposal is applied, certainly not
+//! applied, or of unknown outcome. Nothing here knows of table files or runs a statement.
+
+#![doc(hidden)]
+
+pub mod config;
+pub mod data_folder;
+pub mod leadership;
+pub mod members;
+pub mod message_levels;
+pub mod node_metrics;
+pub mod node_stats;
+pub mod pause_point;
+pub mod peers;
+pub mod proposal;
+pub mod replica;
+pub mod security;
+pub mod state_machine;
+pub mod supervisor;
+pub mod warehouse_health;
+pub mod worker_directory;
+pub mod workers;
+
+pub use members::cluster_marker::ClusterMarker;

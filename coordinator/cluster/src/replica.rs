@@ -1,0 +1,429 @@
+//! The coordinator's interface to the replicated state: typed proposals from any node, linearizable or local reads, and events.
+//!
+//! A proposal is retried until its outcome is known. It is sent to the current leader, always under the same (proposer,
+//! sequence), so a retry can never apply it twice. It fails with `unavailable` if it was certainly not applied, and with
+//! `outcome unknown` if it may have been.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use stevedore_raft::{Event as RaftEvent, ProposeError, RaftHandle, Role};
+use stevedore_server::timer::Timer;
+use stevedore_state::catalog::external::ExternalCommand;
+use stevedore_state::command::{Command, Envelope};
+use stevedore_state::event::Event;
+use stevedore_state::jobs::{self, Job};
+use stevedore_state::level::feature_level;
+use stevedore_state::result::CommandResult;
+use stevedore_state::statements::{self, StatementCommand, StatementKey};
+use stevedore_state::transactions::TransactionCommand;
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::Clock;
+use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
+use stevedore_types::ids::{JobId, NodeId};
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+use uuid::Uuid;
+
+use crate::peers::Peers;
+use crate::proposal::{Proposal, TypedResult, unexpected};
+
+/// How long a proposal is retried.
+const PROPOSE_FOR: Duration = Duration::from_secs(30);
+/// While a job runs, the state is polled at this interval regardless of events.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a new job may take to appear in this node's state.
+const CATCH_UP_FOR: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// This node's view of the group.
+#[derive(Clone)]
+pub struct Replica {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    handle: RaftHandle,
+    peers: Arc<Peers>,
+    proposer: String,
+    sequence: AtomicU64,
+    timer: Timer,
+    events: broadcast::Sender<Event>,
+    /// The feature level when it was last read from the state. It never decreases.
+    level: AtomicU32,
+    checkpoint_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
+}
+
+impl Replica {
+    /// Wraps a running Raft node.
+    pub fn new(handle: RaftHandle, peers: Arc<Peers>, clock: Arc<dyn Clock>) -> Self {
+        let (events, _) = broadcast::channel(4096);
+        let inner = Inner {
+            handle,
+            peers,
+            proposer: Uuid::new_v4().simple().to_string(),
+            sequence: AtomicU64::new(1),
+            timer: Timer::new(clock),
+            events,
+            level: AtomicU32::new(0),
+            checkpoint_requests: OnceLock::new(),
+        };
+        let replica = Self { inner: Arc::new(inner) };
+        replica.forward_events();
+        replica
+    }
+
+    fn forward_events(&self) {
+        let mut applied = self.inner.handle.events();
+        let events = self.inner.events.clone();
+        tokio::spawn(async move {
+            while let Some(event) = applied.next().await {
+                // `ReadStateAgain` is not relayed, because listeners also poll the state.
+                if let RaftEvent::Applied { event, .. } = event
+                    && let Ok(event) = serde_json::from_slice::<Event>(&event)
+                {
+                    // It is fine if there is no listener: the state is the source of truth.
+                    let _ = events.send(event);
+                }
+            }
+        });
+    }
+
+    /// The feature level of the state. Features above it are neither proposed nor requested from workers.
+    pub fn level(&self) -> Result<u32> {
+        let known = self.inner.level.load(Ordering::Relaxed);
+        if known >= KNOWN_LEVEL {
+            return Ok(known);
+        }
+        let level = feature_level(&*self.local())?;
+        self.inner.level.store(level, Ordering::Relaxed);
+        Ok(level)
+    }
+
+    /// Checks that the cluster's feature level allows what a user requests.
+    ///
+    /// # Errors
+    /// Unsupported while some coordinator does not support the level.
+    pub fn require_level(&self, level: u32, what: &str) -> Result<()> {
+        let current = self.level()?;
+        if level <= current {
+            return Ok(());
+        }
+        Err(Error::not_supported(format!(
+            "{what} is new in Stevedore {}, and not all coordinators of the cluster are known to support it",
+            first_version(level)
+        ))
+        .hint("upgrade and start all coordinators; system.members shows their versions")
+        .retryable(true))
+    }
+
+    /// Proposes a command and waits for its result. A rejection is returned as an error. Parts of the command that the
+    /// cluster's feature level cannot express yet are omitted ([`Command::at_level`]).
+    ///
+    /// # Errors
+    /// The rejection; unavailable; outcome unknown; internal for a command above the cluster's feature level.
+    pub async fn propose(&self, command: Command) -> Result<CommandResult> {
+        self.submit(command).await.into_result()
+    }
+
+    /// [`Replica::propose`] for a caller that has written files for the command and must know whether to keep them.
+    #[doc(hidden)]
+    pub async fn submit(&self, command: Command) -> Proposal {
+        let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed);
+        self.submit_as(self.inner.proposer.clone(), sequence, command).await
+    }
+
+    /// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
+    /// counts from 1 the commands that a statement proposes after lost races.
+    #[doc(hidden)]
+    pub async fn submit_statement(
+        &self,
+        statement: StatementKey,
+        attempt: u64,
+        command: Command,
+    ) -> Proposal {
+        match self.require_level(command.level(), "an option of the statement").and_then(|()| self.level()) {
+            Ok(level) if level >= statements::LEVEL => {
+                let run = StatementCommand::Run { statement, command: Box::new(command) };
+                self.submit(Command::Statement(run)).await
+            }
+            Ok(_) => self.submit_as(statement.proposer(), attempt, command).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        }
+    }
+
+    /// [`Replica::propose`] for a command whose result has a known type.
+    #[doc(hidden)]
+    pub async fn propose_for<T: TypedResult>(&self, command: Command) -> Result<T> {
+        let name = command.name();
+        T::of(self.propose(command).await?).map_err(|other| unexpected(name, &other))
+    }
+
+    /// Proposes under the caller's idempotency key, so that a repeated proposal returns the same result.
+    ///
+    /// # Errors
+    /// As [`Replica::propose`].
+    pub async fn propose_as(
+        &self,
+        proposer: String,
+        sequence: u64,
+        command: Command,
+    ) -> Result<CommandResult> {
+        self.submit_as(proposer, sequence, command).await.into_result()
+    }
+
+    pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {
+        let name = command.name();
+        let needs_checkpoint = needs_checkpoint(&command);
+        let proposal = match self.encode(proposer, sequence, command) {
+            Ok(bytes) => retry(name, || self.propose_once(bytes.clone())).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        };
+        if needs_checkpoint && matches!(proposal, Proposal::Applied(_)) {
+            self.wait_for_checkpoint().await;
+        }
+        proposal
+    }
+
+    /// Requests to write a checkpoint to the warehouse and then reply. Only the first caller receives any.
+    #[doc(hidden)]
+    pub fn checkpoint_requests(&self) -> mpsc::UnboundedReceiver<oneshot::Sender<()>> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let _ = self.inner.checkpoint_requests.set(sender);
+        receiver
+    }
+
+    /// Requests a checkpoint, and waits a limited time for it.
+    #[doc(hidden)]
+    pub async fn wait_for_checkpoint(&self) {
+        let (request, written) = oneshot::channel();
+        if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
+            let _ = timeout(CHECKPOINT_TIMEOUT, written).await;
+        }
+    }
+
+    fn encode(&self, proposer: String, sequence: u64, command: Command) -> Result<Bytes> {
+        let name = command.name();
+        let level = self.level()?;
+        let command = command.at_level(level);
+        if command.level() > level {
+            return Err(Error::internal(format!(
+                "command {name} requires feature level {}, but the cluster is at level {level}",
+                command.level()
+            )));
+        }
+        let envelope = Envelope { proposer, sequence, time_ms: self.now_ms(), command };
+        envelope.encode().map(Bytes::from)
+    }
+
+    async fn propose_once(&self, bytes: Bytes) -> Result<Bytes> {
+        match self.inner.handle.propose(bytes.clone()).await {
+            Ok(applied) => Ok(applied.result),
+            Err(ProposeError::NotLeader { leader: Some(leader) }) if leader != self.inner.handle.id() => {
+                self.inner.peers.propose(leader, bytes).await
+            }
+            Err(error) => Err(propose_error(error)),
+        }
+    }
+
+    /// Proposes on this node without forwarding. Serves proposals that other coordinators forward to the leader.
+    ///
+    /// # Errors
+    /// Unavailable if this node is not the leader.
+    pub async fn propose_locally(&self, bytes: Bytes) -> Result<(Bytes, u64)> {
+        let applied = self.inner.handle.propose(bytes).await.map_err(propose_error)?;
+        Ok((applied.result, applied.index))
+    }
+
+    /// A linearizable read: waits for a ReadIndex round.
+    ///
+    /// # Errors
+    /// Unavailable if no leader responds in time.
+    pub async fn read(&self) -> Result<Arc<dyn ReadView>> {
+        self.inner.handle.read_index().await?;
+        Ok(self.inner.handle.view())
+    }
+
+    /// The state as applied on this node, which may be stale.
+    pub fn local(&self) -> Arc<dyn ReadView> {
+        self.inner.handle.view()
+    }
+
+    /// Subscribes to future events. A lagging receiver must read the state.
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.inner.events.subscribe()
+    }
+
+    /// Waits until the job has ended or is in doubt, or its rows are in the table or in its transaction's version of the table.
+    ///
+    /// # Errors
+    /// Unavailable if the job does not appear in this node's state.
+    pub async fn wait_for_job(&self, id: JobId) -> Result<Job> {
+        let mut events = self.events();
+        let created = Instant::now();
+        loop {
+            let job = jobs::job(&*self.local(), id)?;
+            match job {
+                Some(job) if job.phase.is_ended() || job.prepared || job.doubt().is_some() => {
+                    let spec = jobs::job_spec(&*self.local(), id)?;
+                    if job.phase.is_committed() && spec.is_some_and(|spec| !spec.consumes.is_empty()) {
+                        self.wait_for_checkpoint().await;
+                    }
+                    return Ok(job);
+                }
+                None if created.elapsed() > CATCH_UP_FOR => {
+                    return Err(Error::unavailable(format!(
+                        "job {id} is not known here; this coordinator lags behind"
+                    )));
+                }
+                _ => {}
+            }
+            let of_this_job = async {
+                loop {
+                    match events.recv().await {
+                        Ok(Event::JobChanged { job, .. }) if job == id => return,
+                        Ok(_) => {}
+                        Err(_) => return,
+                    }
+                }
+            };
+            let _ = timeout(POLL_INTERVAL, of_this_job).await;
+        }
+    }
+
+    /// The Raft role, leader, term and indexes.
+    pub fn status(&self) -> watch::Receiver<stevedore_raft::Status> {
+        self.inner.handle.status()
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.inner.handle.status().borrow().role == Role::Leader
+    }
+
+    /// The leader, if one is known.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.inner.handle.status().borrow().leader
+    }
+
+    /// The links to the other coordinators.
+    pub fn peers(&self) -> &Peers {
+        &self.inner.peers
+    }
+
+    /// This node's id.
+    pub fn id(&self) -> NodeId {
+        self.inner.handle.id()
+    }
+
+    /// The Raft node itself, for the services of the cluster port.
+    pub fn handle(&self) -> &RaftHandle {
+        &self.inner.handle
+    }
+
+    /// The time of the clock that timestamps commands.
+    pub fn now_ms(&self) -> i64 {
+        self.clock().now_ms()
+    }
+
+    /// The time of day without the time that a test has skipped. For limits on running work, such as leases.
+    #[doc(hidden)]
+    pub fn real_now_ms(&self) -> i64 {
+        self.clock().to_real_ms(self.now_ms())
+    }
+
+    #[doc(hidden)]
+    pub fn clock(&self) -> &dyn Clock {
+        self.inner.timer.clock()
+    }
+
+    /// For waits and deadlines that follow the clock.
+    #[doc(hidden)]
+    pub fn timer(&self) -> &Timer {
+        &self.inner.timer
+    }
+}
+
+/// Whether a restore could not tell from the tables' own files that the command was applied.
+fn needs_checkpoint(mut command: &Command) -> bool {
+    while let Command::Owned { command: inner, .. }
+    | Command::Statement(StatementCommand::Run { command: inner, .. }) = command
+    {
+        command = inner;
+    }
+    if let Command::External(ExternalCommand::Commit { created, changed }) = command {
+        return created.len() + changed.len() > 1;
+    }
+    matches!(command, Command::Stream(_) | Command::Transaction(TransactionCommand::Commit { .. }))
+}
+
+/// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.
+async fn retry<F: Future<Output = Result<Bytes>>>(name: &str, attempt: impl Fn() -> F) -> Proposal {
+    let deadline = Instant::now() + PROPOSE_FOR;
+    let mut in_doubt = false;
+    loop {
+        let error = match attempt().await.map(|bytes| CommandResult::decode(&bytes)) {
+            Ok(Ok(result)) => return Proposal::of_result(result, in_doubt),
+            // The command is in the log, but its result is unreadable.
+            Ok(Err(error)) => return Proposal::of_error(name, error, true),
+            Err(error) => error,
+        };
+        match error.kind() {
+            ErrorKind::OutcomeUnknown => in_doubt = true,
+            ErrorKind::Unavailable => {}
+            _ => return Proposal::of_error(name, error, in_doubt),
+        }
+        if Instant::now() >= deadline {
+            let unsent = Error::unavailable(format!("command {name} could not be proposed: {error}"));
+            return Proposal::of_error(name, if in_doubt { error } else { unsent }, in_doubt);
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
+
+fn propose_error(error: ProposeError) -> Error {
+    match error {
+        ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
+        ProposeError::WrongSize { .. } => Error::exhausted(error.to_string()),
+        ProposeError::NotLeader { .. } | ProposeError::Dropped { .. } | ProposeError::Stopped => {
+            Error::unavailable(error.to_string())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    async fn outcome(attempts: Vec<Result<Bytes>>) -> Proposal {
+        let attempts = Mutex::new(attempts.into_iter());
+        retry("test", || std::future::ready(attempts.lock().next().unwrap())).await
+    }
+
+    fn is_unknown(proposal: &Proposal) -> bool {
+        matches!(proposal, Proposal::Unknown(Err(error)) if error.kind() == ErrorKind::OutcomeUnknown)
+    }
+
+    #[tokio::test]
+    async fn an_error_after_an_attempt_in_doubt_leaves_the_outcome_unknown() {
+        let (unsent, lost) = (Error::unavailable("no leader"), Error::outcome_unknown("leadership was lost"));
+        let denied = Error::denied("another cluster");
+        let certain = outcome(vec![Err(unsent.clone()), Err(denied.clone())]).await;
+        assert_eq!(certain, Proposal::NotApplied(Err(denied.clone())));
+        assert!(is_unknown(&outcome(vec![Err(lost.clone()), Err(unsent), Err(denied)]).await));
+        let done = Ok(CommandResult::Done.encode().unwrap().into());
+        assert_eq!(outcome(vec![Err(lost), done]).await, Proposal::Applied(CommandResult::Done));
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_result_leaves_the_outcome_unknown() {
+        assert!(is_unknown(&outcome(vec![Ok(Bytes::from_static(b"?"))]).await));
+    }
+}

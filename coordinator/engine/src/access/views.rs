@@ -1,0 +1,68 @@
+//! A view reads with its owner's privileges. Its reader needs SELECT only on the view.
+
+use std::sync::Arc;
+
+use stevedore_sql::ast::{ObjectRef, RelationTarget};
+use stevedore_sql::view::{ViewQuery, not_in_a_view};
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal, Rights};
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+
+use super::Needs;
+use crate::core::Engine;
+use crate::names::{qualified, view_of_name};
+use crate::session::handle::StatementHandle;
+
+impl Engine {
+    /// If the name is a view, returns its query, provided that the view's owner may still run it.
+    pub(crate) fn query_of_view(
+        &self,
+        state: &Arc<dyn ReadView>,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+    ) -> Result<Option<ViewQuery>> {
+        let Some(view) = view_of_name(&**state, handle, name)? else { return Ok(None) };
+        let (database, name) = qualified(handle, name);
+        let owner = accounts::owner(&**state, &Object::View(view.id))?;
+        let query = self
+            .query_of_owner(state, handle, owner, &database, &view.definition.query)
+            .map_err(|error| error.context(format!("view '{database}.{name}'")))?;
+        let columns = view.definition.columns.iter();
+        Ok(Some(query.with_columns(
+            columns.map(|column| (column.source.as_deref().unwrap_or(&column.name), &*column.name)),
+        )))
+    }
+
+    /// Parses the text of a view in a database into a query that its owner may run. A view without an owner belongs to the
+    /// administrators.
+    pub(crate) fn query_of_owner(
+        &self,
+        state: &Arc<dyn ReadView>,
+        handle: &StatementHandle,
+        owner: Option<Grantee>,
+        database: &str,
+        text: &str,
+    ) -> Result<ViewQuery> {
+        let query = ViewQuery::parse(text, database, &handle.facts())?;
+        let principal = Principal::Owner(owner.unwrap_or_else(|| Grantee::Role(ACCOUNT_ADMIN.to_owned())));
+        let rights = Rights::of(state.clone(), &Identity { principal, ..Identity::default() })?;
+        let mut needs = Needs::default();
+        needs.relations(&query.relations);
+        self.check(&rights, handle).needs(&needs).map_err(|error| {
+            if rights.is_unlimited() {
+                error
+            } else {
+                error.context(format!("with the privileges of the view's owner, {}", rights.shown()))
+            }
+        })?;
+        // A statement that reads a stream consumes it, which the reader of a view could not know.
+        for relation in &query.relations {
+            if let RelationTarget::Table(name) = &relation.target
+                && self.stream_named(&**state, handle, name)?.is_some()
+            {
+                return Err(not_in_a_view(&format!("stream '{name}'")).about(&name.name));
+            }
+        }
+        Ok(query)
+    }
+}

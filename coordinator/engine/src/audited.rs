@@ -1,0 +1,68 @@
+//! Audit log entries for statements. Each statement has one, which ends when the statement does.
+
+use futures::StreamExt;
+use sha2::{Digest, Sha256};
+use stevedore_cluster::security::audit::Entry;
+use stevedore_state::accounts::{Grantee, Identity, Principal};
+
+use crate::core::{Engine, Execution};
+use crate::session::handle::{NO_SESSION, StatementHandle};
+
+/// The user name for audit records; `None` without accounts, and for tasks that a role owns.
+pub(crate) fn user_of(who: &Identity) -> Option<&str> {
+    match &who.principal {
+        Principal::User(name) | Principal::Owner(Grantee::User(name)) => Some(name),
+        Principal::Owner(Grantee::Role(_)) | Principal::Nobody => None,
+    }
+}
+
+/// The session name for audit records.
+fn session_of(handle: &StatementHandle) -> Option<String> {
+    match &handle.who.principal {
+        _ if handle.session == NO_SESSION => None,
+        // The id is whatever token or cookie the client presented, so record only a hash.
+        Principal::Nobody => {
+            let digest = Sha256::digest(&handle.session);
+            Some(hex::encode(digest.get(..8).unwrap_or_default()))
+        }
+        Principal::User(_) | Principal::Owner(_) => Some(handle.session.clone()),
+    }
+}
+
+impl Engine {
+    /// Begins the entry of a statement that is being requested now.
+    pub(crate) fn entry(&self, handle: &StatementHandle) -> Entry {
+        let mut entry = self.audit.begin(user_of(&handle.who));
+        entry.role(handle.who.roles.current.as_deref());
+        if let Some(session) = session_of(handle) {
+            entry.session(session);
+        }
+        entry.text(&handle.sql);
+        entry
+    }
+}
+
+/// Ends the entry of an executed statement, either now or after its last row.
+pub(crate) fn ended(entry: Entry, execution: Execution, is_read: bool) -> Execution {
+    if !is_read {
+        entry.done();
+        return execution;
+    }
+    let batches =
+        futures::stream::unfold((execution.batches, Some(entry)), |(mut batches, entry)| async move {
+            let batch = batches.next().await;
+            let entry = match (&batch, entry) {
+                (None, Some(entry)) => {
+                    entry.done();
+                    None
+                }
+                (Some(Err(error)), Some(entry)) => {
+                    entry.failed(error);
+                    None
+                }
+                (_, entry) => entry,
+            };
+            batch.map(|batch| (batch, (batches, entry)))
+        });
+    Execution { batches: batches.boxed(), ..execution }
+}

@@ -1,0 +1,301 @@
+//! Classifies each statement: what it returns, whether it is a job, and how it interacts with transactions.
+//!
+//! This is defined only here, and there is no default: a new statement does not compile until it is classified.
+
+use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
+
+use crate::columns::pipes::{FILES_QUEUED, PIPES};
+use crate::columns::statements::{
+    CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
+    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REVERT, ROLES, SETTINGS,
+    SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS,
+    STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VIEWS, WAREHOUSES, grant_columns,
+    mutation_columns, unload_columns,
+};
+use crate::results::Columns;
+
+/// EXPLAIN's flags: ANALYZE, VERBOSE.
+pub(crate) type Explain = Option<(bool, bool)>;
+
+/// The classification of a statement.
+#[derive(Debug, Clone)]
+pub(crate) struct Class<'a> {
+    /// What it returns.
+    pub(crate) answer: ResultKind<'a>,
+    /// Whether it runs as a job, whose id is the handle's.
+    pub(crate) is_job: bool,
+    /// How it interacts with transactions.
+    pub(crate) joins: Joins,
+}
+
+/// What a statement returns.
+#[derive(Debug, Clone)]
+pub(crate) enum ResultKind<'a> {
+    Nothing,
+    /// Rows with these columns; it changes nothing.
+    Rows(Columns),
+    /// Rows with these columns; it changes something.
+    RowsAndChanges(Columns),
+    /// The number of changed rows.
+    Counts(Columns),
+    /// The rows or the plan of a query; a worker determines the columns.
+    Query(&'a AnalyzedQuery, Explain),
+    /// The plan of the query that finds the changes, and whether it is verbose.
+    PlanOfChanges(&'a Mutation, bool),
+    /// What a COPY would load or fail to load.
+    Validation(&'a CopyInto),
+}
+
+/// How a statement interacts with transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Joins {
+    /// It takes effect immediately and cannot be rolled back.
+    Never,
+    /// It may run in a transaction, and accesses no table.
+    WithoutTables,
+    /// It may run in a transaction. The transaction's view of tables is fixed before the first such statement.
+    WithTables,
+}
+
+/// Returns rows that the coordinator produces itself.
+fn listing(columns: Columns) -> Class<'static> {
+    Class { answer: ResultKind::Rows(columns), is_job: false, joins: Joins::WithoutTables }
+}
+
+/// Changes something immediately.
+fn command(answer: ResultKind<'_>) -> Class<'_> {
+    Class { answer, is_job: false, joins: Joins::Never }
+}
+
+fn job(answer: ResultKind<'_>, joins: Joins) -> Class<'_> {
+    Class { answer, is_job: true, joins }
+}
+
+/// Reads tables.
+fn reading(answer: ResultKind<'_>) -> Class<'_> {
+    Class { answer, is_job: false, joins: Joins::WithTables }
+}
+
+impl<'a> Class<'a> {
+    /// Whether the statement's result is recorded for its retries: it changes something, and may do so without a job.
+    pub(crate) fn has_recorded_result(statement: &Statement) -> bool {
+        match statement {
+            // CREATE TABLE AS has no job if the table exists.
+            Statement::CreateTable(_) | Statement::ConsumeStream { .. } | Statement::Kill { .. } => true,
+            // Authorization substitutes this for a statement with IF EXISTS whose object is missing.
+            Statement::Unset { names, .. } => names.is_empty(),
+            // Their results are in the transaction's record.
+            Statement::Transaction(_) => false,
+            other => matches!(Class::of(other), Class { is_job: false, joins: Joins::Never, .. }),
+        }
+    }
+
+    /// Classifies a statement.
+    pub(crate) fn of(statement: &'a Statement) -> Self {
+        match statement {
+            Statement::Query(query) => reading(ResultKind::Query(query, None)),
+            Statement::Explain { query, analyze, verbose } => {
+                reading(ResultKind::Query(query, Some((*analyze, *verbose))))
+            }
+            Statement::ExplainMutation { mutation, verbose } => {
+                reading(ResultKind::PlanOfChanges(mutation, *verbose))
+            }
+            Statement::CopyIntoTable(copy) if copy.validation.is_some() => {
+                reading(ResultKind::Validation(copy))
+            }
+            Statement::CopyIntoTable(copy) if copy.is_insert => {
+                job(ResultKind::Counts(INSERT), Joins::WithTables)
+            }
+            Statement::CopyIntoTable(_) => job(ResultKind::RowsAndChanges(COPY_INTO), Joins::WithTables),
+            Statement::ExplainCopy { .. } => listing(EXPLAIN_COPY),
+            Statement::Verify { .. } => listing(VERIFY),
+            Statement::Revert(revert) if revert.dry_run => listing(REVERT),
+            Statement::Revert(_) => job(ResultKind::RowsAndChanges(REVERT), Joins::Never),
+            Statement::Insert(_) => job(ResultKind::Counts(INSERT), Joins::WithTables),
+            Statement::Mutation(mutation) => {
+                job(ResultKind::Counts(mutation_columns(mutation)), Joins::WithTables)
+            }
+            Statement::Unload(unload) => {
+                job(ResultKind::RowsAndChanges(unload_columns(unload)), Joins::Never)
+            }
+            Statement::CreateTable(create) if create.as_query.is_some() => {
+                job(ResultKind::Nothing, Joins::Never)
+            }
+            Statement::ConsumeStream { .. } | Statement::SetVariables { .. } => reading(ResultKind::Nothing),
+            Statement::Use { .. }
+            | Statement::Set { .. }
+            | Statement::Unset { .. }
+            | Statement::UnsetVariables { .. }
+            | Statement::SetRole { .. }
+            | Statement::SetSecondaryRoles { .. }
+            | Statement::Kill { .. }
+            | Statement::Put(_)
+            | Statement::Get(_) => {
+                Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
+            }
+            Statement::Catalog(statement) => match **statement {
+                CatalogStatement::Use { .. } => {
+                    Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
+                }
+                CatalogStatement::Show { .. } => listing(CATALOGS),
+                CatalogStatement::ShowCreate { .. } => listing(SHOW_CREATE_CATALOG),
+                CatalogStatement::ShowDatabases { .. } => listing(DATABASES),
+                CatalogStatement::Create { .. }
+                | CatalogStatement::Drop { .. }
+                | CatalogStatement::ResolveJob { .. }
+                | CatalogStatement::ResolveTable { .. }
+                | CatalogStatement::ClearLoadHistory { .. } => command(ResultKind::Nothing),
+            },
+            Statement::Pipe(statement) => match statement {
+                PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),
+                PipeStatement::Queue { .. } => command(ResultKind::RowsAndChanges(FILES_QUEUED)),
+                PipeStatement::Create(_) | PipeStatement::Alter { .. } | PipeStatement::Drop { .. } => {
+                    command(ResultKind::Nothing)
+                }
+            },
+            Statement::ShowDatabases { .. } => listing(DATABASES),
+            Statement::ShowTables { .. } => listing(TABLES),
+            Statement::ShowViews { .. } => listing(VIEWS),
+            Statement::DescTable { .. } => listing(DESC_TABLE),
+            Statement::ShowColumns { .. } => listing(SHOW_COLUMNS),
+            Statement::ShowCreateTable { .. } => listing(SHOW_CREATE),
+            Statement::ShowCreateStage { .. } => listing(SHOW_CREATE_STAGE),
+            Statement::ShowCreateTask { .. } => listing(SHOW_CREATE_TASK),
+            Statement::ShowConnections { .. } | Statement::DescConnection { .. } => listing(CONNECTIONS),
+            Statement::ShowFileFormats { .. } => listing(FILE_FORMATS),
+            Statement::ShowStages { .. } | Statement::DescStage { .. } => listing(STAGES),
+            Statement::ShowSettings { .. } => listing(SETTINGS),
+            Statement::ShowVariables { .. } => listing(VARIABLES),
+            Statement::ShowStreams { .. } | Statement::DescStream { .. } => listing(SHOW_STREAMS),
+            Statement::ShowWarehouses { .. } => listing(WAREHOUSES),
+            Statement::ShowTasks { .. } | Statement::DescTask { .. } => listing(TASKS),
+            Statement::ShowNotifications { .. } | Statement::DescNotification { .. } => listing(INTEGRATIONS),
+            Statement::ShowUsers { .. } => listing(USERS),
+            Statement::ShowTokens { .. } => listing(TOKENS),
+            Statement::ShowRoles { .. } => listing(ROLES),
+            Statement::ShowGrants { shown, like: _ } => listing(grant_columns(shown)),
+            Statement::ShowJobs { .. } => listing(JOBS),
+            Statement::ShowProcesslist { .. } => listing(PROCESSES),
+            Statement::List(_) => listing(FILES),
+            Statement::Presign(_) => listing(PRESIGNED),
+            Statement::Remove(_) => command(ResultKind::RowsAndChanges(REMOVED)),
+            Statement::CreateToken(_) => command(ResultKind::RowsAndChanges(NEW_TOKEN)),
+            Statement::OptimizeTable { .. } => command(ResultKind::RowsAndChanges(OPTIMIZE_TABLE)),
+            Statement::Transaction(_)
+            | Statement::CreateDatabase { .. }
+            | Statement::DropDatabase { .. }
+            | Statement::DropWarehouse { .. }
+            | Statement::CreateTable(_)
+            | Statement::DropTable { .. }
+            | Statement::TruncateTable { .. }
+            | Statement::RegisterTable { .. }
+            | Statement::UndropTable { .. }
+            | Statement::RenameTable { .. }
+            | Statement::AlterTableDropColumn { .. }
+            | Statement::AlterTableRenameColumn { .. }
+            | Statement::AlterTableModifyColumns { .. }
+            | Statement::AlterTableAddColumn { .. }
+            | Statement::AlterTableSetOptions { .. }
+            | Statement::CreateConnection { .. }
+            | Statement::AlterConnection(_)
+            | Statement::DropConnection { .. }
+            | Statement::CreateStage(_)
+            | Statement::DropStage { .. }
+            | Statement::AlterStage(_)
+            | Statement::CreateFileFormat { .. }
+            | Statement::DropFileFormat { .. }
+            | Statement::CreateView(_)
+            | Statement::DropView { .. }
+            | Statement::CreateStream(_)
+            | Statement::DropStream { .. }
+            | Statement::CreateTask(_)
+            | Statement::AlterTask(_)
+            | Statement::DropTask { .. }
+            | Statement::ExecuteTask { .. }
+            | Statement::CreateNotification { .. }
+            | Statement::AlterNotification { .. }
+            | Statement::CreateEventSource { .. }
+            | Statement::AlterEventSource { .. }
+            | Statement::DropNotification { .. }
+            | Statement::CreateUser(_)
+            | Statement::AlterUser(_)
+            | Statement::DropUser { .. }
+            | Statement::DropToken { .. }
+            | Statement::CreateRole { .. }
+            | Statement::DropRole { .. }
+            | Statement::Grant(_)
+            | Statement::Revoke(_)
+            | Statement::NotSupportedYet(_)
+            | Statement::NotSupported(_) => command(ResultKind::Nothing),
+            Statement::WithSettings { statement, .. } => Self::of(statement),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn class(sql: &str) -> (String, bool, Joins) {
+        let statement = stevedore_sql::parse(sql).unwrap();
+        let Class { answer, is_job, joins } = Class::of(&statement);
+        let answer = match answer {
+            ResultKind::Rows(columns) => format!("rows of {}", columns[0].0),
+            ResultKind::RowsAndChanges(columns) => format!("changes, and rows of {}", columns[0].0),
+            ResultKind::Counts(columns) => format!("counts of {}", columns[0].0),
+            ResultKind::Nothing => "nothing".to_owned(),
+            ResultKind::Query(_, explain) => format!("query {explain:?}"),
+            ResultKind::PlanOfChanges(_, verbose) => format!("plan of changes, verbose: {verbose}"),
+            ResultKind::Validation(_) => "validation".to_owned(),
+        };
+        (answer, is_job, joins)
+    }
+
+    #[test]
+    fn what_changes_rows_of_a_table_is_a_job_that_a_transaction_may_have() {
+        for (sql, answer) in [
+            ("COPY INTO t FROM @s", "changes, and rows of File"),
+            ("INSERT INTO t VALUES (1)", "counts of number of rows inserted"),
+            ("DELETE FROM t", "counts of number of rows deleted"),
+            ("UPDATE t SET a = 1", "counts of number of rows updated"),
+        ] {
+            assert_eq!(class(sql), (answer.to_owned(), true, Joins::WithTables), "{sql}");
+        }
+    }
+
+    #[test]
+    fn what_could_not_be_rolled_back_is_never_in_a_transaction() {
+        for (sql, answer, is_job) in [
+            ("COPY INTO @s FROM t", "changes, and rows of rows_unloaded", true),
+            ("CREATE TABLE t AS SELECT 1 AS a", "nothing", true),
+            ("CREATE TABLE t (a INT)", "nothing", false),
+            ("TRUNCATE TABLE t", "nothing", false),
+            ("REMOVE @s", "changes, and rows of name", false),
+            ("OPTIMIZE TABLE t COMPACT", "changes, and rows of action", false),
+        ] {
+            assert_eq!(class(sql), (answer.to_owned(), is_job, Joins::Never), "{sql}");
+        }
+    }
+
+    #[test]
+    fn what_a_transaction_sees_is_fixed_by_the_first_statement_that_looks_at_tables() {
+        for (sql, answer, joins) in [
+            ("SELECT * FROM t", "query None", Joins::WithTables),
+            ("EXPLAIN ANALYZE SELECT * FROM t", "query Some((true, false))", Joins::WithTables),
+            ("EXPLAIN DELETE FROM t", "plan of changes, verbose: false", Joins::WithTables),
+            ("COPY INTO t FROM @s VALIDATION_MODE = RETURN_ERRORS", "validation", Joins::WithTables),
+            ("SET VARIABLE x = 1", "nothing", Joins::WithTables),
+            ("SHOW TABLES", "rows of name", Joins::WithoutTables),
+            ("LIST @s", "rows of name", Joins::WithoutTables),
+            ("SET timezone = 'UTC'", "nothing", Joins::WithoutTables),
+        ] {
+            assert_eq!(class(sql), (answer.to_owned(), false, joins), "{sql}");
+        }
+    }
+
+    #[test]
+    fn settings_before_a_statement_change_nothing_of_what_it_is() {
+        assert_eq!(class("SETTINGS (timezone = 'UTC') SHOW TABLES"), class("SHOW TABLES"));
+    }
+}

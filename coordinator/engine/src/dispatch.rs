@@ -1,0 +1,227 @@
+//! Dispatches a statement to the method that runs it. There is no default: a new statement does not compile without one.
+
+use stevedore_sql::ast::Statement;
+use stevedore_state::catalog::views::ViewChange;
+use stevedore_state::command::Command;
+use stevedore_state::tasks::TaskCommand;
+use stevedore_types::{Error, Result};
+
+use crate::core::{Engine, Execution, SessionChange};
+use crate::listing::definitions::{show_create_stage, show_create_task};
+use crate::session::handle::StatementHandle;
+use crate::statements::alter_table::TableEdit;
+
+impl Engine {
+    pub(crate) async fn dispatch(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
+        match statement {
+            // Queries, and statements that change rows.
+            Statement::Query(query) => self.run_query(handle, &query, None).await,
+            Statement::Explain { query, analyze, verbose } => {
+                self.run_query(handle, &query, Some((analyze, verbose))).await
+            }
+            Statement::ExplainMutation { mutation, verbose } => {
+                self.explain_changes(handle, &mutation, verbose).await
+            }
+            Statement::CopyIntoTable(copy) if copy.validation.is_some() => self.validate(handle, &copy).await,
+            Statement::ExplainCopy { copy, problems } => self.explain_copy(handle, &copy, problems).await,
+            Statement::CopyIntoTable(copy) => self.copy_into_table(handle, &copy).await,
+            Statement::Unload(unload) => self.copy_into_location(handle, &unload).await,
+            Statement::Insert(insert) => self.insert(handle, &insert).await,
+            Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
+            Statement::Revert(revert) => self.revert(handle, &revert).await,
+            Statement::Verify { table, files } => self.verify(handle, &table, &files).await,
+            Statement::Transaction(control) => self.control_transaction(handle, control).await,
+
+            // Running work.
+            Statement::ShowJobs { like } => self.show_jobs(handle, like.as_deref()).await,
+            Statement::ShowProcesslist { like } => self.show_processlist(handle, like.as_deref()).await,
+            Statement::Kill { id } => self.kill(handle, id).await,
+
+            // The session.
+            Statement::Use { database } => self.use_database(database).await,
+            Statement::Set { global, settings } => {
+                let changes = settings.into_iter().map(|(name, value)| (name, Some(value))).collect();
+                self.change_settings(handle, global, changes).await
+            }
+            Statement::Unset { global, names } => {
+                self.change_settings(handle, global, names.into_iter().map(|name| (name, None)).collect())
+                    .await
+            }
+            Statement::ShowSettings { like } => self.show_settings(handle, like.as_deref()).await,
+            Statement::SetVariables { names, query } => self.set_variables(handle, &names, &query).await,
+            Statement::UnsetVariables { names } => {
+                let unset = names.into_iter().map(|name| (name, None)).collect();
+                Ok(Execution::changing(SessionChange::Variables(unset)))
+            }
+            Statement::ShowVariables { like } => self.show_variables(handle, like.as_deref()).await,
+
+            // Databases and tables.
+            Statement::CreateDatabase { name, mode } => self.create_database(handle, name, mode).await,
+            Statement::DropDatabase { name, if_exists } => {
+                self.command(handle, Command::DropDatabase { name, if_exists }).await
+            }
+            Statement::ShowDatabases { like } => self.show_databases(handle, like.as_deref()).await,
+            Statement::CreateTable(create) if create.as_query.is_some() => {
+                self.create_table_as(handle, &create).await
+            }
+            Statement::CreateTable(create) => self.create_table(handle, &create).await,
+            Statement::DropTable { table, if_exists } => {
+                let (database, name) = self.qualify(handle, &table);
+                self.command(handle, Command::DropTable { database, name, if_exists }).await
+            }
+            Statement::RegisterTable { table, if_not_exists, metadata_location } => {
+                self.register_table(handle, &table, if_not_exists, &metadata_location).await
+            }
+            Statement::UndropTable { table } => {
+                let (database, name) = self.qualify(handle, &table);
+                self.command(handle, Command::UndropTable { database, name }).await
+            }
+            Statement::TruncateTable { table } => self.truncate_table(handle, &table).await,
+            Statement::RenameTable { table, if_exists, to } => {
+                self.rename_table(handle, &table, if_exists, to).await
+            }
+            Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column } => {
+                self.add_column(handle, &table, if_exists, if_not_exists, column).await
+            }
+            Statement::AlterTableDropColumn { table, if_exists, column } => {
+                self.alter_columns(handle, &table, if_exists, TableEdit::DropColumn(column)).await
+            }
+            Statement::AlterTableRenameColumn { table, if_exists, column, to } => {
+                let edit = TableEdit::RenameColumn { column, to };
+                self.alter_columns(handle, &table, if_exists, edit).await
+            }
+            Statement::AlterTableModifyColumns { table, if_exists, changes } => {
+                self.modify_columns(handle, &table, if_exists, changes).await
+            }
+            Statement::AlterTableSetOptions { table, if_exists, options } => {
+                self.set_table_options(handle, &table, if_exists, options).await
+            }
+            Statement::OptimizeTable { table, what, dry_run } => {
+                self.optimize(handle, &table, what, dry_run).await
+            }
+            Statement::ShowTables { database, like } => {
+                self.show_tables(handle, database.as_deref(), like.as_deref()).await
+            }
+            Statement::DescTable { table } => self.desc_table(handle, &table).await,
+            Statement::ShowColumns { table, like } => {
+                self.show_columns(handle, &table, like.as_deref()).await
+            }
+            Statement::ShowCreateTable { table } => self.show_create_table(handle, &table).await,
+
+            Statement::Catalog(statement) => self.run_catalog_statement(handle, *statement).await,
+
+            // Views.
+            Statement::CreateView(create) => self.create_view(handle, &create).await,
+            Statement::DropView { view, if_exists } => {
+                self.change_view(handle, &view, ViewChange::Drop { if_exists }).await
+            }
+            Statement::ShowViews { database, like } => {
+                self.show_views(handle, database.as_deref(), like.as_deref()).await
+            }
+
+            // Streams.
+            Statement::CreateStream(create) => self.create_stream(handle, &create).await,
+            Statement::DropStream { stream, if_exists } => self.drop_stream(handle, &stream, if_exists).await,
+            Statement::ConsumeStream { stream } => self.consume_stream(handle, &stream).await,
+            Statement::ShowStreams { database, like } => {
+                self.show_streams(handle, database.as_deref(), like.as_deref()).await
+            }
+            Statement::DescStream { stream } => self.desc_stream(handle, &stream).await,
+
+            // File locations and their contents.
+            Statement::CreateConnection { name, mode, options } => {
+                self.create_connection(handle, name, mode, options).await
+            }
+            Statement::AlterConnection(alter) => self.alter_connection(handle, alter).await,
+            Statement::DropConnection { name, if_exists } => {
+                self.command(handle, Command::DropConnection { name, if_exists }).await
+            }
+            Statement::ShowConnections { like } => self.show_connections(handle, like.as_deref()).await,
+            Statement::DescConnection { name } => self.desc_connection(&name).await,
+            Statement::CreateStage(create) => self.create_stage(handle, &create).await,
+            Statement::AlterStage(alter) => self.alter_stage(handle, &alter).await,
+            Statement::DropStage { name, if_exists } => self.drop_stage(handle, name, if_exists).await,
+            Statement::ShowStages { like } => self.show_stages(handle, like.as_deref()).await,
+            Statement::ShowCreateStage { name } => show_create_stage(&*self.replica.read().await?, &name),
+            Statement::DescStage { name } => self.desc_stage(handle, &name).await,
+            Statement::CreateFileFormat { name, mode, format } => {
+                self.create_file_format(handle, name, mode, *format).await
+            }
+            Statement::DropFileFormat { name, if_exists } => {
+                self.drop_file_format(handle, name, if_exists).await
+            }
+            Statement::ShowFileFormats { like } => self.show_file_formats(like.as_deref()).await,
+            Statement::List(list) => self.list_files(handle, &list).await,
+            Statement::Remove(list) => self.remove_files(handle, &list).await,
+            Statement::Presign(presign) => self.presign(handle, &presign).await,
+            Statement::Put(_) | Statement::Get(_) => Err(Error::not_supported(format!(
+                "{} outside the client, because it transfers local files",
+                statement.name()
+            ))
+            .hint("run it in `stevedore sql`, or use `stevedore put` and `stevedore get`")),
+
+            // Warehouses, tasks, pipes and notifications.
+            Statement::DropWarehouse { name, if_exists } => {
+                self.drop_warehouse(handle, &name, if_exists).await
+            }
+            Statement::ShowWarehouses { like } => self.show_warehouses(handle, like.as_deref()).await,
+            Statement::CreateTask(create) => self.create_task(handle, &create).await,
+            Statement::AlterTask(alter) => self.alter_task(handle, &alter).await,
+            Statement::DropTask { name, if_exists } => {
+                self.command(handle, Command::Task(TaskCommand::Drop { name, if_exists })).await
+            }
+            Statement::ExecuteTask { name } => {
+                self.command(handle, Command::Task(TaskCommand::Execute { name, run: handle.id })).await
+            }
+            Statement::ShowTasks { like } => self.show_tasks(handle, like.as_deref()).await,
+            Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
+            Statement::DescTask { name } => self.desc_task(&name).await,
+            Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
+            Statement::CreateNotification { options, mode } => {
+                self.create_notification(handle, &options, mode).await
+            }
+            Statement::AlterNotification { options, if_exists } => {
+                self.alter_notification(handle, &options, if_exists).await
+            }
+            Statement::CreateEventSource { options, mode } => {
+                self.create_event_source(handle, &options, mode).await
+            }
+            Statement::AlterEventSource { options, if_exists } => {
+                self.alter_event_source(handle, &options, if_exists).await
+            }
+            Statement::DropNotification { name, if_exists } => {
+                self.command(handle, Command::Task(TaskCommand::DropIntegration { name, if_exists })).await
+            }
+            Statement::ShowNotifications { like } => self.show_notifications(like.as_deref()).await,
+            Statement::DescNotification { name } => self.desc_notification(&name).await,
+
+            // Accounts.
+            Statement::CreateUser(create) => self.create_user(handle, &create).await,
+            Statement::AlterUser(alter) => self.alter_user(handle, &alter).await,
+            Statement::DropUser { name, if_exists } => self.drop_user(handle, name, if_exists).await,
+            Statement::ShowUsers { like } => self.show_users(handle, like.as_deref()).await,
+            Statement::CreateToken(create) => self.create_token(handle, &create).await,
+            Statement::DropToken { name, user, if_exists } => {
+                self.drop_token(handle, name, user, if_exists).await
+            }
+            Statement::ShowTokens { like } => self.show_tokens(handle, like.as_deref()).await,
+            Statement::CreateRole { name, if_not_exists, comment } => {
+                self.create_role(handle, name, if_not_exists, comment).await
+            }
+            Statement::DropRole { name, if_exists } => self.drop_role(handle, name, if_exists).await,
+            Statement::ShowRoles { like } => self.show_roles(handle, like.as_deref()).await,
+            Statement::SetRole { role } => self.set_role(handle, role).await,
+            Statement::SetSecondaryRoles { all } => {
+                Ok(Execution::changing(SessionChange::SecondaryRoles(all)))
+            }
+            Statement::Grant(grant) => self.grant(handle, &grant).await,
+            Statement::Revoke(grant) => self.revoke(handle, &grant).await,
+            Statement::ShowGrants { shown, like } => self.show_grants(handle, &shown, like.as_deref()).await,
+
+            // By now the settings are in the handle, and unsupported statements have been rejected.
+            Statement::WithSettings { .. } | Statement::NotSupportedYet(_) | Statement::NotSupported(_) => {
+                Err(Error::not_supported_yet(statement.name()))
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Resolves `AT (…)` to a snapshot. A worker evaluates timestamps, like any other expression.
+
+use arrow::array::{Array, TimestampMicrosecondArray};
+use chrono::{DateTime, SecondsFormat};
+use futures::StreamExt;
+use iceberg::spec::TableMetadata;
+use stevedore_proto::v1;
+use stevedore_sql::ast::TimeTravel;
+use stevedore_state::catalog::Table;
+use stevedore_tables::committer::{METADATA_SUFFIX, timeline};
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
+
+use crate::core::Engine;
+use crate::session::handle::StatementHandle;
+
+/// How errors refer to the time travel timestamp.
+pub(crate) const AT_TIME: &str = "AT (TIMESTAMP => …)";
+
+/// The pin key for a relation's snapshot, which is pinned in addition to its table's metadata.
+pub(crate) fn pin_of(table: TableId, relation: &str) -> String {
+    format!("{table}@{relation}")
+}
+
+/// The metadata file that a handle pins a table to. It is validated, because clients can put anything in their tickets.
+///
+/// # Errors
+/// Permission denied, if the file does not belong to this table.
+pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result<Option<String>> {
+    let Some(pin) = handle.pin(&table.id.to_string()) else { return Ok(None) };
+    if !is_metadata_beside(pin, &table.metadata_location) {
+        let message =
+            format!("the ticket refers to a version that does not belong to table '{}'", table.name);
+        return Err(Error::denied(message).hint("run the statement again"));
+    }
+    Ok(Some(pin.clone()))
+}
+
+/// Whether `pin` is a metadata file directly in the directory of `current`, with a name that no store interprets as a path.
+fn is_metadata_beside(pin: &str, current: &str) -> bool {
+    let (Some((folder, name)), Some((own_folder, _))) = (pin.rsplit_once('/'), current.rsplit_once('/'))
+    else {
+        return false;
+    };
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    folder == own_folder && is_plain && name.ends_with(METADATA_SUFFIX)
+}
+
+/// Formats a timestamp for messages.
+pub(crate) fn shown(micros: i64) -> String {
+    match DateTime::from_timestamp_micros(micros) {
+        Some(time) => time.to_rfc3339_opts(SecondsFormat::AutoSi, true),
+        None => format!("{micros} µs after 1970"),
+    }
+}
+
+fn hint_of(table: &str) -> String {
+    format!("SELECT * FROM system.snapshots('{table}') lists them")
+}
+
+/// Looks up a snapshot by id.
+pub(crate) fn named(metadata: &TableMetadata, table: &str, id: &str) -> Result<i64> {
+    id.trim().parse().ok().filter(|id| metadata.snapshot_by_id(*id).is_some()).ok_or_else(|| {
+        Error::not_found(format!("snapshot '{id}' of table '{table}' does not exist"))
+            .about(table.rsplit('.').next().unwrap_or(table))
+            .hint(hint_of(table))
+    })
+}
+
+/// The snapshot that was current at the given time. If it has expired, no other one is substituted.
+fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
+    let about = |error: Error| error.about(table.rsplit('.').next().unwrap_or(table));
+    let periods = timeline::periods(metadata);
+    let Some(first) = periods.first() else {
+        return Err(about(Error::not_found(format!("table '{table}' has no snapshot yet"))));
+    };
+    let at_ms = at_us.div_euclid(1000);
+    let shown_ms = |time_ms: i64| shown(time_ms.saturating_mul(1000));
+    let Some(index) = periods.iter().rposition(|period| period.from_ms <= at_ms) else {
+        return Err(about(Error::not_found(format!(
+            "table '{table}' has no snapshot at or before {}; its oldest is from {}",
+            shown(at_us),
+            shown_ms(first.from_ms)
+        )))
+        .hint(hint_of(table)));
+    };
+    if at_ms < periods[index].until_ms {
+        return Ok(periods[index].snapshot);
+    }
+    let nearest: Vec<String> =
+        periods[index..].iter().take(2).map(|period| shown_ms(period.from_ms)).collect();
+    Err(about(Error::not_found(format!(
+        "the snapshot of table '{table}' at {} has expired; the nearest are from {}",
+        shown(at_us),
+        nearest.join(" and ")
+    )))
+    .hint(
+        "use one of these times, or a round one such as a full hour: older history is kept at coarser steps",
+    ))
+}
+
+impl Engine {
+    /// The snapshot of a table that `AT (…)` names.
+    pub(crate) async fn snapshot_at(
+        &self,
+        handle: &StatementHandle,
+        metadata: &TableMetadata,
+        table: &str,
+        at: &TimeTravel,
+    ) -> Result<i64> {
+        match at {
+            TimeTravel::Snapshot(id) => named(metadata, table, id),
+            TimeTravel::Timestamp(time) => as_of(metadata, table, self.instant(handle, time, AT_TIME).await?),
+        }
+    }
+
+    /// Evaluates a constant expression as a TIMESTAMP, in microseconds. Errors refer to it as `what`.
+    pub(crate) async fn instant(&self, handle: &StatementHandle, time: &str, what: &str) -> Result<i64> {
+        let context = |e: Error| e.context(what);
+        let spec = v1::QuerySpec {
+            sql: format!("SELECT __cast({time}, 'TIMESTAMP') AS at"),
+            settings: handle.settings.clone().into_iter().collect(),
+            traceparent: stevedore_server::telemetry::current_traceparent().unwrap_or_default(),
+            ..v1::QuerySpec::default()
+        };
+        let (_, mut batches) = self.workers.run(&handle.group()?, &spec).await.map_err(context)?;
+        while let Some(batch) = batches.next().await {
+            let batch = batch.map_err(context)?;
+            let times =
+                batch.columns().first().and_then(|c| c.as_any().downcast_ref::<TimestampMicrosecondArray>());
+            if let Some(times) = times.filter(|times| !times.is_empty()) {
+                return match times.is_valid(0) {
+                    true => Ok(times.value(0)),
+                    false => Err(Error::invalid(format!("{what} is NULL; expected a timestamp"))),
+                };
+            }
+        }
+        Err(Error::internal(format!("a worker returned no value for {what}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pin_is_a_metadata_file_of_its_own_table() {
+        let is_taken =
+            |pin: &str| is_metadata_beside(&format!("s3://b/{pin}"), "s3://b/t/metadata/2-b.metadata.json");
+        assert!(is_taken("t/metadata/1-a.metadata.json"));
+        assert!(is_taken("t/metadata/1-a.gz.metadata.json"));
+        for pin in [
+            "u/metadata/1.metadata.json",
+            "t/metadata2/1.metadata.json",
+            "t/metadata/../../u/metadata/1.metadata.json",
+            "t/metadata/..%2F..%2Fu%2Fmetadata%2F1.metadata.json",
+            "t/metadata/..\\1.metadata.json",
+            "t/metadata/x?.metadata.json",
+            "t/metadata/..",
+            "t/metadata/",
+        ] {
+            assert!(!is_taken(pin), "{pin}");
+        }
+    }
+}

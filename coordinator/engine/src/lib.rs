@@ -1,0 +1,271 @@
+//! Runs statements, from their text to their results.
+//!
+//! Binds names to objects, creates jobs and waits for them, runs DDL and SHOW, and relays queries to workers. Takes
+//! [`StatementHandle`]s from the services and returns [`Execution`]s. Never decodes row data or runs a query itself. All
+//! changes go through proposals, each under a key derived from the handle, so running a handle twice applies its changes once.
+
+#![doc(hidden)]
+
+mod access;
+mod audited;
+mod class;
+mod columns;
+mod core;
+mod dispatch;
+mod external;
+mod formats;
+mod history;
+#[doc(hidden)]
+pub mod job_keys;
+mod jobs;
+mod listing;
+pub mod monitor;
+mod names;
+mod parse;
+mod query;
+#[doc(hidden)]
+pub mod rest_catalog;
+mod result_columns;
+pub mod results;
+mod retries;
+mod rows;
+mod session;
+mod statement_results;
+mod statements;
+mod submit;
+mod transactions;
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Schema};
+use futures::FutureExt;
+use stevedore_cluster::security::audit::Entry;
+use stevedore_server::telemetry::SpanParentExt;
+use stevedore_sql::ast::Statement;
+use stevedore_state::accounts::Identity;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+use tracing::Instrument;
+use uuid::Uuid;
+
+use self::class::{Class, ResultKind};
+pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
+pub use self::core::{Engine, Execution, SessionChange, change_values};
+pub use self::jobs::{JobProgress, SubmittedJob};
+#[doc(hidden)]
+pub use self::listing::jobs::needs_worker;
+#[doc(hidden)]
+pub use self::listing::jobs::seen_job;
+pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
+pub use self::session::handle::{
+    DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
+};
+pub use self::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
+#[doc(hidden)]
+pub use self::session::settings::DEFAULT_IDLE_SECONDS;
+#[doc(hidden)]
+pub use self::session::settings::IDEMPOTENCY_KEY;
+#[doc(hidden)]
+pub use self::session::settings::WAREHOUSE;
+use self::session::tuning;
+#[doc(hidden)]
+pub use self::statements::copy::for_pipe::PipeBinder;
+#[doc(hidden)]
+pub use self::statements::external_catalogs::first_database;
+pub use self::statements::ingest::{IngestMode, IngestRequest};
+#[doc(hidden)]
+pub use self::statements::tasks::check_fits_task;
+use crate::results::schema_of;
+
+impl Engine {
+    /// Returns the kind of a statement and the schema of its rows. Changes nothing.
+    ///
+    /// # Errors
+    /// If the statement is invalid.
+    pub async fn describe(&self, handle: &StatementHandle) -> Result<Description> {
+        // Execution writes its own audit record; this one covers statements that fail earlier.
+        let mut entry = self.entry(handle).only_failure();
+        let described = self.describe_for(handle, &mut entry).await;
+        entry.end(described)
+    }
+
+    /// The columns of a running statement, if it has any. Not available in a transaction, which an error here would fail.
+    #[doc(hidden)]
+    pub async fn columns_ahead(
+        &self,
+        handle: &StatementHandle,
+        statement: &Statement,
+    ) -> Option<Arc<Schema>> {
+        if handle.transaction.is_some() || matches!(Class::of(statement).answer, ResultKind::Nothing) {
+            return None;
+        }
+        Some(self.describe(handle).await.ok()?.schema)
+    }
+
+    async fn describe_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<Description> {
+        let parsed = self.parsed(handle, entry).await;
+        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+        if let Some((statement, _)) = self.or_fail(handle, first).await? {
+            return self.describe_statement(handle, &statement).boxed().await;
+        }
+        let (statement, handle) = self.enter(handle, parsed).await?;
+        let described = self.describe_statement(&handle, &statement).boxed().await;
+        let mut described = self.or_fail(&handle, described.map_err(|error| pointed(error, &handle))).await?;
+        described.notes = self.notes(&handle, &statement).await?;
+        Ok(described)
+    }
+
+    /// Notes for the client about a statement that is allowed to run.
+    #[doc(hidden)]
+    pub async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Result<Vec<String>> {
+        let tuned = match statement {
+            Statement::Set { settings, .. } => tuning::note(settings.iter().map(|(name, _)| name)),
+            Statement::Unset { names, .. } => tuning::note(names),
+            // These come from `SETTINGS (…)`, since a session never stores such settings.
+            _ => tuning::note(handle.settings.keys()),
+        };
+        let own = match statement {
+            Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
+            _ => self.note_of_task(statement).await?,
+        };
+        Ok(tuned.into_iter().chain(own).chain(formats::option_warnings(statement)).collect())
+    }
+
+    async fn describe_statement(
+        &self,
+        handle: &StatementHandle,
+        statement: &Statement,
+    ) -> Result<Description> {
+        let class = Class::of(statement);
+        let (kind, schema) = match class.answer {
+            ResultKind::Query(query, explain) => return self.describe_query(handle, query, explain).await,
+            ResultKind::PlanOfChanges(mutation, verbose) => {
+                return self.describe_changes(handle, mutation, verbose).await;
+            }
+            ResultKind::Validation(copy) => {
+                (StatementKind::Query, self.validation_schema(handle, copy).await?)
+            }
+            ResultKind::Rows(columns) => (StatementKind::Query, schema_of(columns)),
+            ResultKind::RowsAndChanges(columns) => (StatementKind::RowsAndChanges, schema_of(columns)),
+            ResultKind::Counts(columns) => (StatementKind::Dml, schema_of(columns)),
+            ResultKind::Nothing => (StatementKind::Ddl, Arc::new(Schema::empty())),
+        };
+        let parameters = match statement {
+            Statement::Insert(insert) => self.insert_parameters(handle, insert).await?,
+            _ => vec![DataType::Utf8; statement.parameters()],
+        };
+        let (pins, notes) = Default::default();
+        Ok(Description { kind, schema, parameters, pins, is_job: class.is_job, notes })
+    }
+
+    /// Runs a statement. Running the same handle again returns the same result and changes nothing more.
+    ///
+    /// # Errors
+    /// If the statement is invalid or fails.
+    pub async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
+        let mut entry = self.entry(handle);
+        match self.execute_for(handle, &mut entry).await {
+            Ok((execution, is_read)) => Ok(audited::ended(entry, execution, is_read)),
+            Err(error) => entry.end(Err(error)),
+        }
+    }
+
+    /// Also returns whether the statement keeps running while its rows are read.
+    async fn execute_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<(Execution, bool)> {
+        let parsed = self.parsed(handle, entry).await;
+        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+        if let Some((statement, first)) = self.or_fail(handle, first).await? {
+            let repeated = self.repeat(handle, &statement, first).boxed().await;
+            return Ok((
+                self.or_fail(handle, repeated.map_err(|error| pointed(error, handle))).await?,
+                false,
+            ));
+        }
+        if let Err(error) = parsed {
+            let failed = self.finish(handle, Err(error)).boxed().await;
+            return Ok((self.or_fail(handle, failed).await?, false));
+        }
+        let (statement, handle) = self.enter(handle, parsed).await?;
+        let is_recorded = Class::has_recorded_result(&statement);
+        let class = Class::of(&statement);
+        let is_read = matches!(class.answer, ResultKind::Query(..));
+        if class.is_job {
+            entry.job(handle.id.to_string());
+        }
+        if let Statement::Transaction(_) = statement {
+            return Ok((self.run_statement(&handle, statement).await?, false));
+        }
+        let mut execution = self.run_statement(&handle, statement).await;
+        if is_recorded {
+            execution = self.finish(&handle, execution).boxed().await;
+        }
+        let execution = self.or_fail(&handle, execution).await?;
+        Ok((self.watched(&handle, execution), is_read))
+    }
+
+    async fn run_statement(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
+        metrics::counter!("stevedore_statements_total", "statement" => statement.name()).increment(1);
+        let started = std::time::Instant::now();
+        let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
+        span.set_parent_from(&handle.traceparent);
+        // Boxed, as below. Otherwise the compiler would process the code of all statements again for each service that runs
+        // them.
+        let running = self.dispatch(handle, statement).boxed();
+        let result = running.instrument(span).await.map_err(|error| pointed(error, handle));
+        tracing::info!(
+            sql = %stevedore_sql::mask_for_record(&handle.sql),
+            user = handle.user,
+            elapsed_ms = started.elapsed().as_millis() as u64,
+            error = result.as_ref().err().map(tracing::field::display),
+            "statement"
+        );
+        result
+    }
+
+    /// Cancels what runs under a handle's id: a job of the cluster, or a query of this node.
+    ///
+    /// # Errors
+    /// Unavailable, or outcome unknown.
+    pub async fn cancel(&self, id: Uuid, who: &Identity) -> Result<bool> {
+        let mut entry = self.audit.begin(audited::user_of(who));
+        entry.action("CANCEL");
+        entry.job(id.to_string());
+        let cancelled = self.cancel_for(id, who, &mut entry).await;
+        entry.end(cancelled)
+    }
+
+    async fn cancel_for(&self, id: Uuid, who: &Identity, entry: &mut Entry) -> Result<bool> {
+        if !self.may_see_job(who, JobId(id)).await? {
+            entry.hides();
+            return Ok(false);
+        }
+        let rights = self.rights(who).await?;
+        let mut queries = self.seen_queries(&rights)?;
+        queries.retain(|query| query.handle.id == id);
+        if !queries.is_empty() {
+            queries.iter().for_each(|query| query.token.cancel());
+            return Ok(true);
+        }
+        self.cancel_runs(id).await
+    }
+}
+
+/// Adds the position of a name in the statement to an error about that name.
+fn pointed(error: Error, handle: &StatementHandle) -> Error {
+    let place = error.subject().and_then(|name| stevedore_sql::script::position_of_name(&handle.sql, name));
+    let error = with_quoting_hint(error, &handle.sql);
+    match place {
+        Some(place) => error.at(place.line, place.column),
+        None => error,
+    }
+}
+
+/// An unknown column in `name = "Ada"` was probably meant to be a string.
+fn with_quoting_hint(error: Error, sql: &str) -> Error {
+    let name = error.subject().filter(|_| error.kind() == stevedore_types::ErrorKind::NotFound);
+    let Some(spelled) = name.and_then(|name| stevedore_sql::script::double_quoted_operand(sql, name)) else {
+        return error;
+    };
+    let more = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();
+    error.hint(format!("double quotes enclose names: for a string, write '{spelled}'{more}"))
+}

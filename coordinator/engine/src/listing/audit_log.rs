@@ -1,0 +1,122 @@
+//! `system.audit_log`: the newest records of all coordinators.
+
+use futures::future::join_all;
+use stevedore_cluster::config::Peer;
+use stevedore_cluster::security::audit::{Newest, Record};
+use stevedore_state::accounts::{self, Object, Rights};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{ErrorKind, Result};
+
+use crate::columns::system::AUDIT_LOG;
+use crate::core::Engine;
+use crate::results::Value;
+
+/// Marks the row of a coordinator whose records are missing.
+const MISSING: &str = "missing";
+
+fn row(record: Record) -> Vec<Value> {
+    let objects: Vec<String> =
+        record.objects.iter().map(|object| format!("{} {}", object.kind, object.name)).collect();
+    vec![
+        Value::Int(record.time),
+        record.coordinator.into(),
+        record.user.into(),
+        record.role.into(),
+        record.client.into(),
+        record.session.into(),
+        record.action.into(),
+        objects.join(", ").into(),
+        record.outcome.as_str().into(),
+        record.error.into(),
+        record.statement.into(),
+        record.job.into(),
+        record.duration_ms.into(),
+        record.left_out.into(),
+    ]
+}
+
+/// The row for a coordinator that did not respond, so that the remaining records are not mistaken for the complete log.
+fn missing(now_ms: i64, peer: Peer, error: ErrorKind) -> Vec<Value> {
+    let name = if peer.name.is_empty() { peer.id.to_string() } else { peer.name };
+    let known = |column: &str| match column {
+        "time" => Value::Int(now_ms),
+        "coordinator" => name.as_str().into(),
+        "outcome" => MISSING.into(),
+        "error" => error.as_str().into(),
+        _ => Value::Null,
+    };
+    AUDIT_LOG.iter().map(|(column, _)| known(column)).collect()
+}
+
+/// Merges the records of all responses, newest first, as far back as every response reaches.
+fn merged(answers: Vec<Newest>) -> Vec<Record> {
+    let since_ms = answers.iter().map(|answer| answer.since_ms).max().unwrap_or_default();
+    let lines = answers.into_iter().flat_map(|answer| answer.lines);
+    // A newer coordinator may send records that this one cannot parse.
+    let records = lines.filter_map(|line| serde_json::from_str::<Record>(&line).ok());
+    let mut records: Vec<Record> = records.filter(|record| record.time >= since_ms).collect();
+    // The sort is stable, so each coordinator's records keep their order.
+    records.sort_by_key(|record| std::cmp::Reverse(record.time));
+    records
+}
+
+impl Engine {
+    /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
+    pub(super) async fn audit_rows(&self, rights: &Rights) -> Result<Vec<Vec<Value>>> {
+        let sees_all = rights.may(Privilege::Super, &Object::Everything)?;
+        if !sees_all && rights.is_role() {
+            return Ok(Vec::new());
+        }
+        let user = (!sees_all).then(|| rights.name().to_owned());
+        // Older records with this name belong to a user who was dropped.
+        let since_ms = match &user {
+            Some(name) => accounts::user(&**rights.view(), name)?.map_or(i64::MAX, |user| user.created_on_ms),
+            None => i64::MIN,
+        };
+        let (peers, user) = (self.replica.peers(), &user);
+        let asked = peers.all().into_iter().map(|peer| async move {
+            let answer = if peer.id == peers.me().id {
+                self.audit.newest(user.clone()).await
+            } else {
+                let answer = peers.audit_records(peer.id, user.clone()).await;
+                answer.map(|answer| Newest { lines: answer.records, since_ms: answer.since_ms })
+            };
+            answer.map_err(|error| (peer, error))
+        });
+        let (mut answers, mut rows) = (Vec::new(), Vec::new());
+        for answer in join_all(asked).await {
+            match answer {
+                Ok(answer) => answers.push(answer),
+                Err((peer, error)) => {
+                    tracing::info!(coordinator = %peer.id, %error, "the audit log of a coordinator is missing");
+                    rows.push(missing(self.replica.now_ms(), peer, error.kind()));
+                }
+            }
+        }
+        let as_seen = |record: Record| if sees_all { record } else { record.as_told() };
+        rows.extend(
+            merged(answers).into_iter().filter(|record| record.time >= since_ms).map(as_seen).map(row),
+        );
+        Ok(rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn answers_are_merged_as_far_back_as_all_of_them_go() {
+        let answer = |name: &str, times: &[i64], since_ms| {
+            let line = |time: &i64| {
+                let record = Record { time: *time, coordinator: name.into(), ..Record::default() };
+                serde_json::to_string(&record).unwrap()
+            };
+            Newest { lines: times.iter().map(line).collect(), since_ms }
+        };
+        let records = merged(vec![answer("a", &[9, 5, 2], 0), answer("b", &[8, 4], 4)]);
+        let found: Vec<_> = records.iter().map(|record| (record.coordinator.as_str(), record.time)).collect();
+        assert_eq!(found, [("a", 9), ("b", 8), ("a", 5), ("b", 4)]);
+    }
+}

@@ -1,0 +1,177 @@
+//! `system.jobs` and SHOW JOBS: the live jobs that a user may see, then the newest ended ones.
+
+use std::collections::BTreeMap;
+
+use stevedore_jobs::progress::{Pace, display_phase, phase_name};
+use stevedore_proto::v1;
+use stevedore_state::accounts::{Requester, Rights};
+use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
+use stevedore_state::view::ReadView;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+
+use super::like::Like;
+use crate::columns::statements::JOBS;
+use crate::core::{Engine, Execution};
+use crate::results::Value;
+use crate::rows::PAGE;
+use crate::session::handle::StatementHandle;
+
+/// The maximum number of ended jobs in `system.jobs`.
+const ENDED_IN_TABLE: usize = 1_000;
+/// The maximum number of ended jobs in SHOW JOBS.
+const ENDED_IN_SHOW: usize = 100;
+/// How many pages of the cluster's newest jobs are searched for ended jobs.
+const MAX_PAGES: usize = 10;
+
+/// A job and its current progress.
+pub(crate) struct ListedJob {
+    pub(crate) job: Job,
+    pub(crate) spec: JobSpec,
+    pub(crate) phase: JobPhase,
+    pub(crate) pace: Pace,
+    pub(crate) duration_ms: u64,
+    pub(crate) totals: v1::Progress,
+}
+
+/// Returns a job if it belongs to the user, or the user administers the cluster.
+pub fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
+    if rights.may_see_job(id)? { jobs::job(&**rights.view(), id) } else { Ok(None) }
+}
+
+/// Like [`seen_job`], with its specification. A hidden job is reported as not found.
+pub(crate) fn require_job(rights: &Rights, id: JobId) -> Result<(Job, JobSpec)> {
+    seen_job(rights, id)?.zip(jobs::job_spec(&**rights.view(), id)?).ok_or_else(|| {
+        Error::not_found(format!("job {id} not found"))
+            .hint("jobs are kept for job_history_days, and a pipe keeps only its latest batches")
+    })
+}
+
+/// Whether a job cannot continue without a worker.
+pub fn needs_worker(job: &Job) -> bool {
+    job.phase == JobPhase::Claiming || (job.phase == JobPhase::Running && !job.all_accepted())
+}
+
+/// NULL without accounts, and for maintenance jobs.
+pub(crate) fn user_value(asked_by: Option<&Requester>) -> Value {
+    asked_by.map(|asked| asked.by.name()).into()
+}
+
+/// Live jobs, then ended ones, each newest first.
+fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job, JobSpec)>> {
+    let view = &**rights.view();
+    let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
+        let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
+        let is_wanted = like.matches(&spec.statement)
+            && rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)?;
+        Ok(is_wanted.then_some((job, spec)))
+    };
+    let mut found = Vec::new();
+    for id in jobs::live_jobs(view)?.into_iter().rev() {
+        if let Some(job) = jobs::job(view, id)? {
+            found.extend(wanted(job)?);
+        }
+    }
+    let most = found.len() + most_ended;
+    let mut before = None;
+    for _ in 0..MAX_PAGES {
+        if found.len() == most {
+            break;
+        }
+        let page = jobs::jobs(view, before, PAGE)?;
+        let Some(last) = page.last() else { break };
+        before = Some(last.number);
+        for job in page {
+            if job.phase.is_ended() && found.len() < most {
+                found.extend(wanted(job)?);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The workers that currently hold slices of a job, and how many.
+pub(crate) fn workers_of(view: &dyn ReadView, job: &Job) -> Result<BTreeMap<String, u64>> {
+    let mut workers = BTreeMap::new();
+    if job.phase.is_loading() {
+        for (_, slice) in jobs::leased_slices(view, job.id, None, PAGE)? {
+            if let SliceState::Leased { worker, .. } = slice.state {
+                *workers.entry(worker.0).or_default() += 1;
+            }
+        }
+    }
+    Ok(workers)
+}
+
+fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
+    let ListedJob { job, spec, phase, pace, duration_ms, totals } = listed;
+    let workers: Vec<String> = workers_of(view, &job)?.into_keys().collect();
+    Ok(vec![
+        job.id.to_string().into(),
+        job.kind.as_str().into(),
+        spec.table_name.into(),
+        phase_name(&job, phase).into(),
+        pace.percent.into(),
+        totals.files_done.into(),
+        totals.files_total.into(),
+        totals.rows.into(),
+        totals.errors.into(),
+        totals.bytes_done.into(),
+        totals.bytes_total.into(),
+        pace.rows_per_second.into(),
+        pace.bytes_per_second.into(),
+        pace.seconds_left.into(),
+        user_value(spec.asked_by.as_ref()),
+        job.group.to_string().into(),
+        (!workers.is_empty()).then(|| workers.join(", ")).into(),
+        Value::Int(job.created_on_ms),
+        job.ended_on_ms.into(),
+        duration_ms.into(),
+        job.error.map(|error| error.to_string()).into(),
+        spec.statement.into(),
+    ])
+}
+
+impl Engine {
+    /// The live jobs that a user may see and whose statements match, then up to `most_ended` ended ones.
+    pub(crate) async fn listed_jobs(
+        &self,
+        rights: &Rights,
+        like: &Like,
+        most_ended: usize,
+    ) -> Result<Vec<ListedJob>> {
+        // Request them concurrently, so that an unresponsive leader costs one timeout instead of one per job.
+        let mut asking = Vec::new();
+        for (job, spec) in find_jobs(rights, like, most_ended)? {
+            let phase = display_phase(&**rights.view(), &job)?;
+            asking.push(self.with_progress(job, spec, phase));
+        }
+        Ok(futures::future::join_all(asking).await)
+    }
+
+    /// `phase` is the job's [`display_phase`].
+    pub(crate) async fn with_progress(&self, job: Job, spec: JobSpec, phase: JobPhase) -> ListedJob {
+        let totals = self.progress.totals(&job).await;
+        let until_ms = job.ended_on_ms.unwrap_or_else(|| self.replica.now_ms());
+        // The clock of the coordinator that created the job may be ahead of this one.
+        let duration_ms = u64::try_from(until_ms - job.created_on_ms).unwrap_or(0);
+        let pace = Pace::of(phase, &totals, duration_ms);
+        ListedJob { job, spec, phase, pace, duration_ms, totals }
+    }
+
+    async fn job_rows(&self, rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<Vec<Value>>> {
+        let listed = self.listed_jobs(rights, like, most_ended).await?;
+        listed.into_iter().map(|job| job_row(&**rights.view(), job)).collect()
+    }
+
+    pub(crate) async fn system_job_rows(&self, rights: &Rights) -> Result<Vec<Vec<Value>>> {
+        self.job_rows(rights, &Like::all(), ENDED_IN_TABLE).await
+    }
+
+    pub(crate) async fn show_jobs(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
+        let rights = self.rights(&handle.who).await?;
+        let like = Like::new(like)?;
+        let rows = self.job_rows(&rights, &like, ENDED_IN_SHOW).await?;
+        Execution::rows(JOBS, &rows)
+    }
+}

@@ -1,0 +1,105 @@
+//! SHOW PIPES, DESC PIPE, `system.pipes` and SYSTEM$PIPE_STATUS.
+
+use arrow::array::RecordBatch;
+use stevedore_sql::ast::duration_text;
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Seen};
+use stevedore_state::pipes::{self, Pipe, require_pipe};
+use stevedore_types::Result;
+
+use super::like::Like;
+use super::pipe_status::{PipeStatus, Timestamp};
+use crate::columns::pipes::{PIPE_STATUS, PIPES};
+use crate::core::{Engine, Execution};
+use crate::results::{Value, batch_of};
+use crate::session::handle::StatementHandle;
+
+impl From<Timestamp> for Value {
+    fn from(time: Timestamp) -> Self {
+        Self::Int(time.0)
+    }
+}
+
+fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value>> {
+    let owner = accounts::owner(&**rights.view(), &Object::Pipe(pipe.id))?;
+    let definition = pipe.definition;
+    let settings: Vec<String> =
+        definition.settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
+    Ok(vec![
+        pipe.name.into(),
+        status.execution_state.as_str().into(),
+        status.error.into(),
+        status.pending_file_count.into(),
+        status.failed_file_count.into(),
+        status.skipped_file_count.into(),
+        status.oldest_pending_file_path.into(),
+        status.oldest_wait_seconds.into(),
+        status.loaded_file_count.into(),
+        status.loaded_row_count.into(),
+        status.loaded_byte_count.into(),
+        status.rejected_row_count.into(),
+        status.files_per_minute.into(),
+        status.rows_per_minute.into(),
+        status.missed_file_count.into(),
+        status.unmatched_event_count.into(),
+        status.idle.into(),
+        status.last_forwarded_message_timestamp.into(),
+        status.last_ingested_timestamp.into(),
+        status.last_listing_timestamp.into(),
+        status.last_pipe_error.into(),
+        status.last_pipe_error_timestamp.into(),
+        status.job_id.map(|id| id.to_string()).into(),
+        definition.auto_ingest.into(),
+        definition.integration.as_deref().into(),
+        definition.error_integration.as_deref().into(),
+        definition.warehouse.as_str().into(),
+        definition.auto_ingest.then_some(if definition.only_new_files { "NEW" } else { "EXISTING" }).into(),
+        duration_text(definition.max_delay_ms()).into(),
+        u64::from(definition.batch_size()).into(),
+        definition.list_interval_ms.map(duration_text).into(),
+        definition.idle_alert_after_ms.map(duration_text).into(),
+        owner.as_ref().map_or(ACCOUNT_ADMIN, Grantee::name).into(),
+        definition.database.into(),
+        settings.join(", ").into(),
+        pipe.created_on_ms.into(),
+        definition.comment.into(),
+        definition.statement.into(),
+    ])
+}
+
+impl Engine {
+    pub(super) async fn pipe_rows(&self, rights: &Rights, like: &Like) -> Result<Vec<Vec<Value>>> {
+        let mut pipes = pipes::pipes(&*Seen::by(rights))?;
+        pipes.retain(|pipe| like.matches(&pipe.name));
+        let (mut rows, workers) = (Vec::new(), self.warehouses_with_workers().await);
+        for pipe in pipes {
+            let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.replica.now_ms())?;
+            rows.push(pipe_row(rights, pipe, status)?);
+            tokio::task::yield_now().await;
+        }
+        Ok(rows)
+    }
+
+    async fn pipe_with_status(&self, rights: &Rights, name: &str) -> Result<(Pipe, PipeStatus)> {
+        let pipe = require_pipe(&*Seen::by(rights), name)?;
+        let workers = self.warehouses_with_workers().await;
+        let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.replica.now_ms())?;
+        Ok((pipe, status))
+    }
+
+    pub(crate) async fn show_pipes(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
+        let rows = self.pipe_rows(&self.rights(&handle.who).await?, &Like::new(like)?).await?;
+        Ok(Execution::streamed(PIPES, rows.into_iter()))
+    }
+
+    pub(crate) async fn desc_pipe(&self, handle: &StatementHandle, name: &str) -> Result<Execution> {
+        let rights = self.rights(&handle.who).await?;
+        let (pipe, status) = self.pipe_with_status(&rights, name).await?;
+        Execution::rows(PIPES, &[pipe_row(&rights, pipe, status)?])
+    }
+
+    /// The value of SYSTEM$PIPE_STATUS, as one row.
+    pub(crate) async fn pipe_status(&self, handle: &StatementHandle, name: &str) -> Result<RecordBatch> {
+        let (_, status) = self.pipe_with_status(&self.rights(&handle.who).await?, name).await?;
+        batch_of(PIPE_STATUS, &[vec![status.to_json().into()]])
+    }
+}

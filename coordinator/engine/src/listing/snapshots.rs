@@ -1,0 +1,55 @@
+//! The snapshots of a table: `system.snapshots('t')`.
+
+use arrow::array::RecordBatch;
+use iceberg::spec::{Snapshot, TableMetadata};
+use stevedore_state::catalog::Table;
+use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
+use stevedore_types::{Error, Result};
+
+use crate::columns::system::SNAPSHOTS;
+use crate::results::Value;
+use crate::rows::{MAX_ROWS, RowBuffer};
+
+fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
+    let summary = snapshot.summary();
+    let text = |key: &str| summary.additional_properties.get(key).cloned();
+    let total = |key: &str| -> Value { text(key).and_then(|number| number.parse::<u64>().ok()).into() };
+    // A summary omits counts that did not change.
+    let change =
+        |key: &str| -> Value { text(key).map_or(Some(0), |number| number.parse::<u64>().ok()).into() };
+    vec![
+        snapshot.snapshot_id().to_string().into(),
+        snapshot.parent_snapshot_id().map(|id| id.to_string()).into(),
+        snapshot.timestamp_ms().into(),
+        summary.operation.as_str().into(),
+        total("total-records"),
+        total("total-data-files"),
+        total("total-files-size"),
+        change("added-records"),
+        change("deleted-records"),
+        change("added-data-files"),
+        change("deleted-data-files"),
+        [JOB_ID, JOB_IDS, EXTERNAL_JOB_IDS].into_iter().find_map(text).into(),
+        (metadata.current_snapshot_id() == Some(snapshot.snapshot_id())).into(),
+        snapshot.manifest_list().into(),
+    ]
+}
+
+/// The rows of `system.snapshots`: all of them, or the newest `limit`.
+pub(crate) fn rows(metadata: &TableMetadata, table: &Table, limit: Option<u64>) -> Result<Vec<RecordBatch>> {
+    let mut snapshots: Vec<&Snapshot> = metadata.snapshots().map(AsRef::as_ref).collect();
+    snapshots
+        .sort_by_key(|snapshot| std::cmp::Reverse((snapshot.sequence_number(), snapshot.timestamp_ms())));
+    let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let mut rows = RowBuffer::new(SNAPSHOTS, MAX_ROWS);
+    for snapshot in snapshots.into_iter().take(limit) {
+        if !rows.push(row_of(metadata, snapshot))? {
+            return Err(Error::exhausted(format!(
+                "table '{}' has more snapshots than one statement may read",
+                table.name
+            ))
+            .hint(format!("read the newest: system.snapshots('{}', result_limit => 1000)", table.name)));
+        }
+    }
+    rows.finish()
+}

@@ -1,0 +1,159 @@
+//! Table listings for Flight SQL, and the CREATE TABLE statement that reproduces a table.
+
+use arrow::datatypes::Schema;
+use iceberg::spec::{TableMetadata, Transform};
+use stevedore_sql::ast::{self, PartitionTransform};
+use stevedore_sql::variables::text_literal;
+use stevedore_state::accounts::Identity;
+use stevedore_state::catalog::{self, quoted_name};
+use stevedore_state::streams;
+use stevedore_types::Result;
+use stevedore_types::schema::{Column, TableSchema};
+
+use super::views::{all_views, schema_of_view};
+use crate::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
+use crate::core::Engine;
+use crate::external::ResolvedTable;
+use crate::history::streams::with_change_columns;
+use crate::results::schema_of;
+
+/// The table type that is reported for catalog tables.
+pub const TABLE: &str = "TABLE";
+/// The table type that is reported for views.
+pub const VIEW: &str = "VIEW";
+/// The table type that is reported for streams.
+pub const STREAM: &str = "STREAM";
+
+/// A table for Flight SQL's GetTables.
+#[derive(Debug, Clone)]
+pub struct TableListing {
+    pub database: String,
+    pub name: String,
+    /// Empty unless columns were requested.
+    pub schema: Schema,
+    pub table_type: &'static str,
+}
+
+/// A transform as written in PARTITION BY; `None` for one that no longer partitions.
+fn transform_in_sql(transform: Transform) -> Option<PartitionTransform> {
+    Some(match transform {
+        Transform::Identity => PartitionTransform::Identity,
+        Transform::Year => PartitionTransform::Year,
+        Transform::Month => PartitionTransform::Month,
+        Transform::Day => PartitionTransform::Day,
+        Transform::Hour => PartitionTransform::Hour,
+        Transform::Bucket(n) => PartitionTransform::Bucket(n),
+        Transform::Truncate(n) => PartitionTransform::Truncate(n),
+        Transform::Void | Transform::Unknown => return None,
+    })
+}
+
+/// PARTITION BY of a table with these columns.
+pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> Vec<ast::PartitionField> {
+    let fields = metadata.default_partition_spec().fields().iter().filter_map(|field| {
+        let column = columns.iter().find(|column| column.id == field.source_id)?.name.clone();
+        Some(ast::PartitionField { column, transform: transform_in_sql(field.transform)? })
+    });
+    fields.collect()
+}
+
+impl Engine {
+    /// The CREATE TABLE statement that reproduces this table's definition.
+    pub(crate) async fn create_statement(&self, table: &ResolvedTable) -> Result<String> {
+        let metadata = self.metadata_of(table).await?;
+        let schema = TableSchema::from_metadata(&metadata)?;
+        let mut text = format!(
+            "CREATE {}TABLE {} (\n",
+            if table.transient { "TRANSIENT " } else { "" },
+            quoted_name(&table.name)
+        );
+        for (index, column) in schema.columns.iter().enumerate() {
+            text.push_str(&format!("  {} {}", quoted_name(&column.name), column.ty));
+            text.push_str(if column.nullable { " NULL" } else { " NOT NULL" });
+            if let Some(default) = &column.default {
+                text.push_str(&format!(" DEFAULT {default}"));
+            }
+            if let Some(comment) = &column.comment {
+                text.push_str(&format!(" COMMENT '{}'", comment.replace('\'', "''")));
+            }
+            text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "\n" });
+        }
+        text.push(')');
+        let partitions: Vec<String> = partition_fields(&metadata, &schema.columns)
+            .into_iter()
+            .map(|field| ast::PartitionField { column: quoted_name(&field.column), ..field }.to_string())
+            .collect();
+        if !partitions.is_empty() {
+            text.push_str(&format!(" PARTITION BY ({})", partitions.join(", ")));
+        }
+        for (name, value) in &table.options {
+            text.push_str(&format!(" {name} = {}", text_literal(value)));
+        }
+        if !table.comment.is_empty() {
+            text.push_str(&format!(" COMMENT = '{}'", table.comment.replace('\'', "''")));
+        }
+        Ok(text)
+    }
+
+    /// The names of all databases that a user can see, including virtual ones.
+    pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
+        let view = self.seen(who).await?;
+        let mut names: Vec<String> =
+            catalog::databases(&*view)?.into_iter().map(|database| database.name).collect();
+        names.extend(VIRTUAL_DATABASES.map(str::to_owned));
+        Ok(names)
+    }
+
+    /// All tables that a user can see, including virtual ones.
+    ///
+    /// # Errors
+    /// Unavailable; storage, if columns are requested.
+    pub async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
+        let view = self.seen(who).await?;
+        let mut listings = Vec::new();
+        for database in catalog::databases(&*view)? {
+            for table in catalog::tables(&*view, database.id)? {
+                let schema = if with_columns {
+                    self.schema_of_table(&table).await?.to_arrow().as_ref().clone()
+                } else {
+                    Schema::empty()
+                };
+                listings.push(TableListing {
+                    database: database.name.clone(),
+                    name: table.name,
+                    schema,
+                    table_type: TABLE,
+                });
+            }
+            for stream in streams::streams_of(&*view, database.id)? {
+                let schema = match catalog::table_by_id(&*view, stream.table)? {
+                    Some(table) if with_columns => with_change_columns(&self.schema_of_table(&table).await?),
+                    _ => Schema::empty(),
+                };
+                listings.push(TableListing {
+                    database: database.name.clone(),
+                    name: stream.name,
+                    schema,
+                    table_type: STREAM,
+                });
+            }
+        }
+        listings.extend(all_views(&*view)?.into_iter().map(|(database, found)| TableListing {
+            database,
+            schema: if with_columns {
+                schema_of_view(&found).to_arrow().as_ref().clone()
+            } else {
+                Schema::empty()
+            },
+            name: found.name,
+            table_type: VIEW,
+        }));
+        listings.extend(VIRTUAL_TABLES.iter().map(|(database, name, columns)| TableListing {
+            database: (*database).to_owned(),
+            name: (*name).to_owned(),
+            schema: if with_columns { schema_of(columns).as_ref().clone() } else { Schema::empty() },
+            table_type: SYSTEM_VIEW,
+        }));
+        Ok(listings)
+    }
+}

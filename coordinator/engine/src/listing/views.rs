@@ -1,0 +1,81 @@
+//! Views as rows, and the CREATE VIEW statement that reproduces a view.
+
+use stevedore_sql::variables::text_literal;
+use stevedore_state::accounts::{self, Object};
+use stevedore_state::catalog::views::{self, View, ViewColumn, ViewDefinition};
+use stevedore_state::catalog::{self, quoted_name};
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::schema::{Column, TableSchema};
+
+use super::like::Like;
+use crate::columns::statements::VIEWS;
+use crate::core::{Engine, Execution};
+use crate::results::Value;
+use crate::session::handle::StatementHandle;
+
+/// Each view with its database's name.
+pub(super) fn all_views(state: &dyn ReadView) -> Result<Vec<(String, View)>> {
+    let mut all = Vec::new();
+    for database in catalog::databases(state)? {
+        all.extend(
+            views::of_database(state, database.id)?.into_iter().map(|view| (database.name.clone(), view)),
+        );
+    }
+    Ok(all)
+}
+
+pub(super) fn schema_of_view(view: &View) -> TableSchema {
+    let column = |(id, ViewColumn { name, source: _, ty })| Column {
+        id,
+        name,
+        ty,
+        nullable: true,
+        default: None,
+        comment: None,
+    };
+    TableSchema { columns: (1..).zip(view.definition.columns.iter().cloned()).map(column).collect() }
+}
+
+pub(super) fn view_row(state: &dyn ReadView, (database, view): (String, View)) -> Result<Vec<Value>> {
+    let owner = accounts::owner(state, &Object::View(view.id))?.map(|owner| owner.name().to_owned());
+    let ViewDefinition { query, columns: _, comment } = view.definition;
+    Ok(vec![
+        view.name.into(),
+        database.into(),
+        view.created_on_ms.into(),
+        owner.into(),
+        comment.into(),
+        query.into(),
+    ])
+}
+
+pub(super) fn create_view_statement(view: &View) -> String {
+    let ViewDefinition { query, columns, comment } = &view.definition;
+    let mut text = format!("CREATE VIEW {}", quoted_name(&view.name));
+    if columns.iter().any(|column| column.source.is_some()) {
+        let names: Vec<String> = columns.iter().map(|column| quoted_name(&column.name)).collect();
+        text.push_str(&format!(" ({})", names.join(", ")));
+    }
+    if !comment.is_empty() {
+        text.push_str(&format!(" COMMENT = {}", text_literal(comment)));
+    }
+    format!("{text} AS {query}")
+}
+
+impl Engine {
+    pub(crate) async fn show_views(
+        &self,
+        handle: &StatementHandle,
+        database: Option<&str>,
+        like: Option<&str>,
+    ) -> Result<Execution> {
+        let state = self.seen(&handle.who).await?;
+        let database = database.unwrap_or(&handle.database);
+        self.require_database(&*state, database)?;
+        let like = Like::new(like)?;
+        let shown =
+            all_views(&*state)?.into_iter().filter(|(of, view)| of == database && like.matches(&view.name));
+        Execution::rows(VIEWS, &shown.map(|view| view_row(&*state, view)).collect::<Result<Vec<_>>>()?)
+    }
+}

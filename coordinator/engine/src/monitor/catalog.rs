@@ -1,0 +1,53 @@
+//! Rows of system tables, read without a query and therefore without a worker.
+
+use arrow::array::RecordBatch;
+use futures::FutureExt;
+use stevedore_sql::ast::ObjectRef;
+use stevedore_state::accounts::Identity;
+use stevedore_types::Result;
+
+use crate::columns::system::columns_of;
+use crate::core::Engine;
+use crate::listing::tasks;
+use crate::names::existing_table;
+use crate::results::batch_of;
+use crate::session::handle::StatementHandle;
+
+fn handle_of(who: &Identity) -> StatementHandle {
+    let handle = StatementHandle::new(String::new(), String::new(), String::new(), String::new());
+    StatementHandle { who: who.clone(), ..handle }
+}
+
+impl Engine {
+    /// The rows that a user sees in a table of `system` that describes the catalog.
+    ///
+    /// # Errors
+    /// Not found; unavailable.
+    pub async fn system_table(&self, who: &Identity, name: &str) -> Result<Vec<RecordBatch>> {
+        self.virtual_rows(&handle_of(who), "system", name).boxed().await
+    }
+
+    /// One table's row of `system.table_health`.
+    ///
+    /// # Errors
+    /// Not found; storage.
+    pub async fn table_health(&self, who: &Identity, database: &str, name: &str) -> Result<RecordBatch> {
+        let name = ObjectRef { database: Some(database.to_owned()), name: name.to_owned() };
+        let table = existing_table(&*self.seen(who).await?, &handle_of(who), &name)?;
+        let rows = self.health_rows(vec![(database.to_owned(), table)]).boxed().await?;
+        batch_of(columns_of("system", "table_health")?, &rows)
+    }
+
+    /// The newest rows of `task_history`: the runs of a task, or without one, the last ended run of each task.
+    ///
+    /// # Errors
+    /// Unavailable.
+    pub async fn task_runs(&self, who: &Identity, task: Option<&str>) -> Result<Vec<RecordBatch>> {
+        let view = &*self.seen(who).await?;
+        let awaited = self.awaited(view).await?;
+        match task {
+            Some(task) => tasks::runs_of(view, task, &awaited),
+            None => tasks::last_runs(view, &awaited),
+        }
+    }
+}

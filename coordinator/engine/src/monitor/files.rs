@@ -1,0 +1,162 @@
+//! Finds source files by name, and reports what became of them.
+//!
+//! Searches the unloaded files of pipes, and then the ledgers of tables, which outlive the records of loads.
+
+mod events;
+mod names;
+mod of_pipes;
+mod of_tables;
+mod page;
+mod search;
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use stevedore_cluster::supervisor::blocking;
+use stevedore_state::accounts::Identity;
+use stevedore_types::Result;
+
+use self::page::PageBuilder;
+use self::search::Search;
+use crate::core::Engine;
+
+/// Which files to find.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FileFilter {
+    /// A part of the path, in any case, or the start of a URL or of `@stage/path`. If empty, all files match.
+    pub name: String,
+    /// Only the files of tables in this database.
+    pub database: Option<String>,
+    /// Only the files of tables with this name.
+    pub table: Option<String>,
+    /// Only the files that this pipe has not loaded.
+    pub pipe: Option<String>,
+    pub status: Option<FileStatus>,
+    /// The `next_page_token` of the previous page.
+    pub page_token: Option<String>,
+    /// Files per page: 100 by default, at most 1,000.
+    pub limit: Option<usize>,
+}
+
+/// What became of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FileStatus {
+    /// A pipe will load it, or try again.
+    Pending,
+    /// Its load has not committed yet.
+    Loading,
+    Loaded,
+    /// Some of its rows were rejected.
+    PartiallyLoaded,
+    /// An error prevented all of its rows from being loaded.
+    Rejected,
+    /// REVERT removed its rows, and later loads skip this version.
+    Reverted,
+    /// ON_CHANGE = REPLACE or REVERT … FORGET removed its rows.
+    Removed,
+    /// It has no records.
+    Empty,
+    /// It has changed since it was loaded, and the new version was not loaded.
+    Skipped,
+}
+
+impl FileStatus {
+    pub const ALL: [Self; 9] = [
+        Self::Pending,
+        Self::Loading,
+        Self::Loaded,
+        Self::PartiallyLoaded,
+        Self::Rejected,
+        Self::Reverted,
+        Self::Removed,
+        Self::Empty,
+        Self::Skipped,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Loading => "loading",
+            Self::Loaded => "loaded",
+            Self::PartiallyLoaded => "partially_loaded",
+            Self::Rejected => "rejected",
+            Self::Reverted => "reverted",
+            Self::Removed => "removed",
+            Self::Empty => "empty",
+            Self::Skipped => "skipped",
+        }
+    }
+
+    fn has_rows(self) -> bool {
+        matches!(self, Self::Loaded | Self::PartiallyLoaded)
+    }
+}
+
+/// One load of a file, an attempt at one, or a file that a pipe has not loaded.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SourceFile {
+    /// The path within its stage. For an upload of `stevedore load`, the name of the local file.
+    pub name: String,
+    /// A URL without its query string, or `@stage/path`. Null for uploads, for internal stages that are dropped or hidden, and
+    /// if the user can see neither the load nor a stage that contains the file.
+    pub location: Option<String>,
+    pub database: Option<String>,
+    /// Null if a pipe's table is dropped or hidden.
+    pub table: Option<String>,
+    pub status: FileStatus,
+    /// False if a later load has examined the same path for this table.
+    pub is_latest: bool,
+    /// When its load ended, when a running load began, or when a pipe learned of the file.
+    pub occurred_on: Option<DateTime<Utc>>,
+    /// The id of the load.
+    pub load: Option<String>,
+    /// Whether the load's record still exists, and the user may see it.
+    pub can_open_load: bool,
+    pub pipe: Option<String>,
+    /// The rows that were loaded, even if they have been removed since.
+    pub rows: u64,
+    pub rejected_rows: u64,
+    /// The size of the file.
+    pub bytes: Option<u64>,
+    /// The first error, or why the file is not loaded. An error needs SELECT on the table, and expires with the load's record.
+    pub reason: Option<String>,
+    /// The line of the first error, from 1.
+    pub line: Option<u64>,
+    /// The name with which `REVERT FILE` selects the loads of this file and of no other. Set for a file that is loaded, or
+    /// reverted and not loaded again, if the user may see its URL and has DELETE on the table, which must not be external.
+    pub revert_name: Option<String>,
+}
+
+/// The files of pipes come first, then those of each table by path. The loads of one path are listed newest first.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[non_exhaustive]
+pub struct FilePage {
+    pub files: Vec<SourceFile>,
+    /// Continues the search. A page that reached the time limit may be short or empty.
+    pub next_page_token: Option<String>,
+}
+
+impl Engine {
+    /// Searches the tables that a user may see, and the pipes that they may monitor.
+    ///
+    /// # Errors
+    /// Not found or permission denied for the filter's pipe; invalid input for its name or page token.
+    pub async fn find_files(&self, who: &Identity, filter: &FileFilter) -> Result<FilePage> {
+        let (rights, filter, stores) = (self.rights(who).await?, filter.clone(), Arc::clone(&self.stores));
+        blocking(move || {
+            let mut page = PageBuilder::resume(&filter, &stores)?;
+            let search = Search::new(&rights, &filter, &stores)?;
+            of_pipes::find(&search, &mut page)?;
+            if filter.pipe.is_none() && filter.status != Some(FileStatus::Pending) {
+                of_tables::find(&search, &mut page)?;
+            }
+            page.finish(&stores)
+        })
+        .await?
+    }
+}

@@ -1,0 +1,308 @@
+//! Resolves the names in a statement to objects, as its transaction sees them.
+
+use stevedore_sql::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
+use stevedore_sql::connection::StorageType;
+use stevedore_state::accounts::{Grantee, Identity};
+use stevedore_state::catalog::views::{self, View};
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::streams::{self, Stream};
+use stevedore_state::tasks::{self, NotificationIntegration};
+use stevedore_state::view::ReadView;
+use stevedore_state::{external_catalogs, transactions};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
+
+use crate::columns::system::{columns_of, is_virtual_database};
+use crate::core::Engine;
+use crate::session::handle::StatementHandle;
+
+/// Database and name of a reference.
+pub(crate) fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
+    (table.database.clone().unwrap_or_else(|| handle.database.clone()), table.name.clone())
+}
+
+/// Checks that a database of the cluster's own catalog exists.
+///
+/// # Errors
+/// Not found; unsupported for an external catalog; storage.
+pub(crate) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
+    if is_virtual_database(name) || catalog::database(view, name)?.is_some() {
+        return Ok(());
+    }
+    match external_catalogs::split(view, name)? {
+        Some((catalog, _)) => {
+            Err(Error::not_supported(format!("this operation in the external catalog '{}'", catalog.name)))
+        }
+        None if external_catalogs::catalog(view, name)?.is_some() => Err(no_database(name)
+            .hint(format!("'{name}' is a catalog: write {name}.<database>, or USE CATALOG {name}"))),
+        None => Err(no_database(name)),
+    }
+}
+
+pub(crate) fn no_database(name: &str) -> Error {
+    Error::not_found(format!("database '{name}' does not exist"))
+        .about(name)
+        .hint("SHOW DATABASES lists them")
+}
+
+/// Looks up a table by name, as the handle's transaction sees it.
+///
+/// # Errors
+/// Not found; invalid input, for a view or a stream; storage.
+pub(crate) fn existing_table(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    table: &ObjectRef,
+) -> Result<Table> {
+    let (database, name) = qualified(handle, table);
+    if is_virtual_database(&database) {
+        columns_of(&database, &name)?;
+        return Err(Error::denied(format!("table '{database}.{name}' is read-only")).about(name));
+    }
+    existing_database(view, &database)?;
+    if let Some(table) = catalog::table(view, &database, &name)? {
+        // A transaction sees the table with its own changes, or else as it was when the transaction began.
+        let transaction = handle.transaction_id().map(|id| transactions::transaction(view, id));
+        return match transaction.transpose()?.flatten() {
+            Some(transaction) => transactions::version_in(view, &transaction, table),
+            None => Ok(table),
+        };
+    }
+    if view_of_name(view, handle, table)?.is_some() {
+        return Err(Error::invalid(format!("'{database}.{name}' is a view, not a table"))
+            .about(name)
+            .hint("a view has no rows or history of its own: SHOW CREATE VIEW shows its tables"));
+    }
+    if stream_of_name(view, handle, table)?.is_some() {
+        return Err(Error::invalid(format!("'{database}.{name}' is a stream, not a table"))
+            .about(name)
+            .hint("a stream is read-only and follows the changes of its table"));
+    }
+    Err(Error::not_found(format!("table '{database}.{name}' does not exist"))
+        .about(name)
+        .hint("SHOW TABLES lists them"))
+}
+
+/// The view with this name, if there is one.
+pub(crate) fn view_of_name(
+    state: &dyn ReadView,
+    handle: &StatementHandle,
+    name: &ObjectRef,
+) -> Result<Option<View>> {
+    let (database, name) = qualified(handle, name);
+    views::named(state, &database, &name)
+}
+
+fn stream_of_name(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    name: &ObjectRef,
+) -> Result<Option<(String, Stream)>> {
+    let (database, name) = qualified(handle, name);
+    Ok(streams::stream(view, &database, &name)?.map(|stream| (database, stream)))
+}
+
+impl Engine {
+    /// Database and name of a reference.
+    pub(crate) fn qualify(&self, handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
+        qualified(handle, table)
+    }
+
+    /// Whether a database exists and is visible to the user. An external catalog is not asked.
+    ///
+    /// # Errors
+    /// Unauthenticated; unavailable.
+    pub async fn has_database(&self, who: &Identity, name: &str) -> Result<bool> {
+        if is_virtual_database(name) {
+            return Ok(true);
+        }
+        let view = self.seen(who).await?;
+        Ok(catalog::database(&*view, name)?.is_some() || external_catalogs::split(&*view, name)?.is_some())
+    }
+
+    /// Whether an external catalog exists and is visible to the user.
+    #[doc(hidden)]
+    pub async fn has_external_catalog(&self, who: &Identity, name: &str) -> Result<bool> {
+        Ok(external_catalogs::catalog(&*self.seen(who).await?, name)?.is_some())
+    }
+
+    pub(crate) fn require_database(&self, view: &dyn ReadView, name: &str) -> Result<()> {
+        existing_database(view, name)
+    }
+
+    pub(crate) fn require_table(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+    ) -> Result<Table> {
+        existing_table(view, handle, table)
+    }
+
+    pub(crate) async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
+        TableSchema::from_metadata(&*self.committer.head(&table.metadata_location).await?)
+    }
+
+    /// The stream with this name, if there is one, and the name of its database.
+    pub(crate) fn stream_named(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+    ) -> Result<Option<(String, Stream)>> {
+        stream_of_name(view, handle, name)
+    }
+
+    /// A stream that must exist, and the name of its database.
+    pub(crate) fn require_stream(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        stream: &ObjectRef,
+    ) -> Result<(String, Stream)> {
+        if let Some(found) = self.stream_named(view, handle, stream)? {
+            return Ok(found);
+        }
+        let (database, name) = self.qualify(handle, stream);
+        self.require_database(view, &database)?;
+        Err(Error::not_found(format!("stream '{database}.{name}' does not exist"))
+            .about(name)
+            .hint("SHOW STREAMS lists them"))
+    }
+}
+
+/// Resolves the columns named in a statement against the table. Returns all columns if none are named.
+pub(crate) fn target_columns<'a>(
+    schema: &'a TableSchema,
+    names: Option<&[String]>,
+    table: &ast::ObjectRef,
+) -> Result<Vec<&'a Column>> {
+    let Some(names) = names else { return Ok(schema.columns.iter().collect()) };
+    let mut columns: Vec<&Column> = Vec::with_capacity(names.len());
+    for name in names {
+        let column = schema.column(name).ok_or_else(|| {
+            let known: Vec<&str> = schema.columns.iter().map(|column| column.name.as_str()).collect();
+            Error::not_found(format!("column '{name}' does not exist in table '{table}'"))
+                .about(name)
+                .hint(format!("its columns are {}", known.join(", ")))
+        })?;
+        if columns.iter().any(|other| other.id == column.id) {
+            return Err(Error::invalid(format!("duplicate column '{name}'")).about(name));
+        }
+        columns.push(column);
+    }
+    Ok(columns)
+}
+
+pub(crate) fn require_integration(view: &dyn ReadView, name: &str) -> Result<NotificationIntegration> {
+    tasks::integration(view, name)?.ok_or_else(|| {
+        Error::not_found(format!("notification integration '{name}' does not exist"))
+            .about(name)
+            .hint("SHOW NOTIFICATION INTEGRATIONS lists them")
+    })
+}
+
+/// The user or role that an account statement names.
+pub(crate) fn grantee_of(grantee: &ast::Grantee) -> Grantee {
+    match grantee {
+        ast::Grantee::Role(name) => Grantee::Role(name.clone()),
+        ast::Grantee::User(name) => Grantee::User(name.clone()),
+    }
+}
+
+/// The location that the argument of a table function names.
+pub(crate) fn location_of(text: &str, connection: Option<String>) -> Result<LocationRef> {
+    let Some(stage) = text.strip_prefix('@') else {
+        let storage_type = StorageType::of_uri(text)?;
+        let connection = connection.map(|name| ConnectionRef::Named { name, storage_type });
+        return Ok(LocationRef::Uri { url: text.to_owned(), connection });
+    };
+    if connection.is_some() {
+        return Err(Error::invalid(
+            "a stage has its own connection; connection is allowed only with a 'scheme://…' location",
+        ));
+    }
+    if let Some((name, path)) = stevedore_sql::quote::split_quoted_stage(text) {
+        return Ok(LocationRef::Stage { name, path: path.to_owned() });
+    }
+    let (name, path) = stage.split_once('/').unwrap_or((stage, ""));
+    Ok(match name {
+        "~" => LocationRef::UserStage { path: path.to_owned() },
+        name => LocationRef::Stage { name: name.to_lowercase(), path: path.to_owned() },
+    })
+}
+
+/// IF NOT EXISTS, OR REPLACE.
+pub(crate) fn mode_flags(mode: CreateMode) -> (bool, bool) {
+    (mode == CreateMode::IfNotExists, mode == CreateMode::OrReplace)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use stevedore_types::ErrorKind;
+    use stevedore_types::sql_type::SqlType;
+
+    use super::*;
+
+    fn schema() -> TableSchema {
+        let column = |id, name: &str| Column {
+            id,
+            name: name.to_owned(),
+            ty: SqlType::Int64,
+            nullable: true,
+            default: None,
+            comment: None,
+        };
+        TableSchema { columns: vec![column(1, "a"), column(2, "b"), column(3, "c")] }
+    }
+
+    fn ids(names: Option<&[&str]>) -> Result<Vec<i32>> {
+        let names: Option<Vec<String>> = names.map(|names| names.iter().map(|n| (*n).to_owned()).collect());
+        let table = ObjectRef { database: None, name: "t".to_owned() };
+        let schema = schema();
+        let columns = target_columns(&schema, names.as_deref(), &table)?;
+        Ok(columns.iter().map(|column| column.id).collect())
+    }
+
+    #[test]
+    fn columns_are_those_named_in_their_order_or_all() {
+        assert_eq!(ids(None).unwrap(), [1, 2, 3]);
+        assert_eq!(ids(Some(&["c", "a"])).unwrap(), [3, 1]);
+    }
+
+    #[test]
+    fn a_column_that_is_not_there_or_stands_twice_is_refused() {
+        let error = ids(Some(&["a", "x"])).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::NotFound);
+        let text = error.to_string();
+        assert!(
+            text.contains("column 'x' does not exist in table 't'") && text.contains("a, b, c"),
+            "{text}"
+        );
+        let text = ids(Some(&["a", "b", "a"])).unwrap_err().to_string();
+        assert!(text.contains("duplicate column 'a'"), "{text}");
+    }
+
+    #[test]
+    fn a_text_names_a_stage_the_users_own_or_a_uri() {
+        let of = |text: &str| location_of(text, None).unwrap();
+        let stage = |name: &str, path: &str| LocationRef::Stage { name: name.into(), path: path.into() };
+        assert_eq!(of("@Landing/a/B.csv"), stage("landing", "a/B.csv"));
+        assert_eq!(of("@landing"), stage("landing", ""));
+        assert_eq!(of("@~/x/"), LocationRef::UserStage { path: "x/".into() });
+        assert_eq!(of("s3://b/x"), LocationRef::Uri { url: "s3://b/x".into(), connection: None });
+    }
+
+    #[test]
+    fn a_connection_goes_with_a_uri_only() {
+        let with = |text: &str| location_of(text, Some("lake".to_owned()));
+        let LocationRef::Uri { connection: Some(ConnectionRef::Named { name, .. }), .. } =
+            with("s3://b/").unwrap()
+        else {
+            panic!("the connection is lost");
+        };
+        assert_eq!(name, "lake");
+        assert!(with("@landing").unwrap_err().to_string().contains("a stage has its own connection"));
+    }
+}

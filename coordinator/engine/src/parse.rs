@@ -1,0 +1,100 @@
+//! Parses a handle's text into a checked statement, with the settings that apply to it.
+
+use std::collections::BTreeSet;
+
+use stevedore_cluster::security::audit::Entry;
+use stevedore_sql::ast::Statement;
+use stevedore_sql::session::Session;
+use stevedore_state::accounts::Identity;
+use stevedore_state::external_catalogs;
+use stevedore_state::worker_groups::require_worker_group;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
+
+use crate::core::Engine;
+use crate::session::handle::StatementHandle;
+use crate::session::identity::IDENTIFY_AS;
+use crate::session::settings::{self, WAREHOUSE};
+
+impl Engine {
+    /// Parses and authorizes a handle's statement. Also returns the handle with the statement's own settings applied. Fills in
+    /// the audit log entry along the way.
+    pub(crate) async fn parsed(
+        &self,
+        handle: &StatementHandle,
+        entry: &mut Entry,
+    ) -> Result<(Statement, StatementHandle)> {
+        let mut handle = handle.clone();
+        if handle.database.contains('.') {
+            // The catalog may have been created through another coordinator.
+            self.state_for(&handle).await?;
+        }
+        let (statement, catalogs) = self.parse(&handle)?;
+        entry.action(statement.name());
+        if let Some(error) = statement.unsupported() {
+            return Err(error);
+        }
+        entry.is_statement();
+        let statement = match statement {
+            Statement::WithSettings { settings, statement } => {
+                let names_identity = settings.iter().any(|(name, _)| name == IDENTIFY_AS);
+                for (name, value) in settings {
+                    self.check_setting(&handle.who, &name, Some(&value)).await?;
+                    handle.settings.insert(name, value);
+                }
+                // Parse again, because `version()` was evaluated before the statement's own settings were known.
+                match names_identity.then(|| self.parse(&handle)).transpose()? {
+                    Some((Statement::WithSettings { statement, .. }, _)) => *statement,
+                    _ => *statement,
+                }
+            }
+            statement => statement,
+        };
+        if !catalogs.is_empty() {
+            let seen = self.seen(&handle.who).await?;
+            for name in catalogs {
+                external_catalogs::require_catalog(&*seen, &name).map_err(|error| {
+                    // Not a missing table, which IF EXISTS and clients would take it for.
+                    let error = Error::invalid(error.message()).about(name).hint("SHOW CATALOGS lists them");
+                    crate::pointed(error, &handle)
+                })?;
+            }
+        }
+        let mut statement = self.authorized(&mut handle, statement, entry).await?;
+        let state = self.replica.local();
+        stevedore_sql::view::expand(&mut statement, &|name| self.query_of_view(&state, &handle, name))?;
+        Ok((statement, handle))
+    }
+
+    /// Parses a handle's statement in its session's catalog. Also returns the external catalogs that it names.
+    #[doc(hidden)]
+    pub fn parse(&self, handle: &StatementHandle) -> Result<(Statement, BTreeSet<String>)> {
+        let catalog = external_catalogs::catalog_of_session(&*self.replica.local(), &handle.database)?;
+        let facts = match catalog {
+            Some(catalog) => {
+                Session { catalog, database: &handle.database[catalog.len() + 1..], ..handle.facts() }
+            }
+            None => handle.facts(),
+        };
+        stevedore_sql::parse_in_catalog(&handle.sql, &handle.variables, &facts, catalog)
+    }
+
+    /// Checks that a session may use this setting and value.
+    ///
+    /// # Errors
+    /// Invalid input that names the setting and the allowed values; not found, for a warehouse that does not exist.
+    pub async fn check_setting(&self, who: &Identity, name: &str, value: Option<&str>) -> Result<()> {
+        settings::check(name, value)?;
+        match value {
+            Some(value) if name == WAREHOUSE => {
+                require_worker_group(&*self.seen(who).await?, &WorkerGroup::parse(value)?)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a setting has an effect here, and not only in Databend.
+    pub fn has_effect(&self, name: &str) -> bool {
+        settings::is_known(name)
+    }
+}

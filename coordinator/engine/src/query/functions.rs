@@ -1,0 +1,130 @@
+//! Table functions: rows that the coordinator produces, and file inspections that a worker performs.
+
+use arrow::array::RecordBatch;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::StreamExt;
+use stevedore_jobs::planner::plan::{RelationTarget, SchemaQuestion};
+use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
+use stevedore_state::catalog;
+use stevedore_state::view::ReadView;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
+
+use super::paged_scan::Reader;
+use super::relations::{choose_folder_columns, ipc_stream, rows_target};
+use crate::core::Engine;
+use crate::listing::load_history::HistoryScan;
+use crate::listing::snapshots;
+use crate::names::location_of;
+use crate::session::handle::StatementHandle;
+
+impl Engine {
+    pub(super) async fn plan_function(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        relation: &str,
+        reader: Reader<'_>,
+        function: &TableFunction,
+    ) -> Result<RelationTarget> {
+        let text = |name: &str| function.named(name).and_then(FunctionArg::text).map(str::to_owned);
+        let count = |name: &str| function.named(name).and_then(FunctionArg::count);
+        let first = || function.arguments.first().and_then(|(_, value)| value.text()).map(str::to_owned);
+        if function.name == "task_history" {
+            let seen = self.seen(&handle.who).await?;
+            let rows = self.task_history(&*seen, handle, function).await?;
+            return rows_target(&rows);
+        }
+        if function.name == "stream_status" {
+            let rows = self.stream_status(view, handle, function).await?;
+            return rows_target(&rows);
+        }
+        if function.name == "system$pipe_status" {
+            let pipe = stevedore_sql::parse_table_name(&first().unwrap_or_default())?;
+            return rows_target(&[self.pipe_status(handle, &pipe.name).await?]);
+        }
+        if function.name == "copy_history" {
+            let name = text("table_name").or_else(first).unwrap_or_default();
+            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
+            return self.plan_scan(handle, relation, reader, scan).await;
+        }
+        if function.name == "system.snapshots" {
+            let name = text("table_name").or_else(first).unwrap_or_default();
+            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let metadata = self.metadata_of(&table).await?;
+            let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
+            return rows_target(&rows);
+        }
+        let location = text("location")
+            .or_else(first)
+            .ok_or_else(|| Error::invalid(format!("{} needs location => '@stage[/path]'", function.name)))?;
+        let location = location_of(&location, text("connection"))?;
+        let format = || text("file_format").map(|text| format_of(view, &text)).transpose();
+        let (format, question) = match function.name.as_str() {
+            "list_stage" => {
+                return Ok(RelationTarget::Rows(self.listed_rows(handle, location, text("pattern")).await?));
+            }
+            "infer_schema" => {
+                let question = SchemaQuestion::InferSchema {
+                    max_files: count("max_file_count"),
+                    max_records: count("max_records_per_file"),
+                };
+                (format()?, question)
+            }
+            "infer_format" => {
+                let question = SchemaQuestion::InferFormat { max_files: count("max_file_count") };
+                (format()?, question)
+            }
+            "inspect_parquet" => {
+                let parquet = FileFormat::defaults(FormatKind::Parquet);
+                (Some(FileFormatRef::Inline(Box::new(parquet))), SchemaQuestion::InspectParquet)
+            }
+            name => {
+                return Err(
+                    Error::not_found(format!("the table function '{name}' does not exist")).about(name)
+                );
+            }
+        };
+        let (mut source, stage) = self.stores.plan(view, &handle.user, &location, None, text("pattern"))?;
+        let folders = match function.named("hive_partitioning") {
+            Some(FunctionArg::Bool(on)) => Some(*on),
+            _ => None,
+        };
+        choose_folder_columns(&mut source, folders, stage.as_ref())?;
+        let format = self.declared_format(view, format.as_ref(), stage.as_ref())?;
+        Ok(RelationTarget::Schema { source, format, question })
+    }
+
+    async fn listed_rows(
+        &self,
+        handle: &StatementHandle,
+        location: LocationRef,
+        pattern: Option<String>,
+    ) -> Result<String> {
+        let mut listed = self.list_files(handle, &ListFiles { location, pattern }).await?;
+        let mut batches = vec![RecordBatch::new_empty(listed.schema.clone())];
+        while let Some(batch) = listed.batches.next().await {
+            batches.push(batch?);
+        }
+        Ok(BASE64.encode(ipc_stream(&batches)?))
+    }
+}
+
+/// The argument `file_format`: the name of a format, or its options as `infer_format` returns them.
+fn format_of(view: &dyn ReadView, text: &str) -> Result<FileFormatRef> {
+    let name = text.to_lowercase();
+    if !text.contains('=') || catalog::file_format(view, &name)?.is_some() {
+        return Ok(FileFormatRef::Named(name));
+    }
+    match stevedore_sql::parse(&format!("CREATE FILE FORMAT f {text}")) {
+        Ok(Statement::CreateFileFormat { format, .. }) => Ok(FileFormatRef::Inline(format)),
+        Ok(_) => Err(Error::internal("the options of a file format were parsed as another statement")),
+        // The error's position does not refer to the user's statement.
+        Err(error) => {
+            let unplaced = Error::new(error.kind(), format!("file_format: {}", error.message()));
+            Err(error.hint_text().into_iter().fold(unplaced, Error::hint))
+        }
+    }
+}

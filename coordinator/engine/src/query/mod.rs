@@ -1,0 +1,318 @@
+//! SELECT and EXPLAIN: planned and run by a worker, relayed to the client.
+
+mod functions;
+mod paged_scan;
+mod relations;
+pub(crate) mod streams;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, SchemaRef};
+use dashmap::DashMap;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
+use stevedore_jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
+use stevedore_jobs::statement_timeout;
+use stevedore_proto::v1;
+use stevedore_server::timer::Timer;
+use stevedore_sql::ast::AnalyzedQuery;
+use stevedore_state::accounts::Rights;
+use stevedore_tables::stores::LocationPlan;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use self::paged_scan::Reader;
+use self::streams::consumed_by_query;
+use crate::class::Explain;
+use crate::core::{Engine, Execution, RunningQuery};
+use crate::session::handle::{Description, StatementHandle, StatementKind};
+
+/// Planning that takes less time is not listed: a KILL would be too late for it, and too early for the run that follows.
+const LISTED_AFTER: Duration = Duration::from_millis(500);
+
+fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
+    match explain {
+        None => query.sql.clone(),
+        Some((analyze, verbose)) => format!(
+            "EXPLAIN {}{}{}",
+            if analyze { "ANALYZE " } else { "" },
+            if verbose { "VERBOSE " } else { "" },
+            query.sql
+        ),
+    }
+}
+
+/// Checks that a statement's parameters are bound.
+pub(crate) fn check_parameters(handle: &StatementHandle, parameters: usize) -> Result<()> {
+    if parameters > 0 && handle.parameters.is_none() {
+        return Err(Error::invalid(format!(
+            "the statement has {parameters} parameters, but none were bound"
+        ))
+        .hint("prepare the statement and bind a value to each ?"));
+    }
+    Ok(())
+}
+
+impl Engine {
+    pub(crate) async fn describe_query(
+        &self,
+        handle: &StatementHandle,
+        query: &AnalyzedQuery,
+        explain: Explain,
+    ) -> Result<Description> {
+        let relations = self.plan_relations_for(handle, &query.relations, Reader::Description).await?;
+        let sql = text_of(query, explain);
+        let key = self.key_of_columns(handle, &sql, &relations).await;
+        let (schema, mut parameters) = match key.as_ref().and_then(|key| self.result_columns.get(key)) {
+            Some(described) => described,
+            None => {
+                let spec = self.query_spec(handle, sql, &relations).await?;
+                let described = self.describe_on_worker(handle, &spec, &relations).await?;
+                if let Some(key) = key {
+                    self.result_columns.keep(key, described.clone());
+                }
+                described
+            }
+        };
+        parameters.resize(query.parameters, DataType::Utf8);
+        Ok(Description {
+            kind: StatementKind::Query,
+            schema,
+            parameters,
+            pins: Self::pins_of(&relations),
+            is_job: false,
+            notes: Vec::new(),
+        })
+    }
+
+    /// A cache key with everything that a query's columns depend on; `None` if it reads anything but current tables.
+    async fn key_of_columns(
+        &self,
+        handle: &StatementHandle,
+        sql: &str,
+        relations: &[RelationPlan],
+    ) -> Option<String> {
+        let mut tables = Vec::with_capacity(relations.len());
+        for relation in relations {
+            let RelationTarget::Table { metadata_location, snapshot_id: None, .. } = &relation.target else {
+                return None;
+            };
+            let metadata = self.committer.head(metadata_location).await.ok()?;
+            tables.push((&relation.name, TableSchema::from_metadata(&metadata).ok()?));
+        }
+        Some(format!("{:?}", (sql, &handle.settings, &handle.parameters, tables)))
+    }
+
+    pub(crate) async fn run_query(
+        &self,
+        handle: &StatementHandle,
+        query: &AnalyzedQuery,
+        explain: Explain,
+    ) -> Result<Execution> {
+        check_parameters(handle, query.parameters)?;
+        let relations = self.plan_relations(handle, query).await?;
+        let spec = self.query_spec(handle, text_of(query, explain), &relations).await?;
+        let mut execution = self.relay(handle, &spec).await?;
+        let moves = consumed_by_query(&relations);
+        if explain.is_none() && !moves.is_empty() {
+            execution.batches = self.consuming(handle, moves, execution.batches);
+        }
+        Ok(execution)
+    }
+
+    /// The columns and parameters of a query. If planning takes long, it is listed and can be cancelled like a running query.
+    async fn describe_on_worker(
+        &self,
+        handle: &StatementHandle,
+        spec: &v1::QuerySpec,
+        relations: &[RelationPlan],
+    ) -> Result<(SchemaRef, Vec<DataType>)> {
+        let (group, query) = (handle.group()?, new_query(handle));
+        let stopped = stopped(
+            self.replica.timer().clone(),
+            query.token.clone(),
+            statement_timeout::of(&handle.settings),
+        );
+        let listed = async {
+            tokio::time::sleep(LISTED_AFTER).await;
+            let _running = self.list_query(query);
+            std::future::pending().await
+        };
+        tokio::select! {
+            described = self.workers.describe_with_parameters(&group, spec) => {
+                described.map_err(|e| about_empty(e, spec, relations))
+            }
+            error = stopped => Err(error),
+            never = listed => never,
+        }
+    }
+
+    /// Adds a query to SHOW PROCESSLIST.
+    fn list_query(&self, query: RunningQuery) -> Running {
+        let running = Running { queries: self.running.clone(), key: Uuid::now_v7() };
+        self.running.insert(running.key, query);
+        running
+    }
+
+    /// Runs a query on a worker, until the handle is cancelled.
+    pub(crate) async fn relay(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Execution> {
+        let group = handle.group()?;
+        let query = new_query(handle);
+        let progress = Arc::clone(&query.progress);
+        let mut stopped = stopped(
+            self.replica.timer().clone(),
+            query.token.clone(),
+            statement_timeout::of(&handle.settings),
+        )
+        .boxed();
+        // List it before calling the worker, since an aggregate does nearly all its work before its first batch.
+        let running = self.list_query(query);
+        let (schema, batches) = tokio::select! {
+            error = &mut stopped => return Err(error),
+            answer = self.workers.run_noting(&group, spec, &progress) => answer?,
+        };
+        let batches = until_stopped(batches, stopped, running);
+        Ok(Execution { schema, batches, affected: None, session_change: None })
+    }
+
+    /// The queries running here that are not cancelled and that the user may see, newest first.
+    pub(crate) fn seen_queries(&self, rights: &Rights) -> Result<Vec<RunningQuery>> {
+        let mut all: Vec<RunningQuery> = self.running.iter().map(|query| query.value().clone()).collect();
+        all.sort_by_key(|query| std::cmp::Reverse(query.started));
+        let mut seen = Vec::new();
+        for query in all {
+            let began_ms = self.replica.now_ms() - query.started.elapsed().as_millis() as i64;
+            if !query.token.is_cancelled()
+                && rights.may_see_work_of(query.handle.asked_by.as_ref(), began_ms)?
+            {
+                seen.push(query);
+            }
+        }
+        Ok(seen)
+    }
+
+    /// The progress of a query running here. Nothing is reported for a query that is not, or that the caller may not see.
+    #[doc(hidden)]
+    pub async fn query_progress(&self, handle: &StatementHandle) -> Result<v1::Progress> {
+        let seen = self.seen_queries(&self.rights(&handle.who).await?)?;
+        let query = seen.iter().find(|query| query.handle.id == handle.id);
+        Ok(query.map(|query| *query.progress.lock()).unwrap_or_default())
+    }
+
+    /// The columns that a query returns.
+    pub(crate) async fn query_schema(
+        &self,
+        handle: &StatementHandle,
+        query: &AnalyzedQuery,
+    ) -> Result<(SchemaRef, Vec<RelationPlan>, BTreeMap<String, String>)> {
+        check_parameters(handle, query.parameters)?;
+        let relations = self.plan_relations(handle, query).await?;
+        let spec = self.query_spec(handle, query.sql.clone(), &relations).await?;
+        let (schema, _) = self.describe_on_worker(handle, &spec, &relations).await?;
+        let pins = Self::pins_of(&relations);
+        Ok((schema, relations, pins))
+    }
+}
+
+/// If a column is not found because no files matched, adds the empty location to the error.
+fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -> Error {
+    if error.kind() != ErrorKind::NotFound {
+        return error;
+    }
+    let empty = spec.relations.iter().zip(relations).find_map(|(sent, planned)| {
+        match (&sent.relation, &planned.target) {
+            (Some(v1::relation::Relation::Stage(scan)), RelationTarget::Stage { source, .. })
+                if scan.files.is_empty() =>
+            {
+                Some(source)
+            }
+            _ => None,
+        }
+    });
+    match empty {
+        Some(source) => {
+            let url = match &source.place {
+                LocationPlan::Internal(_) | LocationPlan::User(_) | LocationPlan::LaterUser { .. } => "",
+                LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. } => url,
+            };
+            error.context(format!("no file matches '{url}{}'", source.path))
+        }
+        None => error,
+    }
+}
+
+fn new_query(handle: &StatementHandle) -> RunningQuery {
+    RunningQuery {
+        handle: Arc::new(handle.clone()),
+        started: std::time::Instant::now(),
+        token: CancellationToken::new(),
+        progress: Arc::default(),
+    }
+}
+
+/// A query that can be cancelled for as long as its stream exists.
+struct Running {
+    queries: Arc<DashMap<Uuid, RunningQuery>>,
+    key: Uuid,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.queries.remove(&self.key);
+    }
+}
+
+/// Waits until a query is cancelled or times out, and returns its error.
+async fn stopped(timer: Timer, token: CancellationToken, timeout: Option<Duration>) -> Error {
+    match timeout {
+        None => token.cancelled().await,
+        Some(timeout) => tokio::select! {
+            biased;
+            () = token.cancelled() => {}
+            () = timer.sleep(timeout) => return statement_timeout::exceeded(timeout),
+        },
+    }
+    Error::cancelled("the query was cancelled")
+}
+
+fn until_stopped(
+    batches: BoxStream<'static, Result<RecordBatch>>,
+    stopped: BoxFuture<'static, Error>,
+    running: Running,
+) -> BoxStream<'static, Result<RecordBatch>> {
+    futures::stream::unfold(Some((batches, stopped, running)), |state| async move {
+        let (mut batches, mut stopped, running) = state?;
+        tokio::select! {
+            biased;
+            error = &mut stopped => Some((Err(error), None)),
+            batch = batches.next() => batch.map(|batch| (batch, Some((batches, stopped, running)))),
+        }
+    })
+    .boxed()
+}
+
+pub(crate) fn query_plan(
+    handle: &StatementHandle,
+    sql: String,
+    relations: Vec<stevedore_jobs::planner::plan::RelationPlan>,
+    field_ids: Vec<i32>,
+    new_table: Option<NewTablePlan>,
+) -> QueryPlan {
+    QueryPlan {
+        sql,
+        relations,
+        parameters: handle.parameters.clone(),
+        field_ids,
+        settings: handle.settings.clone(),
+        traceparent: stevedore_server::telemetry::current_traceparent(),
+        new_table,
+        overwrite: false,
+        started_on_ms: 0,
+    }
+}

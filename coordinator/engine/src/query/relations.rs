@@ -1,0 +1,248 @@
+//! Resolves the relations named in a query to what a worker needs to read them.
+
+use std::collections::BTreeMap;
+
+use arrow::array::RecordBatch;
+use arrow::ipc::writer::StreamWriter;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
+use stevedore_jobs::planner::relations;
+use stevedore_proto::v1;
+use stevedore_sql::ast::{
+    AnalyzedQuery, ObjectRef, RelationRef, RelationTarget as SqlTarget, StreamOptions, TimeTravel,
+};
+use stevedore_state::accounts::Seen;
+use stevedore_state::catalog::Stage;
+use stevedore_state::view::ReadView;
+use stevedore_tables::external::ExternalTable;
+use stevedore_tables::stores::SourcePlan;
+use stevedore_types::{Error, Result};
+
+use super::paged_scan::Reader;
+use crate::columns::system::{columns_of, is_virtual_database};
+use crate::core::Engine;
+use crate::formats::copy_options_of;
+use crate::history::snapshots::{self, named, pin_of, pinned_metadata};
+use crate::listing::external_catalogs::loaded_tables;
+use crate::listing::load_history::HistoryScan;
+use crate::listing::pipe_files::PipeFileScan;
+use crate::listing::system_tables::all_tables;
+use crate::session::handle::StatementHandle;
+
+impl Engine {
+    /// Plans the query's relations. Tables use the handle's pins, or else their current version.
+    pub(crate) async fn plan_relations(
+        &self,
+        handle: &StatementHandle,
+        query: &AnalyzedQuery,
+    ) -> Result<Vec<RelationPlan>> {
+        self.plan_relations_for(handle, &query.relations, Reader::Query(&query.sql)).await
+    }
+
+    pub(crate) async fn plan_relations_of(
+        &self,
+        handle: &StatementHandle,
+        relations: &[RelationRef],
+    ) -> Result<Vec<RelationPlan>> {
+        self.plan_relations_for(handle, relations, Reader::Unknown).await
+    }
+
+    pub(super) async fn plan_relations_for(
+        &self,
+        handle: &StatementHandle,
+        relations: &[RelationRef],
+        reader: Reader<'_>,
+    ) -> Result<Vec<RelationPlan>> {
+        let view = self.state_for(handle).await?;
+        let mut plans = Vec::with_capacity(relations.len());
+        for relation in relations {
+            let target = match &relation.target {
+                SqlTarget::Table(name) if is_virtual_database(&self.qualify(handle, name).0) => {
+                    let (database, name) = self.qualify(handle, name);
+                    if database == "system" && name == "load_history" {
+                        let rights = self.rights(&handle.who).await?;
+                        let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
+                        let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
+                        self.plan_scan(handle, &relation.name, reader, scan).await?
+                    } else if database == "system" && name == "pipe_files" {
+                        let scan = PipeFileScan::for_user(&self.rights(&handle.who).await?)?;
+                        self.plan_scan(handle, &relation.name, reader, scan).await?
+                    } else {
+                        rows_target(&self.virtual_rows(handle, &database, &name).await?)?
+                    }
+                }
+                SqlTarget::Stream { stream, options } => {
+                    let stream = self.require_stream(&*view, handle, stream)?;
+                    self.plan_stream(&*view, handle, stream, *options).await?
+                }
+                SqlTarget::Table(name) => match self.stream_named(&*view, handle, name)? {
+                    Some(stream) => {
+                        self.plan_stream(&*view, handle, stream, StreamOptions::default()).await?
+                    }
+                    None => match self.external_table(&*view, handle, name).await? {
+                        Some(table) => external_target(table, None).await?,
+                        None => self.plan_table(&*view, handle, name)?,
+                    },
+                },
+                SqlTarget::Target(name) => self.plan_table(&*view, handle, name)?,
+                SqlTarget::TableAt { table, at } => {
+                    self.plan_table_at(&*view, handle, &relation.name, table, at).await?
+                }
+                SqlTarget::Stage(stage) => {
+                    let (mut source, record) = self.stores.plan(
+                        &*view,
+                        &handle.user,
+                        &stage.location,
+                        stage.files.clone(),
+                        stage.pattern.clone(),
+                    )?;
+                    choose_folder_columns(&mut source, stage.hive_partitioning, record.as_ref())?;
+                    let format = self.declared_format(&*view, stage.file_format.as_ref(), record.as_ref())?;
+                    RelationTarget::Stage { source, format }
+                }
+                SqlTarget::Function(function) => {
+                    self.plan_function(&*view, handle, &relation.name, reader, function).await?
+                }
+            };
+            plans.push(RelationPlan { name: relation.name.clone(), target });
+        }
+        Ok(plans)
+    }
+
+    /// Plans a table at its pinned version, or else its current one.
+    fn plan_table(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+    ) -> Result<RelationTarget> {
+        let table = self.require_table(view, handle, name)?;
+        let pinned = pinned_metadata(handle, &table)?;
+        Ok(RelationTarget::Table {
+            table: table.id,
+            empty: pinned.is_none() && table.snapshot_id.is_none(),
+            metadata_location: pinned.unwrap_or(table.metadata_location),
+            snapshot_id: None,
+        })
+    }
+
+    /// Plans a table at the version that `AT (…)` specifies, for the query's relation of this name.
+    async fn plan_table_at(
+        &self,
+        view: &dyn ReadView,
+        handle: &StatementHandle,
+        relation: &str,
+        table: &ObjectRef,
+        at: &TimeTravel,
+    ) -> Result<RelationTarget> {
+        let (database, name) = self.qualify(handle, table);
+        if is_virtual_database(&database) {
+            columns_of(&database, &name)?;
+            return Err(Error::not_supported(format!(
+                "AT (…) on '{database}.{name}': it is generated when it is read, and has no snapshots"
+            ))
+            .about(name));
+        }
+        if let Some(table) = self.external_table(view, handle, table).await? {
+            let snapshot_id = self.snapshot_at(handle, table.metadata(), &table.name.to_string(), at).await?;
+            return external_target(table, Some(snapshot_id)).await;
+        }
+        let table = self.require_table(view, handle, table)?;
+        let pinned = pinned_metadata(handle, &table)?;
+        let metadata_location = pinned.unwrap_or(table.metadata_location);
+        let metadata = self.committer.load(&metadata_location).await?;
+        let full_name = format!("{database}.{name}");
+        let snapshot_id = match handle.pin(&pin_of(table.id, relation)) {
+            Some(id) => named(&metadata, &full_name, id)?,
+            None => self.snapshot_at(handle, &metadata, &full_name, at).await?,
+        };
+        Ok(RelationTarget::Table {
+            table: table.id,
+            metadata_location,
+            empty: false,
+            snapshot_id: Some(snapshot_id),
+        })
+    }
+
+    /// The pins of planned relations, for the client's ticket.
+    pub(crate) fn pins_of(relations: &[RelationPlan]) -> BTreeMap<String, String> {
+        let mut pins = BTreeMap::new();
+        for relation in relations {
+            Self::pin_stream(&mut pins, &relation.target);
+            if let RelationTarget::Table { table, metadata_location, empty: false, snapshot_id } =
+                &relation.target
+            {
+                pins.insert(table.to_string(), metadata_location.clone());
+                if let Some(id) = snapshot_id {
+                    pins.insert(snapshots::pin_of(*table, &relation.name), id.to_string());
+                }
+            }
+        }
+        pins
+    }
+
+    /// The query as it is sent to a worker.
+    pub(crate) async fn query_spec(
+        &self,
+        handle: &StatementHandle,
+        sql: String,
+        relations: &[RelationPlan],
+    ) -> Result<v1::QuerySpec> {
+        let view = self.replica.local();
+        let mut specs = Vec::with_capacity(relations.len());
+        for relation in relations {
+            specs.push(relations::relation(&*view, &self.stores, relation).await?);
+        }
+        Ok(v1::QuerySpec {
+            sql,
+            relations: specs,
+            settings: handle.settings.clone().into_iter().collect(),
+            traceparent: stevedore_server::telemetry::current_traceparent().unwrap_or_default(),
+            parameters: handle.parameter_bytes()?.into_iter().collect(),
+            check: None,
+            portion: None,
+            started_on_ms: 0,
+            tell_progress: true,
+        })
+    }
+}
+
+async fn external_target(table: ExternalTable, snapshot_id: Option<i64>) -> Result<RelationTarget> {
+    let metadata = table.metadata_for_scan(snapshot_id).await?;
+    Ok(RelationTarget::ExternalTable {
+        uuid: table.metadata().uuid(),
+        name: table.name,
+        metadata,
+        snapshot_id,
+    })
+}
+
+/// Disables Hive partition columns if HIVE_PARTITIONING is off in the statement, or else in the stage.
+pub(crate) fn choose_folder_columns(
+    source: &mut SourcePlan,
+    said: Option<bool>,
+    stage: Option<&Stage>,
+) -> Result<()> {
+    let of_stage = stage.map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
+    let on = said.unwrap_or_else(|| of_stage.hive_partitioning());
+    source.folder_columns = source.folder_columns.filter(|_| on);
+    Ok(())
+}
+
+/// Wraps rows that the coordinator produced as a relation.
+pub(super) fn rows_target(batches: &[RecordBatch]) -> Result<RelationTarget> {
+    Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(batches)?)))
+}
+
+pub(crate) fn ipc_stream(batches: &[RecordBatch]) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if let Some(first) = batches.first() {
+        let mut writer = StreamWriter::try_new(&mut bytes, &first.schema())?;
+        for batch in batches {
+            writer.write(batch)?;
+        }
+        writer.finish()?;
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,131 @@
+//! Namespaces and their properties.
+
+use std::collections::BTreeMap;
+
+use stevedore_sql::ast::{CreateMode, Statement};
+use stevedore_state::catalog::external::{self, ExternalCommand};
+use stevedore_state::catalog::{self, Database};
+use stevedore_state::command::Command;
+use stevedore_state::view::ReadView;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use super::check_new_name;
+use crate::access::{Needs, On, needs};
+use crate::core::Engine;
+use crate::session::handle::StatementHandle;
+
+/// The property with the directory for a namespace's tables. It cannot be changed.
+const LOCATION: &str = "location";
+
+pub(super) fn existing(view: &dyn ReadView, name: &str) -> Result<Database> {
+    catalog::database(view, name)?
+        .ok_or_else(|| Error::not_found(format!("database '{name}' does not exist")))
+}
+
+impl Engine {
+    #[doc(hidden)]
+    pub async fn list_namespaces(&self, handle: &StatementHandle) -> Result<Vec<String>> {
+        let databases = catalog::databases(&*self.seen(&handle.who).await?)?;
+        Ok(databases.into_iter().map(|database| database.name).collect())
+    }
+
+    #[doc(hidden)]
+    pub async fn namespace_properties(
+        &self,
+        handle: &StatementHandle,
+        name: &str,
+    ) -> Result<BTreeMap<String, String>> {
+        let seen = self.seen(&handle.who).await?;
+        let properties = external::database_properties(&*seen, &existing(&*seen, name)?)?;
+        Ok(self.with_location(name, properties))
+    }
+
+    /// Returns the properties of the new namespace.
+    #[doc(hidden)]
+    pub async fn create_namespace(
+        &self,
+        handle: &StatementHandle,
+        name: &str,
+        properties: BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>> {
+        check_new_name("namespace", name)?;
+        let properties = self.without_location(name, properties)?;
+        let needs = needs(&Statement::CreateDatabase { name: name.to_owned(), mode: CreateMode::Create });
+        let command =
+            ExternalCommand::CreateDatabase { name: name.to_owned(), properties: properties.clone() };
+        self.change_namespace(handle, "CREATE NAMESPACE", (name, &needs), command).await?;
+        Ok(self.with_location(name, properties))
+    }
+
+    #[doc(hidden)]
+    pub async fn update_namespace(
+        &self,
+        handle: &StatementHandle,
+        name: &str,
+        updates: BTreeMap<String, String>,
+        removals: Vec<String>,
+    ) -> Result<()> {
+        if removals.iter().any(|key| key == LOCATION) {
+            return Err(self.fixed_location(name));
+        }
+        let updates = self.without_location(name, updates)?;
+        let mut needs = Needs::default();
+        needs.on(Privilege::Alter, On::Database(name.to_owned()));
+        let command = ExternalCommand::SetDatabaseProperties { name: name.to_owned(), updates, removals };
+        self.change_namespace(handle, "UPDATE NAMESPACE", (name, &needs), command).await
+    }
+
+    /// # Errors
+    /// Conflict if it is not empty.
+    #[doc(hidden)]
+    pub async fn drop_namespace(&self, handle: &StatementHandle, name: &str) -> Result<()> {
+        let needs = needs(&Statement::DropDatabase { name: name.to_owned(), if_exists: false });
+        let command = ExternalCommand::DropEmptyDatabase { name: name.to_owned() };
+        self.change_namespace(handle, "DROP NAMESPACE", (name, &needs), command).await
+    }
+
+    async fn change_namespace(
+        &self,
+        handle: &StatementHandle,
+        action: &str,
+        (name, needs): (&str, &Needs),
+        command: ExternalCommand,
+    ) -> Result<()> {
+        let mut entry = self.catalog_entry(handle, action);
+        entry.touch("database", name);
+        let changed = async {
+            let Some(change) = self.authorize_change(handle, needs, &mut entry).await? else { return Ok(()) };
+            self.propose_once(&change.handle, Command::External(command)).await.map(drop)
+        };
+        let changed = changed.await;
+        entry.end(changed)
+    }
+
+    fn with_location(
+        &self,
+        name: &str,
+        mut properties: BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        properties.insert(LOCATION.to_owned(), self.stores.warehouse().database_location(name));
+        properties
+    }
+
+    fn without_location(
+        &self,
+        name: &str,
+        mut properties: BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>> {
+        match properties.remove(LOCATION) {
+            Some(other) if other.trim_end_matches('/') != self.stores.warehouse().database_location(name) => {
+                Err(self.fixed_location(name))
+            }
+            _ => Ok(properties),
+        }
+    }
+
+    fn fixed_location(&self, name: &str) -> Error {
+        let location = self.stores.warehouse().database_location(name);
+        Error::invalid(format!("the location of namespace '{name}' is always '{location}'"))
+    }
+}

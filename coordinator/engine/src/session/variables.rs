@@ -1,0 +1,102 @@
+//! The values of a session's variables, as literals that each of its statements carries.
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::datatypes::{DataType, Field};
+use arrow::util::display::{ArrayFormatter, FormatOptions};
+use stevedore_sql::variables::{Variables, text_literal};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+
+use crate::results::Value;
+
+/// Renders a value as a constant expression.
+pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
+    if array.is_null(0) {
+        return Ok("NULL".to_owned());
+    }
+    let shown = || {
+        let options = FormatOptions::default().with_display_error(false);
+        let text = ArrayFormatter::try_new(array, &options).map(|formatter| formatter.value(0).to_string());
+        text.map_err(|error| Error::internal(format!("the value of variable '{name}': {error}")))
+    };
+    let ty = SqlType::from_arrow_field(field)?;
+    Ok(match (&ty, field.data_type()) {
+        (SqlType::Variant, _) => format!("parse_json({})", text_literal(array.as_string::<i32>().value(0))),
+        (_, DataType::Utf8) => text_literal(array.as_string::<i32>().value(0)),
+        (_, DataType::Boolean) => shown()?.to_uppercase(),
+        (_, ty) if ty.is_integer() => shown()?,
+        (_, ty) if ty.is_floating() => {
+            let text = shown()?;
+            let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
+            if is_plain { text } else { format!("to_float64({})", text_literal(&text)) }
+        }
+        (SqlType::Decimal(precision, scale), _) => {
+            format!("to_decimal({precision}, {scale})({})", text_literal(&shown()?))
+        }
+        (SqlType::Date, _) => format!("to_date({})", text_literal(&shown()?)),
+        (SqlType::Timestamp, _) => format!("to_timestamp({})", text_literal(&shown()?)),
+        _ => {
+            return Err(Error::not_supported(format!("a value of type {ty} in variable '{name}'")).hint(
+                "variables can hold numbers, strings, booleans, dates, timestamps and VARIANT values",
+            ));
+        }
+    })
+}
+
+/// Infers the type of a literal from the form in which [`literal`] wrote it.
+fn type_of(literal: &str) -> String {
+    let name = match literal.split('(').next().unwrap_or_default() {
+        "to_date" => "DATE",
+        "to_timestamp" => "TIMESTAMP",
+        "parse_json" => "VARIANT",
+        "to_float64" => "DOUBLE",
+        "to_decimal" => {
+            let digits = literal.split(['(', ')']).nth(1).unwrap_or_default();
+            return format!("DECIMAL({digits})");
+        }
+        "TRUE" | "FALSE" => "BOOLEAN",
+        "NULL" => "NULL",
+        text if text.starts_with('\'') => "VARCHAR",
+        number if number.contains(['.', 'e', 'E']) => "DOUBLE",
+        _ => "BIGINT",
+    };
+    name.to_owned()
+}
+
+/// The rows of SHOW VARIABLES.
+pub(crate) fn rows(variables: &Variables) -> impl Iterator<Item = Vec<Value>> {
+    variables
+        .iter()
+        .map(|(name, value)| vec![name.as_str().into(), value.as_str().into(), type_of(value).into()])
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use arrow::array::{Decimal128Array, Float64Array, Int64Array, StringArray, TimestampMicrosecondArray};
+
+    use super::*;
+
+    #[test]
+    fn values_are_literals_that_keep_them_and_their_types() {
+        let decimal = Decimal128Array::from(vec![1230]).with_precision_and_scale(6, 2).unwrap();
+        let time = TimestampMicrosecondArray::from(vec![1_500_000]).with_timezone("UTC");
+        for (ty, array, expected, shown) in [
+            ("BIGINT", Arc::new(Int64Array::from(vec![-7])) as ArrayRef, "-7", "BIGINT"),
+            ("DOUBLE", Arc::new(Float64Array::from(vec![2.0])), "2.0", "DOUBLE"),
+            ("DOUBLE", Arc::new(Float64Array::from(vec![f64::NAN])), "to_float64('NaN')", "DOUBLE"),
+            ("VARCHAR", Arc::new(StringArray::from(vec![r"it's \d"])), r"'it''s \\d'", "VARCHAR"),
+            ("VARIANT", Arc::new(StringArray::from(vec!["[1]"])), "parse_json('[1]')", "VARIANT"),
+            ("DECIMAL(6, 2)", Arc::new(decimal), "to_decimal(6, 2)('12.30')", "DECIMAL(6, 2)"),
+            ("TIMESTAMP", Arc::new(time), "to_timestamp('1970-01-01T00:00:01.500Z')", "TIMESTAMP"),
+            ("INT", Arc::new(arrow::array::Int32Array::from(vec![None::<i32>])), "NULL", "NULL"),
+        ] {
+            let field = SqlType::parse(ty).unwrap().to_field("x", true);
+            let literal = literal("x", &field, &array).unwrap();
+            assert_eq!(literal, expected);
+            assert_eq!(type_of(&literal), shown);
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Changes to a table's metadata: TRUNCATE, ALTER TABLE, RENAME.
+
+use std::collections::{BTreeMap, HashMap};
+
+use async_trait::async_trait;
+use iceberg::spec::TableMetadataRef;
+use stevedore_sql::ast::ObjectRef;
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::command::{Command, TableChangeKind};
+use stevedore_state::statements::StatementKey;
+use stevedore_state::streams;
+use stevedore_tables::catalog::{Effects, TableChanges};
+use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
+use stevedore_tables::committer::{Committer, PendingCommit, check_column_name, options};
+use stevedore_tables::context::Context;
+use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::{ErrorKind, Result};
+
+use super::external_tables;
+use crate::core::{Engine, Execution};
+use crate::external::ResolvedTable;
+use crate::names::view_of_name;
+use crate::session::handle::StatementHandle;
+use crate::statement_results::key_of;
+
+/// A change to a table's metadata, which can be reapplied to a newer version.
+pub(crate) enum TableEdit {
+    Truncate { id: String, now_ms: i64 },
+    AddColumns(Vec<Column>),
+    DropColumn(String),
+    RenameColumn { column: String, to: String },
+    ModifyColumns(Vec<ColumnChange>),
+    SetProperties(HashMap<String, String>),
+}
+
+impl TableEdit {
+    /// The column names that this edit introduces.
+    fn new_names(&self) -> Vec<&str> {
+        match self {
+            Self::AddColumns(columns) => columns.iter().map(|column| column.name.as_str()).collect(),
+            Self::RenameColumn { to, .. } => vec![to],
+            Self::Truncate { .. } | Self::DropColumn(_) | Self::ModifyColumns(_) | Self::SetProperties(_) => {
+                Vec::new()
+            }
+        }
+    }
+
+    pub(super) async fn plan(
+        &self,
+        committer: &Committer,
+        base: &TableMetadataRef,
+        last_reserved_id: i32,
+    ) -> Result<PendingCommit> {
+        match self {
+            Self::Truncate { id, now_ms } => committer.plan_truncate(base, id, id, *now_ms).await,
+            Self::AddColumns(columns) => committer.plan_add_columns(base, columns, last_reserved_id).await,
+            Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
+            Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
+            Self::ModifyColumns(changes) => committer.plan_modify_columns(base, changes).await,
+            Self::SetProperties(properties) => {
+                committer.plan_set_properties(base, properties.clone(), &[]).await
+            }
+        }
+    }
+}
+
+struct AlterTable<'a> {
+    context: &'a Context,
+    statement: StatementKey,
+    /// The table as the statement found it. The commit is rejected if it has been replaced or truncated since.
+    table: &'a Table,
+    kind: TableChangeKind,
+    edit: TableEdit,
+}
+
+#[async_trait]
+impl Operation for AlterTable<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        // Loads may have committed, or reserved field ids for new columns.
+        let current = catalog::table_by_id(&*self.context.replica.read().await?, self.table.id)?;
+        let current = current.unwrap_or_else(|| self.table.clone());
+        let base = attempt.catalog.load(&current).await?;
+        let pending = self.edit.plan(&self.context.committer, &base.metadata, current.last_field_id).await?;
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::Statement {
+            statement: self.statement.clone(),
+            attempt: attempt.number,
+            table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
+            kind: self.kind.clone(),
+            adds_columns: matches!(self.edit, TableEdit::AddColumns(_)),
+        }))
+    }
+}
+
+impl Engine {
+    pub(super) async fn table_to_alter(
+        &self,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+        if_exists: bool,
+    ) -> Result<Option<ResolvedTable>> {
+        match self.resolve_table(&*self.replica.read().await?, handle, name).await {
+            Err(error) if if_exists && error.kind() == ErrorKind::NotFound => Ok(None),
+            table => table.map(Some),
+        }
+    }
+
+    async fn change_table(
+        &self,
+        handle: &StatementHandle,
+        table: ResolvedTable,
+        kind: TableChangeKind,
+        edit: TableEdit,
+    ) -> Result<Execution> {
+        if let Some(external) = table.external {
+            return self.alter_external_table(external, edit).await;
+        }
+        let context = &self.context();
+        let mut alter = AlterTable { context, statement: key_of(handle), table: &table, kind, edit };
+        let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut alter).await?;
+        finished.or_conflict(&table.name).map(|_| Execution::nothing())
+    }
+
+    pub(crate) async fn truncate_table(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+    ) -> Result<Execution> {
+        let table = self.resolve_table(&*self.replica.read().await?, handle, table).await?;
+        let edit = TableEdit::Truncate { id: handle.id.to_string(), now_ms: self.replica.now_ms() };
+        self.change_table(handle, table, TableChangeKind::Truncate, edit).await
+    }
+
+    pub(crate) async fn add_column(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+        if_not_exists: bool,
+        column: Column,
+    ) -> Result<Execution> {
+        let edit = TableEdit::AddColumns(vec![column]);
+        match self.alter_columns(handle, table, if_exists, edit).await {
+            Err(error) if if_not_exists && error.kind() == ErrorKind::AlreadyExists => {
+                Ok(Execution::nothing())
+            }
+            other => other,
+        }
+    }
+
+    /// Changes the columns of a table. Loads that were planned with the old columns commit if their files still fit, and fail
+    /// otherwise.
+    pub(crate) async fn alter_columns(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+        edit: TableEdit,
+    ) -> Result<Execution> {
+        let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
+            return Ok(Execution::nothing());
+        };
+        for name in edit.new_names() {
+            check_column_name(name)?;
+            if let Some(error) = streams::hides_column(&*self.replica.local(), table.id, name)? {
+                return Err(error.context(format!("table '{}'", table.name)));
+            }
+        }
+        self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
+    }
+
+    pub(crate) async fn rename_table(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+        to: ObjectRef,
+    ) -> Result<Execution> {
+        if view_of_name(&*self.state_for(handle).await?, handle, table)?.is_some() {
+            return self.rename_view(handle, table, to).await;
+        }
+        if self.table_to_alter(handle, table, if_exists).await?.is_none() {
+            return Ok(Execution::nothing());
+        }
+        let (database, name) = self.qualify(handle, table);
+        let new_database = to.database.unwrap_or_else(|| database.clone());
+        let command = Command::RenameTable { database, name, new_database, new_name: to.name };
+        self.command(handle, command).await
+    }
+
+    pub(super) fn require_known_table_options(&self, options: &BTreeMap<String, String>) -> Result<()> {
+        if options.contains_key(options::LOAD_FORMAT) {
+            self.replica.require_level(2, "LOAD_FORMAT")
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) async fn set_table_options(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+        options: Vec<(String, String)>,
+    ) -> Result<Execution> {
+        let options = options::checked(&options)?;
+        self.require_known_table_options(&options)?;
+        let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
+            return Ok(Execution::nothing());
+        };
+        if table.external.is_some() {
+            external_tables::check_options(&options)?;
+        }
+        // Every option in the statement already applies to all tables.
+        if options.is_empty() {
+            return Ok(Execution::nothing());
+        }
+        let edit = TableEdit::SetProperties(options::as_properties(&options));
+        self.change_table(handle, table, TableChangeKind::Options(options), edit).await
+    }
+}

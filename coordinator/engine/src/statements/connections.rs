@@ -1,0 +1,69 @@
+//! CREATE and ALTER CONNECTION.
+
+use stevedore_cluster::security::audit::Entry;
+use stevedore_sql::ast::{AlterConnection, CreateMode};
+use stevedore_sql::connection::ConnectionOptions;
+use stevedore_state::catalog;
+use stevedore_state::command::Command;
+use stevedore_state::sealing::connection_owner;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Result, connection_options};
+
+use crate::access::{Needs, On};
+use crate::core::{Engine, Execution};
+use crate::names::mode_flags;
+use crate::session::handle::StatementHandle;
+
+impl Engine {
+    pub(crate) async fn create_connection(
+        &self,
+        handle: &StatementHandle,
+        name: String,
+        mode: CreateMode,
+        options: ConnectionOptions,
+    ) -> Result<Execution> {
+        for option in options.params.keys().chain(options.secrets.keys()) {
+            self.replica.require_level(connection_options::level(option), &option.to_uppercase())?;
+        }
+        let (if_not_exists, or_replace) = mode_flags(mode);
+        let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
+        let command = Command::CreateConnection {
+            storage_type: options.storage_type.to_string(),
+            name,
+            params: options.params,
+            secrets,
+            if_not_exists,
+            or_replace,
+        };
+        self.command(handle, command).await
+    }
+
+    pub(crate) async fn alter_connection(
+        &self,
+        handle: &StatementHandle,
+        alter: AlterConnection,
+    ) -> Result<Execution> {
+        self.replica.require_level(2, "ALTER CONNECTION")?;
+        let view = self.replica.read().await?;
+        if alter.if_exists && catalog::connection(&*view, &alter.name)?.is_none() {
+            return Ok(Execution::nothing());
+        }
+        let current = catalog::require_connection(&*view, &alter.name)?;
+        let owner = connection_owner(&current.name);
+        let options = self.stores.open_connection(&current)?.altered(alter.set, &alter.unset)?;
+        // Owning a connection does not include the right to use the machine's identity.
+        if options.wants_machine_identity() && self.stores.allows_ambient_credentials() {
+            let mut needs = Needs::default();
+            needs.on(Privilege::CreateConnection, On::Everything);
+            self.require(handle, &needs, &mut Entry::default()).await?;
+        }
+        let command = Command::AlterConnection {
+            name: alter.name,
+            id: current.id,
+            version: current.version,
+            secrets: self.stores.seal_all(&owner, &options.secrets)?,
+            params: options.params,
+        };
+        self.command(handle, command).await
+    }
+}

@@ -1,0 +1,177 @@
+//! Binds a COPY statement to the objects that it names.
+
+use futures::{StreamExt, stream};
+use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::planner::evolution::columns_of_files;
+use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
+use stevedore_sql::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
+use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
+use stevedore_state::streams;
+use stevedore_tables::committer::{Evolution, assign_ids};
+use stevedore_tables::stores::SourcePlan;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::manifest::ManifestScope;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
+
+use super::evolution::evolution_plan;
+use super::load_options::{effective_options, manifest_scope};
+use crate::access::Needs;
+use crate::core::Engine;
+use crate::external::ResolvedTable;
+use crate::formats::{copy_options_of, with_name_matching};
+use crate::names::target_columns;
+use crate::session::handle::StatementHandle;
+use crate::session::settings::group_of;
+
+/// A COPY, bound to the objects that it names.
+pub(crate) struct BoundCopy {
+    /// `database.table`, for messages.
+    pub(crate) table_name: String,
+    /// The target table.
+    pub(crate) table: ResolvedTable,
+    /// The statement's options, falling back to the stage's.
+    pub(crate) options: CopyOptions,
+    pub(crate) plan: CopyPlan,
+    pub(crate) manifest: Option<ManifestScope>,
+}
+
+fn on_error_of(on_error: OnError) -> StateOnError {
+    let (mode, limit) = match on_error {
+        OnError::Abort => (ErrorMode::Abort, 0),
+        OnError::AbortAfter(n) => (ErrorMode::AbortN, n),
+        OnError::Continue => (ErrorMode::Continue, 0),
+        OnError::SkipFile => (ErrorMode::SkipFile, 0),
+        OnError::SkipFileCount(n) => (ErrorMode::SkipFileN, n),
+        OnError::SkipFilePercent(percent) => (ErrorMode::SkipFilePercent, u64::from(percent)),
+    };
+    StateOnError { mode, limit }
+}
+
+impl Engine {
+    /// Binds a COPY to the objects that it names, and builds its plan.
+    pub(crate) async fn bind_copy_plan(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+    ) -> Result<BoundCopy> {
+        let view = self.state_for(handle).await?;
+        let (database, _) = self.qualify(handle, &copy.table);
+        let table = self.resolve_table(&*view, handle, &copy.table).await?;
+        let (mut source, stage) = self.stores.plan(
+            &*view,
+            &handle.user,
+            copy.location(),
+            copy.files.clone(),
+            copy.pattern.clone(),
+        )?;
+        let stage_options =
+            stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
+        let options = effective_options(copy, stage_options);
+        self.check_load_options(handle, copy, &table, &options).await?;
+        if options.purge() && !copy.options.purge() {
+            let mut needs = Needs::default();
+            needs.files(copy.location(), Privilege::Write);
+            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+                error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
+            })?;
+        }
+        if options.purge() {
+            let root = self.stores.resolve(&*view, &source)?.spec.root;
+            if root.storage_type().traits().is_read_only {
+                return Err(Error::not_supported(format!(
+                    "PURGE in '{root}', where files cannot be deleted"
+                ))
+                .hint("omit PURGE: a table loads each file only once"));
+            }
+        }
+        self.require_known_options(&options)?;
+        source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
+        let format = self.resolve_format(&*view, copy.file_format.as_ref(), stage.as_ref())?;
+        let format = with_name_matching(format, &options)?;
+        let schema = self.schema_of(&table).await?;
+        let columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
+        let transform = match &copy.source {
+            CopySource::Location(_) => None,
+            CopySource::Transform(transform) => {
+                if transform.parameters > 0 {
+                    return Err(Error::not_supported_yet("parameters in the transform of COPY INTO"));
+                }
+                if let Some(count) = transform.expression_count()
+                    && count != columns.len()
+                {
+                    return Err(Error::invalid(format!(
+                        "the transform has {count} expressions, but the target has {} columns",
+                        columns.len()
+                    ))
+                    .hint(format!("list the target columns: COPY INTO {} (…) FROM (…)", copy.table)));
+                }
+                Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
+            }
+        };
+        let evolution = evolution_plan(&table, copy, &format, &options)?;
+        if evolution.is_some() {
+            // Its files may add columns.
+            let mut needs = Needs::default();
+            needs.relation(Privilege::Alter, &copy.table);
+            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+                error.context("schema evolution adds new columns from the files to the table")
+            })?;
+        }
+        let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        Ok(BoundCopy {
+            table_name: format!("{database}.{}", table.name),
+            table,
+            options,
+            plan,
+            manifest: manifest_scope(copy),
+        })
+    }
+
+    /// The columns that a COPY of these files would add to its table, with field ids that the table does not use.
+    pub(crate) async fn new_columns(&self, bound: &BoundCopy, files: &[FileEntry]) -> Result<Vec<Column>> {
+        let Some(evolution) = &bound.plan.evolution else { return Ok(Vec::new()) };
+        let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
+        let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
+        let found = columns_of_files(&self.workers, &group, &source, &bound.plan, evolution, files).await?;
+        let metadata = self.metadata_of(&bound.table).await?;
+        let mut columns = found.new_to(&TableSchema::from_metadata(&metadata)?)?;
+        for column in &columns {
+            if let Some(error) = streams::hides_column(&*self.replica.local(), bound.table.id, &column.name)?
+            {
+                return Err(error);
+            }
+        }
+        assign_ids(&mut columns, metadata.last_column_id().max(bound.table.last_field_id));
+        let new = Evolution { columns };
+        new.check_names(&metadata)?;
+        Ok(new.columns)
+    }
+}
+
+/// The plan of a bound COPY that does not change the table's schema.
+pub(crate) fn copy_plan(
+    handle: &StatementHandle,
+    source: SourcePlan,
+    format: FileFormat,
+    transform: Option<TransformPlan>,
+    columns: &[&Column],
+    options: &CopyOptions,
+) -> CopyPlan {
+    CopyPlan {
+        source,
+        format,
+        transform,
+        field_ids: columns.iter().map(|column| column.id).collect(),
+        case_sensitive: options.column_match_mode() == ColumnMatchMode::CaseSensitive,
+        disable_variant_check: options.disable_variant_check(),
+        lossless: options.lossless(),
+        on_error: on_error_of(options.on_error()),
+        return_failed_only: options.return_failed_only(),
+        settings: handle.settings.clone(),
+        traceparent: stevedore_server::telemetry::current_traceparent(),
+        evolution: None,
+    }
+}

@@ -1,0 +1,213 @@
+//! Binds the COPY of a pipe. This happens for each batch, so changes to its table, stage and privileges take effect.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::security::audit::Entry;
+use stevedore_pipes::bound::{Binder, BoundPipe};
+use stevedore_pipes::{intake, listing};
+use stevedore_sql::ast::{CopyInto, LocationRef, OnError, Statement};
+use stevedore_state::accounts::{self, Identity, Object};
+use stevedore_state::catalog::{self, Stage};
+use stevedore_state::jobs::{JobSpec, LoadOptions};
+use stevedore_state::pipes::{self, Pipe, PipeDefinition, Scope, StallCause};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::JobId;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::core::Engine;
+use crate::formats::copy_options_of;
+use crate::session::handle::StatementHandle;
+use crate::session::settings::WAREHOUSE;
+
+/// Unlike an object, a local file is visible while it is being written.
+const LOCAL_SETTLE_TIME_MS: u64 = 5_000;
+/// How long CREATE PIPE waits for the listing of the files that START_WITH = NEW excludes.
+const BASELINE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+fn handle_for(definition: &PipeDefinition, user: String, who: Identity) -> StatementHandle {
+    let mut settings = definition.settings.clone();
+    settings.insert(WAREHOUSE.to_owned(), definition.warehouse.to_string());
+    let handle = StatementHandle::new(
+        definition.statement.clone(),
+        "pipe".to_owned(),
+        user,
+        definition.database.clone(),
+    );
+    StatementHandle { id: Uuid::now_v7(), settings, who, ..handle }
+}
+
+/// Binds pipes with the engine's rules for COPY.
+pub struct PipeBinder {
+    engine: Arc<Engine>,
+}
+
+impl PipeBinder {
+    pub fn new(engine: Arc<Engine>) -> Self {
+        Self { engine }
+    }
+}
+
+#[async_trait]
+impl Binder for PipeBinder {
+    async fn bind(&self, pipe: &Pipe) -> Result<BoundPipe> {
+        bind_pipe(&self.engine, pipe).await
+    }
+
+    async fn bind_job(&self, pipe: &Pipe, job: JobId) -> Result<(JobSpec, LoadOptions)> {
+        let engine = &*self.engine;
+        let (copy, handle) =
+            pipe_copy(engine, &StatementHandle { id: job.0, ..owners_handle(&engine.replica, pipe)? })
+                .await?;
+        let (spec, mut options) = engine.bind_copy(&handle, &copy).await?;
+        if spec.store.as_ref() != Some(&pipe.scope.store) || options.naming.folder != pipe.scope.folder {
+            return Err(Error::conflict("the pipe's stage was changed concurrently").retryable(true));
+        }
+        // A changed file fails by itself, not with its batch.
+        if options.on_change == Some(OnChange::Error) {
+            options.on_change = Some(OnChange::Skip);
+        }
+        Ok((JobSpec { max_files: None, ..spec }, options))
+    }
+
+    async fn stall_cause(&self, pipe: &Pipe) -> StallCause {
+        let engine = &*self.engine;
+        let Ok(handle) = owners_handle(&engine.replica, pipe) else { return StallCause::Statement };
+        let Ok((Statement::CopyIntoTable(copy), _)) = engine.parse(&handle) else {
+            return StallCause::Statement;
+        };
+        let is_missing = |error: Error| error.kind() == ErrorKind::NotFound;
+        if stage_of_copy(&engine.replica, &copy).is_err_and(is_missing) {
+            StallCause::MissingStage
+        } else if engine
+            .resolve_table(&*engine.replica.local(), &handle, &copy.table)
+            .await
+            .is_err_and(is_missing)
+        {
+            StallCause::MissingTable
+        } else {
+            StallCause::Statement
+        }
+    }
+}
+
+/// Checks that the user who creates a pipe can run its statement, and returns the files that it selects.
+pub(crate) async fn pipe_scope(
+    engine: &Engine,
+    creator: &StatementHandle,
+    definition: &PipeDefinition,
+) -> Result<Scope> {
+    let handle = handle_for(definition, creator.user.clone(), creator.who.clone());
+    let (copy, handle) = pipe_copy(engine, &handle).await?;
+    let bound = bind_pipe_copy(engine, &handle, &copy).await?;
+    let root = bound.source.store.root();
+    if root.storage_type().is_http() {
+        return Err(Error::not_supported("a pipe on an HTTP location, which cannot be listed")
+            .hint("run the COPY on a schedule with CREATE TASK"));
+    }
+    let is_local = bound.source.is_internal() || root.storage_type() == StorageType::Fs;
+    if is_local && definition.integration.is_some() {
+        return Err(Error::invalid(
+            "INTEGRATION requires a location in a bucket, because events name a bucket and a key",
+        )
+        .hint("omit INTEGRATION, and the pipe polls the location"));
+    }
+    Ok(bound.scope)
+}
+
+/// Completes CREATE PIPE. Files that failed with a replaced statement are retried.
+pub(crate) async fn start_pipe(replica: &Replica, name: &str) -> Result<()> {
+    let Some(pipe) = pipes::pipe(&*replica.read().await?, name)? else { return Ok(()) };
+    intake::retry(replica, &pipe, None).await?;
+    let deadline = Instant::now() + BASELINE_TIMEOUT;
+    loop {
+        let progress = pipes::progress(&*replica.local(), pipe.id)?;
+        if !progress.needs_baseline(&pipe) || progress.listing_error().is_some() || Instant::now() > deadline
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the number of files queued.
+pub(crate) async fn refresh_pipe(
+    engine: &Engine,
+    pipe: &Pipe,
+    prefix: &str,
+    modified_after: Option<UnixMillis>,
+) -> Result<u64> {
+    listing::refresh(&engine.replica, pipe, bind_pipe(engine, pipe).await?, prefix, modified_after).await
+}
+
+async fn bind_pipe(engine: &Engine, pipe: &Pipe) -> Result<BoundPipe> {
+    let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
+    bind_pipe_copy(engine, &handle, &copy).await
+}
+
+fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementHandle> {
+    let view = &*replica.local();
+    let owner = accounts::owner(view, &Object::Pipe(pipe.id))?;
+    // The pipe must not read the user stage (`@~`) of a later user with its creator's name.
+    let is_replaced =
+        accounts::user(view, &pipe.user)?.is_some_and(|user| user.took_name_after(pipe.created_on_ms));
+    let user = if is_replaced { format!("{} (dropped)", pipe.user) } else { pipe.user.clone() };
+    Ok(handle_for(&pipe.definition, user, Identity::of_owner(owner)))
+}
+
+fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
+    let LocationRef::Stage { name, .. } = copy.location() else { return Ok(None) };
+    catalog::require_stage(&*replica.local(), name).map(Some)
+}
+
+/// Parses and authorizes the statement, and overrides the options of its stage that a pipe cannot use.
+async fn pipe_copy(engine: &Engine, handle: &StatementHandle) -> Result<(Box<CopyInto>, StatementHandle)> {
+    let (Statement::CopyIntoTable(mut copy), handle) = engine.parsed(handle, &mut Entry::default()).await?
+    else {
+        return Err(Error::invalid("the statement of a pipe must be COPY INTO a table"));
+    };
+    let of_stage = stage_of_copy(&engine.replica, &copy)?
+        .map(|stage| copy_options_of(&stage.copy_options))
+        .transpose()?;
+    copy.options.on_error = Some(match copy.options.or(&of_stage.unwrap_or_default()).on_error() {
+        OnError::Abort => OnError::SkipFile,
+        OnError::AbortAfter(errors) => OnError::SkipFileCount(errors),
+        other => other,
+    });
+    copy.options.force = Some(false);
+    Ok((copy, handle))
+}
+
+async fn bind_pipe_copy(engine: &Engine, handle: &StatementHandle, copy: &CopyInto) -> Result<BoundPipe> {
+    let bound = engine.bind_copy_plan(handle, copy).await?;
+    engine.previewed_options(handle, &bound.options).await?;
+    let source = engine.stores.resolve(&*engine.replica.local(), &bound.plan.source)?;
+    let is_local = source.identity.kind == StorageType::Fs.as_str();
+    Ok(BoundPipe {
+        purges: bound.options.purge(),
+        scope: Scope {
+            ledger: (bound.table.uuid, bound.table.ledger_generation),
+            store: source.identity.clone(),
+            folder: source.naming().folder,
+            prefix: source.prefix.clone(),
+            pattern: copy.pattern.clone(),
+            marker_file: bound.options.marker_file,
+        },
+        source,
+        is_external: bound.table.external.is_some(),
+        table: bound.table.into_record(),
+        settle_time_ms: bound.options.settle_time_ms.unwrap_or(if is_local {
+            LOCAL_SETTLE_TIME_MS
+        } else {
+            0
+        }),
+        on_change: bound.options.on_change,
+    })
+}

@@ -1,0 +1,211 @@
+//! Binds ON_CHANGE, REJECTS, SETTLE_TIME, MARKER_FILE and MANIFEST.
+
+use stevedore_cluster::security::audit::Entry;
+use stevedore_sql::ast::{CopyInto, CopyOptions, CreateMode, CreateTable, LocationRef, ObjectRef, OnError};
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::jobs::{LoadOptions, RejectsTable};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::manifest::ManifestScope;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result, rejects};
+use uuid::Uuid;
+
+use crate::access::{Needs, On};
+use crate::core::Engine;
+use crate::external::{ResolvedTable, external_name};
+use crate::session::handle::StatementHandle;
+
+/// The statement's options, and those of its stage that apply to it.
+pub(super) fn effective_options(copy: &CopyInto, mut stage: CopyOptions) -> CopyOptions {
+    // An INSERT always adds rows.
+    stage.on_change.take_if(|_| copy.is_insert);
+    if copy.options.or(&stage).on_error() == OnError::Abort {
+        stage.rejects = None;
+    }
+    // A manifest is written after its files.
+    stage.marker_file.take_if(|_| copy.options.manifest());
+    // The stage's table does not depend on the session's database.
+    if let Some(rejects) = stage.rejects.as_mut().filter(|name| name.database.is_none()) {
+        rejects.database.clone_from(&copy.table.database);
+    }
+    let mut options = copy.options.or(&stage);
+    options.marker_file.take_if(|name| name.is_empty());
+    options
+}
+
+pub(super) fn manifest_scope(copy: &CopyInto) -> Option<ManifestScope> {
+    copy.options.manifest().then(|| match copy.location() {
+        LocationRef::Uri { .. } => ManifestScope::Bucket,
+        LocationRef::Stage { .. } | LocationRef::UserStage { .. } => ManifestScope::Stage,
+    })
+}
+
+/// The options that select files, and need no binding.
+pub(super) fn selection_options(options: &CopyOptions) -> LoadOptions {
+    LoadOptions {
+        on_change: options.on_change,
+        settle_time_ms: options.settle_time_ms,
+        marker_file: options.marker_file.clone(),
+        ..LoadOptions::default()
+    }
+}
+
+impl Engine {
+    pub(super) async fn check_load_options(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        table: &ResolvedTable,
+        options: &CopyOptions,
+    ) -> Result<()> {
+        if options.manifest() && options.marker_file.is_some() {
+            return Err(
+                Error::invalid("MANIFEST and MARKER_FILE are mutually exclusive").hint("remove MARKER_FILE")
+            );
+        }
+        let replaces = options.on_change == Some(OnChange::Replace);
+        let restricted = [
+            replaces.then_some(("ON_CHANGE = REPLACE", copy.options.on_change.is_some())),
+            options.rejects.as_ref().map(|_| ("REJECTS", copy.options.rejects.is_some())),
+        ];
+        for (option, is_own) in restricted.into_iter().flatten() {
+            let option = if is_own { option.to_owned() } else { format!("the stage's option {option}") };
+            if let Some(external) = &table.external {
+                return Err(Error::not_supported(format!(
+                    "{option} for the external table '{}'",
+                    external.name
+                )));
+            }
+            if handle.transaction.is_some() {
+                return Err(Error::not_supported(format!("{option} in a transaction"))
+                    .hint("run the COPY outside of BEGIN … COMMIT, or with autocommit"));
+            }
+        }
+        if replaces && copy.options.on_change.is_none() {
+            let mut needs = Needs::default();
+            needs.relation(Privilege::Delete, &copy.table);
+            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+                error.context("the stage's COPY_OPTIONS replace rows (ON_CHANGE = SKIP keeps them)")
+            })?;
+        }
+        match &options.rejects {
+            None if copy.options.rejects_limit.is_some() => {
+                Err(Error::invalid("REJECTS_LIMIT requires REJECTS").hint("add REJECTS = <table>"))
+            }
+            None => Ok(()),
+            Some(_) if options.on_error() == OnError::Abort => Err(Error::invalid(
+                "REJECTS keeps no rows under ON_ERROR = ABORT, because the first bad row fails the load",
+            )
+            .hint("add ON_ERROR = CONTINUE or ON_ERROR = SKIP_FILE")),
+            Some(name) if self.qualify(handle, name) == self.qualify(handle, &copy.table) => {
+                Err(Error::invalid("REJECTS names the table that is loaded")
+                    .hint("name another table; it is created if it is missing"))
+            }
+            Some(name) => match external_name(&*self.replica.local(), handle, name)? {
+                Some(name) => Err(Error::not_supported(format!("the external table '{name}' as REJECTS"))),
+                None => Ok(()),
+            },
+        }
+    }
+
+    /// The options that decide which files a COPY would load. Creates nothing.
+    pub(super) async fn previewed_options(
+        &self,
+        handle: &StatementHandle,
+        options: &CopyOptions,
+    ) -> Result<LoadOptions> {
+        let rejects = match &options.rejects {
+            Some(name) => self.existing_rejects(handle, name, options).await?,
+            None => None,
+        };
+        Ok(LoadOptions { rejects, ..selection_options(options) })
+    }
+
+    /// Creates the rejects table if it is missing.
+    pub(super) async fn bind_rejects(
+        &self,
+        handle: &StatementHandle,
+        options: &CopyOptions,
+    ) -> Result<Option<RejectsTable>> {
+        let Some(name) = &options.rejects else { return Ok(None) };
+        if let rejects @ Some(_) = self.existing_rejects(handle, name, options).await? {
+            return Ok(rejects);
+        }
+        // The result that is recorded under the handle's id must be that of the COPY.
+        let handle = StatementHandle { id: Uuid::now_v7(), key: String::new(), ..handle.clone() };
+        self.create_table(&handle, &definition(name)).await.map_err(in_rejects)?;
+        let created = self.existing_rejects(&handle, name, options).await?;
+        created.map(Some).ok_or_else(|| in_rejects(Error::invalid(format!("'{name}' is not a table"))))
+    }
+
+    /// Checks that the user may add rows to the table or, if it is missing, create it.
+    async fn existing_rejects(
+        &self,
+        handle: &StatementHandle,
+        name: &ObjectRef,
+        options: &CopyOptions,
+    ) -> Result<Option<RejectsTable>> {
+        let rights = self.rights(&handle.who).await?;
+        let (database, table) = self.qualify(handle, name);
+        let table = catalog::table(&**rights.view(), &database, &table)?;
+        let mut needs = Needs::default();
+        match table {
+            Some(_) => needs.relation(Privilege::Insert, name),
+            None => needs.on(Privilege::Create, On::DatabaseOf(name.clone())),
+        }
+        self.require_of(&rights, handle, &needs, &mut Entry::default()).map_err(in_rejects)?;
+        let Some(table) = table else { return Ok(None) };
+        let field_ids = field_ids(name, &self.schema_of_table(&table).await?)?;
+        let Table { id, uuid, schema_id, spec_id, .. } = table;
+        Ok(Some(RejectsTable {
+            table: id,
+            uuid,
+            schema_id,
+            spec_id,
+            field_ids,
+            limit: options.rejects_limit(),
+        }))
+    }
+}
+
+fn in_rejects(error: Error) -> Error {
+    error.context("REJECTS")
+}
+
+fn definition(name: &ObjectRef) -> CreateTable {
+    let column = |(name, ty): (&str, _)| Column {
+        id: 0,
+        name: name.to_owned(),
+        ty,
+        nullable: true,
+        default: None,
+        comment: None,
+    };
+    CreateTable {
+        table: name.clone(),
+        mode: CreateMode::IfNotExists,
+        transient: false,
+        columns: rejects::COLUMNS.map(column).into(),
+        partition_by: Vec::new(),
+        cluster_by: Vec::new(),
+        options: Vec::new(),
+        comment: None,
+        as_query: None,
+        like: None,
+    }
+}
+
+fn field_ids(table: &ObjectRef, schema: &TableSchema) -> Result<Vec<i32>> {
+    let find = |(name, ty): (&str, _)| {
+        let fits =
+            |column: &&Column| column.name.eq_ignore_ascii_case(name) && column.ty == ty && column.nullable;
+        schema.columns.iter().find(fits).map(|column| column.id).ok_or_else(|| {
+            Error::invalid(format!(
+                "table '{table}' cannot hold rejected rows: it has no nullable column '{name}' of type {ty}"
+            ))
+            .hint("name a table that does not exist in REJECTS, and it is created")
+        })
+    };
+    rejects::COLUMNS.into_iter().map(find).collect()
+}

@@ -1,0 +1,103 @@
+//! COPY INTO a table.
+
+mod bind;
+mod evolution;
+mod explain;
+pub(crate) mod for_pipe;
+mod load_options;
+mod local_files;
+mod result;
+mod validate;
+
+use stevedore_jobs::planner::plan::JobPlan;
+use stevedore_jobs::planner::readiness::NOT_LOADED_YET;
+use stevedore_sql::ast::CopyInto;
+use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+
+use self::bind::BoundCopy;
+use self::load_options::selection_options;
+use crate::columns::statements::INSERT;
+use crate::core::{Engine, Execution};
+use crate::jobs::{recorded_session, recorded_text};
+use crate::session::handle::StatementHandle;
+
+impl Engine {
+    pub(crate) async fn copy_into_table(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+    ) -> Result<Execution> {
+        if !self.job_exists(handle).await? {
+            let (spec, options) = self.bind_copy(handle, copy).await?;
+            self.create_job_with(JobId(handle.id), spec, Some(options)).await?;
+        }
+        let job = self.job_result(JobId(handle.id)).await?;
+        if !copy.is_insert {
+            return self.copy_result(&job).await;
+        }
+        if job.files == 0 && job.skipped.is_empty() {
+            let held = job.notes.iter().find(|note| note.contains(NOT_LOADED_YET));
+            return Err(Error::not_found(format!(
+                "INSERT INTO {} found no file at '{}'",
+                copy.table,
+                copy.location()
+            ))
+            .hint(held.map_or("LIST shows the files of a stage", String::as_str)));
+        }
+        Ok(Execution::rows(INSERT, &[vec![job.rows.into()]])?.with_affected(job.rows as i64))
+    }
+
+    pub(crate) async fn bind_copy(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+    ) -> Result<(JobSpec, LoadOptions)> {
+        if copy.validation.is_some() {
+            return Err(Error::invalid(
+                "COPY INTO with VALIDATION_MODE loads nothing, so it does not run as a job",
+            )
+            .hint("run it through Flight SQL"));
+        }
+        self.wait_for_column_rewrite(handle, &copy.table).await?;
+        let BoundCopy { table_name, table, options, plan, manifest } =
+            self.bind_copy_plan(handle, copy).await?;
+        let source = self.stores.resolve(&*self.replica.local(), &plan.source)?;
+        if !source.declared_aliases().is_empty() {
+            self.replica.require_level(2, "ENDPOINT_ALIASES")?;
+        }
+        let rejects = self.bind_rejects(handle, &options).await?;
+        let load_options = LoadOptions {
+            naming: source.naming(),
+            rejects,
+            manifest,
+            session: Some(recorded_session(handle)),
+            ..selection_options(&options)
+        };
+        let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
+        let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
+        let spec = JobSpec {
+            kind: JobKind::Copy,
+            statement: recorded_text(&handle.sql),
+            table: Some(table.id),
+            table_name,
+            epoch: table.epoch,
+            schema_id: table.schema_id,
+            spec_id: table.spec_id,
+            store: Some(source.identity),
+            on_error,
+            force: options.force(),
+            purge: options.purge(),
+            max_files: options.max_files,
+            idempotency_key: None,
+            request: String::new(),
+            consumes: Vec::new(),
+            plan,
+            transaction: handle.transaction_id(),
+            group: handle.group()?,
+            asked_by: handle.asked_by.clone(),
+        };
+        Ok((spec, load_options))
+    }
+}

@@ -1,0 +1,293 @@
+//! CREATE TABLE, including LIKE and AS. The first metadata file is written before the table is added to the catalog.
+
+use std::collections::BTreeMap;
+
+use iceberg::spec::Transform;
+use stevedore_cluster::proposal::Proposal;
+use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::planner::plan::{JobPlan, NewTablePlan};
+use stevedore_sql::ast::{CreateMode, CreateTable, PartitionTransform};
+use stevedore_state::catalog;
+use stevedore_state::command::{Command, NewTable, TableContents};
+use stevedore_state::jobs::{self, JobKind, JobSpec};
+use stevedore_tables::committer;
+use stevedore_tables::committer::{Created, check_column_name, options};
+use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
+use uuid::Uuid;
+
+use super::external_tables::is_maintenance_option;
+use crate::access::{Need, Needs, On};
+use crate::columns::system::is_virtual_database;
+use crate::core::{Engine, Execution};
+use crate::external::{ResolvedTable, external_name};
+use crate::jobs::query_job;
+use crate::listing::tables::partition_fields;
+use crate::names::mode_flags;
+use crate::query::query_plan;
+use crate::query::streams::consumed;
+use crate::session::handle::StatementHandle;
+
+fn transform_of(transform: PartitionTransform) -> Transform {
+    match transform {
+        PartitionTransform::Identity => Transform::Identity,
+        PartitionTransform::Year => Transform::Year,
+        PartitionTransform::Month => Transform::Month,
+        PartitionTransform::Day => Transform::Day,
+        PartitionTransform::Hour => Transform::Hour,
+        PartitionTransform::Bucket(n) => Transform::Bucket(n),
+        PartitionTransform::Truncate(n) => Transform::Truncate(n),
+    }
+}
+
+/// Validates a new table, and returns it without a location, and its options.
+pub(super) fn definition(
+    create: &CreateTable,
+    columns: Vec<Column>,
+) -> Result<(committer::NewTable, BTreeMap<String, String>)> {
+    if !create.cluster_by.is_empty() {
+        return Err(Error::not_supported_yet("CLUSTER BY"));
+    }
+    if columns.is_empty() {
+        return Err(Error::invalid("a table needs at least one column"));
+    }
+    for column in &columns {
+        check_column_name(&column.name)?;
+    }
+    let partition_by = create
+        .partition_by
+        .iter()
+        .map(|field| committer::PartitionField {
+            column: field.column.clone(),
+            transform: transform_of(field.transform),
+        })
+        .collect();
+    let new = committer::NewTable {
+        location: String::new(),
+        schema: TableSchema { columns },
+        partition_by,
+        properties: Default::default(),
+    };
+    Ok((new, options::checked(&create.options)?))
+}
+
+/// Applies IF NOT EXISTS to the result of creating an external table.
+fn unless_existing<T>(created: Result<T>, create: &CreateTable) -> Result<Option<T>> {
+    match created {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && create.mode == CreateMode::IfNotExists => {
+            Ok(None)
+        }
+        created => created.map(Some),
+    }
+}
+
+impl Engine {
+    /// Writes the first metadata file of a table.
+    pub(crate) async fn write_new_table(
+        &self,
+        create: &CreateTable,
+        database: &str,
+        columns: Vec<Column>,
+    ) -> Result<(Created, BTreeMap<String, String>)> {
+        if is_virtual_database(database) {
+            return Err(Error::denied(format!("database '{database}' is read-only")));
+        }
+        let (mut new, options) = definition(create, columns)?;
+        self.require_known_table_options(&options)?;
+        new.location = self.stores.warehouse().table_location(database, &create.table.name, Uuid::now_v7());
+        Ok((self.committer.create_table(&new).await?, options))
+    }
+
+    pub(crate) async fn create_table(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+    ) -> Result<Execution> {
+        let (database, name) = self.qualify(handle, &create.table);
+        let view = self.replica.read().await?;
+        let external = external_name(&*view, handle, &create.table)?;
+        if external.is_none() {
+            self.require_database(&*view, &database)?;
+        }
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        if catalog::table(&*view, &database, &name)?.is_some() && if_not_exists {
+            return Ok(Execution::nothing());
+        }
+        let mut alike = match &create.like {
+            Some(like) => {
+                Some(self.expand_like(&self.resolve_table(&*view, handle, like).await?, create).await?)
+            }
+            None => None,
+        };
+        if let Some(name) = external {
+            alike.iter_mut().for_each(|alike| alike.options.retain(|(name, _)| !is_maintenance_option(name)));
+            let create = alike.as_ref().unwrap_or(create);
+            unless_existing(
+                self.create_external_table(handle, name, create, create.columns.clone()).await,
+                create,
+            )?;
+            return Ok(Execution::nothing());
+        }
+        let create = alike.as_ref().unwrap_or(create);
+        let (created, options) = self.write_new_table(create, &database, create.columns.clone()).await?;
+        let command = Command::CreateTable(NewTable {
+            database,
+            name,
+            uuid: created.metadata.uuid(),
+            metadata_location: created.metadata_location.clone(),
+            schema_id: created.metadata.current_schema_id(),
+            spec_id: created.metadata.default_partition_spec_id(),
+            comment: create.comment.clone().unwrap_or_default(),
+            transient: create.transient,
+            options,
+            if_not_exists,
+            or_replace,
+            contents: TableContents::default(),
+        });
+        let proposal = self.submit_command(handle, 1, command).await;
+        if let Proposal::NotApplied(_) = proposal {
+            self.committer.discard_files(&[created.metadata_location]).await;
+        }
+        proposal.into_result()?;
+        Ok(Execution::nothing())
+    }
+
+    /// Expands CREATE TABLE … LIKE with the definition of the other table.
+    async fn expand_like(&self, like: &ResolvedTable, create: &CreateTable) -> Result<CreateTable> {
+        let metadata = self.metadata_of(like).await?;
+        let columns = TableSchema::from_metadata(&metadata)?.columns;
+        Ok(CreateTable {
+            partition_by: partition_fields(&metadata, &columns),
+            columns: columns.iter().map(|column| Column { id: 0, ..column.clone() }).collect(),
+            options: like.options.clone().into_iter().collect(),
+            ..create.clone()
+        })
+    }
+
+    pub(crate) async fn create_table_as(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+    ) -> Result<Execution> {
+        let (database, name) = self.qualify(handle, &create.table);
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        // Release the view before waiting for the job.
+        let (known, is_there) = {
+            let view = self.replica.read().await?;
+            let known = jobs::job(&*view, JobId(handle.id))?.is_some();
+            (known, catalog::table(&*view, &database, &name)?.is_some())
+        };
+        if !known && is_there {
+            if if_not_exists {
+                return Ok(Execution::nothing());
+            }
+            if !or_replace {
+                return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
+                    .about(&name)
+                    .hint("use OR REPLACE or IF NOT EXISTS"));
+            }
+        }
+        if !known {
+            let Some(spec) = unless_existing(self.bind_create_table_as(handle, create).await, create)? else {
+                return Ok(Execution::nothing());
+            };
+            self.create_job(JobId(handle.id), spec).await?;
+        }
+        let job = self.job_result(JobId(handle.id)).await?;
+        let rows = job.committed.as_ref().map_or(0, |summary| summary.rows);
+        Ok(Execution::nothing().with_affected(rows as i64))
+    }
+
+    pub(crate) async fn bind_create_table_as(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+    ) -> Result<JobSpec> {
+        let Some(query) = &create.as_query else {
+            return Err(Error::internal("CREATE TABLE without AS does not run as a job"));
+        };
+        let view = self.replica.read().await?;
+        let (database, name) = self.qualify(handle, &create.table);
+        let external = external_name(&*view, handle, &create.table)?;
+        if external.is_none() {
+            self.require_database(&*view, &database)?;
+        }
+        let (schema, relations, _) = self.query_schema(handle, query).await?;
+        let columns = columns_of_query(&schema, &create.columns)?;
+        if let Some(name) = external {
+            if !consumed(&relations).is_empty() {
+                return Err(Error::not_supported("consuming a stream into an external table"));
+            }
+            let table = self.create_external_table(handle, name, create, columns).await?;
+            let table = ResolvedTable::external(&*view, table)?;
+            let field_ids = self.schema_of(&table).await?.columns.iter().map(|column| column.id).collect();
+            let plan = query_plan(handle, query.sql.clone(), relations, field_ids, None);
+            return self.insert_job(handle, &database, table, plan).await;
+        }
+        let (created, options) = self.write_new_table(create, &database, columns).await?;
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        let field_ids = created.schema.columns.iter().map(|column| column.id).collect();
+        let new_table = NewTablePlan {
+            database: database.clone(),
+            name: name.clone(),
+            metadata_location: created.metadata_location.clone(),
+            comment: create.comment.clone().unwrap_or_default(),
+            transient: create.transient,
+            options,
+            if_not_exists,
+            or_replace,
+        };
+        let consumes = consumed(&relations);
+        let plan = query_plan(handle, query.sql.clone(), relations, field_ids, Some(new_table));
+        let plan = self.store_plan(JobId(handle.id), JobPlan::Query(Box::new(plan))).await?;
+        if or_replace && handle.asked_by.is_some() {
+            // The table may have been created while the query was planned.
+            let needs = Needs(vec![Need::Replacing(Privilege::Drop, On::Relation(create.table.clone()))]);
+            self.require(handle, &needs, &mut Entry::default()).await?;
+        }
+        Ok(JobSpec {
+            table_name: format!("{database}.{name}"),
+            schema_id: created.metadata.current_schema_id(),
+            spec_id: created.metadata.default_partition_spec_id(),
+            consumes,
+            ..query_job(JobKind::CreateTableAs, handle, plan)?
+        })
+    }
+}
+
+/// The columns of CREATE TABLE AS: the declared ones, or else the query's.
+pub(crate) fn columns_of_query(
+    schema: &arrow::datatypes::Schema,
+    declared: &[Column],
+) -> Result<Vec<Column>> {
+    if !declared.is_empty() {
+        if declared.len() != schema.fields().len() {
+            return Err(Error::invalid(format!(
+                "{} columns are declared, but the query returns {}",
+                declared.len(),
+                schema.fields().len()
+            )));
+        }
+        return Ok(declared.to_vec());
+    }
+    let mut columns: Vec<Column> = Vec::with_capacity(schema.fields().len());
+    for field in schema.fields() {
+        if columns.iter().any(|column| column.name.eq_ignore_ascii_case(field.name())) {
+            return Err(Error::invalid(format!("the query returns two columns named '{}'", field.name()))
+                .hint("give them distinct names with AS"));
+        }
+        columns.push(Column {
+            id: 0,
+            name: field.name().clone(),
+            ty: SqlType::from_arrow_field(field)
+                .map_err(|e| e.context(format!("column '{}'", field.name())))?,
+            nullable: true,
+            default: None,
+            comment: None,
+        });
+    }
+    Ok(columns)
+}

@@ -1,0 +1,33 @@
+//! The implementation of each statement, one file per kind. A statement is bound to the objects that it names, and becomes a
+//! job or a command.
+
+mod accounts;
+pub(crate) mod alter_table;
+mod catalog;
+mod connections;
+pub(crate) mod copy;
+mod create_table;
+mod event_sources;
+pub(crate) mod external_catalogs;
+mod external_tables;
+mod files;
+pub(crate) mod ingest;
+mod insert;
+mod modify_columns;
+mod mutate;
+pub(crate) mod notifications;
+mod optimize;
+mod pipes;
+mod processes;
+mod register_table;
+mod remove;
+mod revert;
+mod session;
+mod stages;
+mod streams;
+pub(crate) mod tasks;
+pub(crate) mod tokens;
+mod unload;
+mod verify;
+mod views;
+mod warehouses;

@@ -1,0 +1,113 @@
+//! Notification integrations: the webhooks that are notified of failed tasks and pipes.
+
+use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
+use stevedore_state::command::Command;
+use stevedore_state::event_sources::event_source;
+use stevedore_state::sealing::SecretLocation;
+use stevedore_state::tasks::{TaskCommand, Webhook};
+use stevedore_types::secret::{MASK, Secret};
+use stevedore_types::{Error, ErrorKind, Result};
+use url::Url;
+
+use super::event_sources::{alter_command, type_mismatch};
+use crate::core::{Engine, Execution};
+use crate::names::{mode_flags, require_integration};
+use crate::session::handle::StatementHandle;
+
+const DEFAULT_METHOD: &str = "POST";
+
+impl Engine {
+    /// Validates a webhook's URL and encrypts it.
+    fn sealed_url(
+        &self,
+        integration: &str,
+        url: &Secret<String>,
+    ) -> Result<(stevedore_types::secret::Sealed, String)> {
+        let parsed = Url::parse(url.expose())
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
+            .ok_or_else(|| {
+                Error::invalid("the url of a webhook must be an http or https URL")
+                    .hint("for example, https://hooks.example.com/services/…")
+            })?;
+        self.stores.egress().check_url(&parsed)?;
+        let port = parsed.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let shown = format!("{}://{}{port}/{MASK}", parsed.scheme(), parsed.host_str().unwrap_or_default());
+        Ok((self.stores.seal(&SecretLocation::webhook_url(integration).owner(), url)?, shown))
+    }
+
+    /// Returns a webhook with a statement's changes applied.
+    fn webhook(&self, name: &str, known: Option<&Webhook>, options: &WebhookOptions) -> Result<Webhook> {
+        let (url, shown_url) = match (&options.url, known) {
+            (Some(url), _) => self.sealed_url(name, url)?,
+            (None, Some(known)) => (known.url.clone(), known.shown_url.clone()),
+            (None, None) => return Err(Error::invalid("a webhook needs a url")),
+        };
+        let authorization_header = match &options.authorization_header {
+            Some(header) if header.expose().is_empty() => None,
+            Some(header) if header.expose().chars().any(|c| c.is_control() || !c.is_ascii()) => {
+                return Err(Error::invalid("the authorization_header of a webhook must be printable ASCII"));
+            }
+            Some(header) => Some(self.stores.seal(&SecretLocation::webhook_header(name).owner(), header)?),
+            None => known.and_then(|known| known.authorization_header.clone()),
+        };
+        let method = options.method.clone().or_else(|| known.map(|known| known.method.clone()));
+        let method = method.unwrap_or_else(|| DEFAULT_METHOD.to_owned());
+        Ok(Webhook { url, shown_url, method, authorization_header })
+    }
+
+    pub(crate) async fn create_notification(
+        &self,
+        handle: &StatementHandle,
+        options: &NotificationOptions,
+        mode: CreateMode,
+    ) -> Result<Execution> {
+        let (if_not_exists, or_replace) = mode_flags(mode);
+        let webhook = self.webhook(
+            &options.name,
+            None,
+            options.webhook.as_ref().unwrap_or(&WebhookOptions::default()),
+        )?;
+        let command = TaskCommand::CreateIntegration {
+            name: options.name.clone(),
+            enabled: options.enabled.unwrap_or(true),
+            webhook,
+            comment: options.comment.clone().unwrap_or_default(),
+            if_not_exists,
+            or_replace,
+        };
+        self.command(handle, Command::Task(command)).await
+    }
+
+    pub(crate) async fn alter_notification(
+        &self,
+        handle: &StatementHandle,
+        options: &NotificationOptions,
+        if_exists: bool,
+    ) -> Result<Execution> {
+        self.read_and_propose(handle, |view| {
+            if let Some(source) = event_source(view, &options.name)? {
+                if options.webhook.is_some() {
+                    return Err(type_mismatch(&source.name, source.channel.type_name()));
+                }
+                return Ok(Some(alter_command(source, options.enabled, options.comment.as_ref())));
+            }
+            let known = match require_integration(view, &options.name) {
+                Err(error) if if_exists && error.kind() == ErrorKind::NotFound => return Ok(None),
+                known => known?,
+            };
+            let webhook = match &options.webhook {
+                Some(webhook) => self.webhook(&known.name, Some(&known.webhook), webhook)?,
+                None => known.webhook,
+            };
+            Ok(Some(Command::Task(TaskCommand::AlterIntegration {
+                name: known.name,
+                version: known.version,
+                enabled: options.enabled.unwrap_or(known.enabled),
+                webhook,
+                comment: options.comment.clone().unwrap_or(known.comment),
+            })))
+        })
+        .await
+    }
+}

@@ -1,0 +1,102 @@
+//! CREATE TABLE … FROM ICEBERG: adds an existing Iceberg table to the catalog, without copying its files.
+
+use stevedore_cluster::proposal::Proposal;
+use stevedore_sql::ast::ObjectRef;
+use stevedore_state::catalog;
+use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
+use stevedore_state::command::{Command, NewTable, TableContents};
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use crate::core::{Engine, Execution};
+use crate::session::handle::StatementHandle;
+
+/// The directories of the warehouse that hold the cluster's own files and internal stages.
+const RESERVED_DIRECTORIES: [&str; 2] = ["_stevedore", "stages"];
+
+impl Engine {
+    /// Returns the path in the warehouse of a table directory that a user has chosen.
+    ///
+    /// # Errors
+    /// Invalid input if no table may be there.
+    pub(crate) fn path_for_table(&self, location: &str) -> Result<String> {
+        let path = self.stores.warehouse().store().path_of_uri(location.trim_end_matches('/'))?;
+        // These characters have a meaning in the access policies of vended credentials.
+        let is_plain = |segment: &str| {
+            !matches!(segment, "" | "." | "..")
+                && !segment.contains(|c: char| c.is_control() || "*?$'\"\\".contains(c))
+        };
+        // A later database of this name would have its tables inside, where they would be deleted as orphan files.
+        let (first, rest) = path.split_once('/').ok_or_else(|| {
+            Error::invalid(format!("'{location}' is not at least two levels below the warehouse"))
+        })?;
+        // A database may have such a name too. Its tables' directories end with a UUID.
+        let has_uuid =
+            rest.get(rest.len().saturating_sub(36)..).is_some_and(|end| Uuid::try_parse(end).is_ok());
+        let is_reserved = RESERVED_DIRECTORIES.contains(&first) && (rest.contains('/') || !has_uuid);
+        if !path.split('/').all(is_plain) || is_reserved {
+            return Err(Error::invalid(format!(
+                "'{}' cannot be the directory of a table",
+                location.escape_debug()
+            )));
+        }
+        Ok(path)
+    }
+
+    pub(crate) async fn register_table(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_not_exists: bool,
+        location: &str,
+    ) -> Result<Execution> {
+        self.replica.require_level(2, "registering a table")?;
+        let (database, name) = self.qualify(handle, table);
+        let view = self.replica.read().await?;
+        self.require_database(&*view, &database)?;
+        match catalog::table(&*view, &database, &name)? {
+            Some(_) if if_not_exists => return Ok(Execution::nothing()),
+            Some(_) => {
+                return Err(Error::already_exists(format!("table '{database}.{name}' already exists")));
+            }
+            None => {}
+        }
+        let store = self.stores.warehouse().store();
+        let existing = self.committer.read_existing(store, location).await?;
+        let directory = store.uri(&self.path_for_table(existing.location())?);
+        let neighbors = external::tables_at(&*view, &format!("{directory}/"))?;
+        if neighbors.iter().any(|table| table.dropped_on_ms.is_none()) {
+            return Err(external::directory_in_use(&directory));
+        }
+        // Backups tell tables apart by their UUID, and keep dropped ones too.
+        let is_known = external::has_uuid(&*view, existing.uuid())?;
+        drop(view);
+        let uuid = if is_known { Uuid::now_v7() } else { existing.uuid() };
+        let adopted = self.committer.adopt_table(&existing, location, (&directory, uuid)).await?;
+        let metadata = &adopted.metadata;
+        let table = NewTable {
+            database,
+            name,
+            uuid,
+            metadata_location: adopted.metadata_location.clone(),
+            schema_id: metadata.current_schema_id(),
+            spec_id: metadata.default_partition_spec_id(),
+            comment: metadata.properties().get(COMMENT).cloned().unwrap_or_default(),
+            transient: false,
+            options: Default::default(),
+            if_not_exists: false,
+            or_replace: false,
+            contents: TableContents {
+                snapshot_id: metadata.current_snapshot_id(),
+                num_rows: adopted.totals.records,
+                data_size: adopted.totals.bytes,
+            },
+        };
+        let proposal =
+            self.submit_command(handle, 1, Command::External(ExternalCommand::Register(table))).await;
+        if let Proposal::NotApplied(_) = proposal {
+            self.committer.discard_files(&[adopted.metadata_location]).await;
+        }
+        proposal.into_result().map(|_| Execution::nothing())
+    }
+}

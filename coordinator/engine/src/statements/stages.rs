@@ -1,0 +1,238 @@
+//! CREATE, ALTER and DROP STAGE.
+
+use std::collections::BTreeMap;
+
+use stevedore_cluster::security::audit::Entry;
+use stevedore_sql::ast::{
+    AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
+};
+use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_state::catalog::{self, StageFormat, StageKind, StageSource};
+use stevedore_state::command::{Command, StageChange};
+use stevedore_state::result::CommandResult;
+use stevedore_state::sealing::stage_owner;
+use stevedore_state::view::ReadView;
+use stevedore_tables::stores::extract_signatures;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::location::{Location, signatures};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use crate::access::Needs;
+use crate::core::{Engine, Execution};
+use crate::formats::option_pairs;
+use crate::names::mode_flags;
+use crate::session::handle::StatementHandle;
+
+fn holds_signatures(source: &StageSource) -> bool {
+    matches!(source, StageSource::Inline { secrets, .. } if secrets.keys().any(|key| signatures::is_placeholder(key)))
+}
+
+impl Engine {
+    fn stage_source(
+        &self,
+        view: &dyn ReadView,
+        stage: &str,
+        url: &str,
+        spec: Option<&ConnectionRef>,
+    ) -> Result<StageSource> {
+        let location = Location::parse(url)?;
+        location.require_folder()?;
+        match spec {
+            Some(ConnectionRef::Named { name, storage_type }) => {
+                self.stores.require_connection(view, name, *storage_type)?;
+                Ok(StageSource::Named(name.clone()))
+            }
+            Some(ConnectionRef::Inline(options)) => self.inline_source(stage, options),
+            None => Ok(StageSource::Inline {
+                storage_type: StorageType::of_uri(url)?.to_string(),
+                params: BTreeMap::new(),
+                secrets: BTreeMap::new(),
+            }),
+        }
+    }
+
+    fn inline_source(&self, stage: &str, options: &ConnectionOptions) -> Result<StageSource> {
+        Ok(StageSource::Inline {
+            storage_type: options.storage_type.to_string(),
+            params: options.params.clone(),
+            secrets: self.stores.seal_all(&stage_owner(stage), &options.secrets)?,
+        })
+    }
+
+    /// The URL that a stage stores and, if it was signed, the source that holds its secrets.
+    fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
+        let (url, secrets) = extract_signatures(view, url)?;
+        let options =
+            ConnectionOptions { storage_type: StorageType::Https, params: BTreeMap::new(), secrets };
+        Ok((url, (!options.is_empty()).then(|| self.inline_source(stage, &options)).transpose()?))
+    }
+
+    /// Checks the privileges that CREATE STAGE would need, because the options may select the machine's identity.
+    async fn require_access(
+        &self,
+        handle: &StatementHandle,
+        url: &str,
+        options: ConnectionOptions,
+    ) -> Result<()> {
+        let location =
+            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options)) };
+        let mut needs = Needs::default();
+        needs.files(&location, Privilege::Read);
+        needs.files(&location, Privilege::Write);
+        self.require(handle, &needs, &mut Entry::default()).await.map(drop)
+    }
+
+    fn stage_format(&self, view: &dyn ReadView, format: &FileFormatRef) -> Result<StageFormat> {
+        match format {
+            FileFormatRef::Named(name) => {
+                let format = self.named_format(view, name)?;
+                // The state knows only saved formats and reserved names.
+                let is_known =
+                    FormatKind::is_reserved_name(name) || catalog::file_format(view, name)?.is_some();
+                Ok(if is_known {
+                    StageFormat::Named(name.clone())
+                } else {
+                    StageFormat::Inline(Box::new(format))
+                })
+            }
+            FileFormatRef::Inline(format) => Ok(StageFormat::Inline(format.clone())),
+        }
+    }
+
+    pub(crate) async fn create_stage(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateStage,
+    ) -> Result<Execution> {
+        let view = self.replica.read().await?;
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        let kind = match &create.location {
+            None => StageKind::Internal,
+            Some(LocationRef::Uri { url, connection }) => {
+                let source = self.stage_source(&*view, &create.name, url, connection.as_ref())?;
+                let (url, signed) = self.seal_url(&*view, &create.name, url)?;
+                let source = signed.unwrap_or(source);
+                // Reject a stage that could never be read now, rather than at its first use.
+                self.stores.check_source(&*view, &create.name, &url, &source)?;
+                StageKind::External { url, source }
+            }
+            Some(other) => return Err(Error::invalid(format!("a stage's URL cannot be {other}"))),
+        };
+        let file_format =
+            create.file_format.as_ref().map(|format| self.stage_format(&*view, format)).transpose()?;
+        self.require_known_options(&create.copy_options)?;
+        let command = Command::CreateStage {
+            name: create.name.clone(),
+            kind,
+            file_format,
+            copy_options: option_pairs(&create.copy_options),
+            comment: create.comment.clone().unwrap_or_default(),
+            creator: handle.user.clone(),
+            if_not_exists,
+            or_replace,
+        };
+        self.command(handle, command).await
+    }
+
+    pub(crate) async fn alter_stage(
+        &self,
+        handle: &StatementHandle,
+        alter: &AlterStage,
+    ) -> Result<Execution> {
+        let view = self.replica.read().await?;
+        let mut changes = Vec::new();
+        let stage = catalog::stage(&*view, &alter.name)?;
+        let current_url = stage.as_ref().and_then(|stage| match &stage.kind {
+            StageKind::External { url, .. } => Some(url.clone()),
+            StageKind::Internal => None,
+        });
+        if stage.is_some() && current_url.is_none() && (alter.url.is_some() || alter.connection.is_some()) {
+            return Err(Error::invalid(format!(
+                "stage '{}' is internal: it has no URL and no connection",
+                alter.name
+            )));
+        }
+        let mut source = stage.as_ref().and_then(|stage| match &stage.kind {
+            StageKind::External { source, .. } => Some(source.clone()),
+            StageKind::Internal => None,
+        });
+        let mut signed = source.clone().filter(holds_signatures);
+        let (mut url, mut new_source) = (current_url, None);
+        if let Some(new_url) = &alter.url {
+            Location::parse(new_url)?.require_folder()?;
+            if signed.is_some() {
+                new_source = Some(self.stage_source(&*view, &alter.name, new_url, None)?);
+            }
+            let stored;
+            (stored, signed) = self.seal_url(&*view, &alter.name, new_url)?;
+            changes.push(StageChange::SetUrl(stored.clone()));
+            url = Some(stored);
+        }
+        if let (Some(connection), Some(url)) = (&alter.connection, &url) {
+            let storage_type = StorageType::of_uri(url)?;
+            new_source = Some(match connection {
+                ConnectionSpec::Named(name) => {
+                    self.stores.require_connection(&*view, name, storage_type)?;
+                    StageSource::Named(name.clone())
+                }
+                ConnectionSpec::Inline(pairs) => {
+                    let options = ConnectionOptions::from_pairs(storage_type, pairs.iter().cloned())?;
+                    self.require_access(handle, url, options.clone()).await?;
+                    self.inline_source(&alter.name, &options)?
+                }
+            });
+        }
+        // A connection to a web server has no options, and must not replace the secrets of the URL.
+        if let Some(new_source) = signed.or(new_source) {
+            changes.push(StageChange::SetSource(new_source.clone()));
+            source = Some(new_source);
+        }
+        if let (Some(url), Some(source)) = (&url, &source) {
+            if let (Some(_), StageSource::Inline { params, secrets, .. }) = (&alter.url, source) {
+                let secrets = self.stores.open_all(&stage_owner(&alter.name), secrets)?;
+                let options = ConnectionOptions {
+                    storage_type: StorageType::of_uri(url)?,
+                    params: params.clone(),
+                    secrets,
+                };
+                self.require_access(handle, url, options).await?;
+            }
+            self.stores.check_source(&*view, &alter.name, url, source)?;
+        }
+        if let Some(format) = &alter.file_format {
+            changes.push(StageChange::SetFileFormat(self.stage_format(&*view, format)?));
+        }
+        if let Some(options) = &alter.copy_options {
+            self.require_known_options(options)?;
+            changes.push(StageChange::SetCopyOptions(option_pairs(options)));
+        }
+        if let Some(comment) = &alter.comment {
+            changes.push(StageChange::SetComment(comment.clone()));
+        }
+        if alter.unset_file_format {
+            changes.push(StageChange::UnsetFileFormat);
+        }
+        if alter.unset_comment {
+            changes.push(StageChange::UnsetComment);
+        }
+        let command = Command::AlterStage { name: alter.name.clone(), if_exists: alter.if_exists, changes };
+        self.command(handle, command).await
+    }
+
+    pub(crate) async fn drop_stage(
+        &self,
+        handle: &StatementHandle,
+        name: String,
+        if_exists: bool,
+    ) -> Result<Execution> {
+        let result = self.propose_once(handle, Command::DropStage { name, if_exists }).await?;
+        if let CommandResult::StageDropped { stage: Some(stage), internal: true } = result {
+            // The stage is dropped even if deleting its files fails; any remaining files are unreachable.
+            if let Err(error) = self.stores.delete_internal_stage(stage).await {
+                tracing::warn!(stage = stage.0, %error, "failed to delete the files of a dropped internal stage");
+            }
+        }
+        Ok(Execution::nothing())
+    }
+}

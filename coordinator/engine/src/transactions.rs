@@ -1,0 +1,325 @@
+//! BEGIN, COMMIT, ROLLBACK, and running statements in a transaction.
+//!
+//! Takes statements whose handle names a transaction, and returns the handle to continue with. The first statement of a
+//! transaction may begin it here, and a failed statement fails it. Transactions and their sessions are recorded in the
+//! replicated state, so any coordinator can run the next statement.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use stevedore_cluster::replica::Replica;
+use stevedore_jobs::scheduler::transaction_commits::{commit, rolled_back};
+use stevedore_jobs::scheduler::transactions::propose;
+use stevedore_sql::ast::{Statement, TransactionControl};
+use stevedore_state::accounts::Identity;
+use stevedore_state::jobs;
+use stevedore_state::result::TransactionOutcome;
+use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, ErrorKind, Result};
+use uuid::Uuid;
+
+use crate::audited::user_of;
+use crate::class::{Class, Joins};
+use crate::core::{Engine, Execution, Unrecorded};
+use crate::session::handle::{StatementHandle, TransactionRef, age_ms};
+use crate::session::settings::idle_limit_ms;
+
+/// How often a long-running result records that its client is still active.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) fn refused(what: &str) -> Error {
+    Error::invalid(format!("{what} cannot run inside a transaction: COMMIT or ROLLBACK first")).hint(
+        "the transaction is still open; it may contain SELECT, INSERT, DELETE, UPDATE, MERGE INTO, COPY \
+             INTO a table and CONSUME STREAM",
+    )
+}
+
+fn unknown(id: TransactionId) -> Error {
+    Error::not_found(format!("transaction {id} does not exist or has expired")).hint("begin another one")
+}
+
+impl Engine {
+    /// The transaction that a session is in.
+    pub async fn transaction_of_session(&self, session: &str) -> Result<Option<TransactionRef>> {
+        let view = self.replica.read().await?;
+        let record = transactions::transaction_of_session(&*view, session)?;
+        Ok(record.map(|record| TransactionRef { id: record.id, named: false }))
+    }
+
+    /// Ends a session's transaction when the session closes.
+    ///
+    /// # Errors
+    /// Unavailable; outcome unknown.
+    pub async fn close_session(&self, session: &str) -> Result<()> {
+        match self.transaction_of_session(session).await? {
+            Some(transaction) => self.roll_back(transaction.id).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Issues a transaction id that a client may use from now on.
+    pub fn new_transaction(&self) -> TransactionId {
+        TransactionId(Uuid::now_v7())
+    }
+
+    /// Commits or rolls back a transaction that the client specifies. One without statements has changed nothing.
+    ///
+    /// # Errors
+    /// As for COMMIT. A failed transaction returns an error even if its failure was already reported to the client.
+    pub async fn end_transaction(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
+        let mut entry = self.audit.begin(user_of(who));
+        entry.action(if commits { "COMMIT" } else { "ROLLBACK" });
+        entry.end(self.end_named(who, id, commits).await)
+    }
+
+    async fn end_named(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
+        let rights = self.rights(who).await?;
+        if let Some(record) = transactions::transaction(&**rights.view(), id)?
+            && rights.has_accounts()
+            && (record.user != rights.name() || record.begun_on_ms < rights.created_on_ms())
+        {
+            return Err(unknown(id));
+        }
+        if !commits {
+            return self.roll_back(id).await;
+        }
+        self.record_failure(id).await?;
+        let record = transactions::transaction(&*self.replica.read().await?, id)?;
+        match record {
+            None => self.check_recent(id),
+            Some(record) if record.phase == TransactionPhase::Failed => {
+                self.roll_back(id).await?;
+                Err(rolled_back(record.reason()))
+            }
+            Some(_) => commit(&self.context(), id).await,
+        }
+    }
+
+    /// Rejects an id older than the retained records, since it may belong to a transaction that has ended.
+    fn check_recent(&self, id: TransactionId) -> Result<()> {
+        match age_ms(id.0, self.replica.clock()) {
+            Some(age) if age < self.scheduling.retry_period_ms() => Ok(()),
+            _ => Err(unknown(id)),
+        }
+    }
+
+    /// Records a failure in the state that could not be recorded earlier.
+    async fn record_failure(&self, id: TransactionId) -> Result<()> {
+        let Some(error) = self.failed.get(&id).map(|entry| entry.value().clone()) else { return Ok(()) };
+        propose(&self.replica, TransactionCommand::Fail { id, error, told: true, idle_since_ms: None })
+            .await?;
+        self.failed.remove(&id);
+        Ok(())
+    }
+
+    async fn roll_back(&self, id: TransactionId) -> Result<()> {
+        match propose(&self.replica, TransactionCommand::RollBack { id }).await {
+            Ok(TransactionOutcome::Committed) => Err(Error::conflict(format!(
+                "transaction {id} has already committed and cannot be rolled back"
+            ))),
+            Ok(_) => Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn control_transaction(
+        &self,
+        handle: &StatementHandle,
+        control: TransactionControl,
+    ) -> Result<Execution> {
+        if let Some(transaction) = handle.transaction.filter(|_| handle.asked_by.is_some()) {
+            let record = transactions::transaction(&*self.replica.read().await?, transaction.id)?;
+            if record.is_some_and(|record| record.user != handle.user) {
+                return Err(unknown(transaction.id));
+            }
+        }
+        match (control, handle.transaction) {
+            (TransactionControl::Begin, None) => {
+                self.begin(handle, TransactionId(handle.id), Some(handle.session.clone())).await?;
+            }
+            // There are no nested transactions: the current one continues.
+            (TransactionControl::Begin, Some(transaction)) => {
+                if let Some(record) = transactions::transaction(&*self.replica.read().await?, transaction.id)?
+                {
+                    record.check_open()?;
+                }
+            }
+            // Nothing to end.
+            (TransactionControl::Commit | TransactionControl::RollBack, None) => {}
+            (TransactionControl::Commit, Some(transaction)) => self.commit_session(transaction.id).await?,
+            (TransactionControl::RollBack, Some(transaction)) => self.roll_back(transaction.id).await?,
+        }
+        Ok(Execution::nothing())
+    }
+
+    /// Begins a transaction. With accounts, one user may have at most half of the allowed open transactions.
+    async fn begin(
+        &self,
+        handle: &StatementHandle,
+        id: TransactionId,
+        session: Option<String>,
+    ) -> Result<()> {
+        const MAX_OF_USER: usize = transactions::MAX_OPEN / 2;
+        let user = handle.user.clone();
+        if handle.asked_by.is_some() {
+            let open = transactions::open_transactions(&*self.replica.local())?;
+            if open.iter().filter(|record| record.user == user && record.id != id).count() >= MAX_OF_USER {
+                return Err(Error::exhausted(format!(
+                    "user '{user}' has {MAX_OF_USER} open transactions, which is the limit"
+                ))
+                .hint("COMMIT or ROLLBACK some; system.transactions lists them")
+                .retryable(true));
+            }
+        }
+        let idle_limit_ms = idle_limit_ms(&handle.settings);
+        propose(&self.replica, TransactionCommand::Begin { id, session, user, idle_limit_ms }).await.map(drop)
+    }
+
+    /// The COMMIT statement. If the client already knows that a statement of the transaction failed, it commits nothing and
+    /// returns no error.
+    async fn commit_session(&self, id: TransactionId) -> Result<()> {
+        self.record_failure(id).await?;
+        let record = transactions::transaction(&*self.replica.read().await?, id)?;
+        match record {
+            None => Ok(()),
+            Some(record) if record.phase == TransactionPhase::Failed => {
+                self.roll_back(id).await?;
+                if record.told { Ok(()) } else { Err(rolled_back(record.reason())) }
+            }
+            Some(_) => commit(&self.context(), id).await,
+        }
+    }
+
+    /// Returns a statement and the handle to run it with: in its transaction, which may begin now, or outside it.
+    ///
+    /// # Errors
+    /// If the text is invalid, or the statement is not allowed in a transaction, which leaves the transaction unchanged.
+    pub(crate) async fn enter(
+        &self,
+        handle: &StatementHandle,
+        parsed: Result<(Statement, StatementHandle)>,
+    ) -> Result<(Statement, StatementHandle)> {
+        let Some(transaction) = handle.transaction else { return parsed };
+        let (statement, handle) = self.or_fail(handle, parsed).await?;
+        let handle = &handle;
+        if let Statement::Transaction(_) = statement {
+            return Ok((statement, handle.clone()));
+        }
+        let entered = self.join(handle, transaction, Class::of(&statement).joins, statement.name()).await;
+        match entered {
+            Ok(entered) => Ok((statement, entered)),
+            // The client learns that this statement did not run, so a commit must not proceed without it.
+            Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown) => {
+                self.or_fail(handle, Err(error)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the handle to run a statement with, if it names a transaction.
+    pub(crate) async fn join(
+        &self,
+        handle: &StatementHandle,
+        transaction: TransactionRef,
+        joins: Joins,
+        what: &str,
+    ) -> Result<StatementHandle> {
+        let id = transaction.id;
+        self.record_failure(id).await?;
+        let view = self.replica.read().await?;
+        let record = transactions::transaction(&*view, id)?;
+        // A ticket that is redeemed again finds its job, whatever has happened to the transaction.
+        if jobs::job(&*view, stevedore_types::ids::JobId(handle.id))?.is_some() {
+            return Ok(handle.clone());
+        }
+        drop(view);
+        if let Some(record) = &record {
+            if handle.asked_by.is_some() && handle.user != record.user {
+                return Err(unknown(id));
+            }
+            record.check_open()?;
+        } else if !transaction.named {
+            return Err(Error::not_found(format!("transaction {id} no longer exists"))
+                .hint("none of its changes were applied; BEGIN another one"));
+        } else {
+            self.check_recent(id)?;
+        }
+        match (joins, record) {
+            // A driver's transaction without changes does not block the statement; it restarts afterwards.
+            (Joins::Never, None) if transaction.named => Ok(handle.outside()),
+            (Joins::Never, Some(record)) if transaction.named && !record.has_changes() => {
+                propose(&self.replica, TransactionCommand::Renew { id }).await?;
+                Ok(handle.outside())
+            }
+            (Joins::Never, _) => Err(refused(what)),
+            (Joins::WithTables, None) => {
+                self.begin(handle, id, None).await?;
+                Ok(handle.clone())
+            }
+            (Joins::WithoutTables | Joins::WithTables, Some(record)) => {
+                self.sign(&record).await?;
+                Ok(handle.clone())
+            }
+            (Joins::WithoutTables, None) => Ok(handle.clone()),
+        }
+    }
+
+    /// Periodically records that the client is active.
+    async fn sign(&self, record: &ClientTransaction) -> Result<()> {
+        if self.replica.now_ms() - record.active_on_ms > record.idle_limit_ms / 4 {
+            propose(&self.replica, TransactionCommand::Touch { id: record.id }).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes a statement's result through. An error fails its transaction.
+    #[doc(hidden)]
+    pub async fn or_fail<T>(&self, handle: &StatementHandle, result: Result<T>) -> Result<T> {
+        if let (Some(transaction), Err(error)) = (handle.transaction, &result) {
+            fail(&self.replica, &self.failed, transaction.id, error).await;
+        }
+        result
+    }
+
+    /// Wraps the rows of a statement. An error among them fails its transaction, and the client counts as active while they
+    /// flow.
+    pub(crate) fn watched(&self, handle: &StatementHandle, execution: Execution) -> Execution {
+        let Some(TransactionRef { id, .. }) = handle.transaction else { return execution };
+        let replica = self.replica.clone();
+        let (signed, unrecorded) = (replica.timer().now(), self.failed.clone());
+        let watched = futures::stream::unfold(
+            (execution.batches, replica, unrecorded, signed),
+            move |(mut batches, replica, unrecorded, mut signed)| async move {
+                let batch = batches.next().await?;
+                if let Err(error) = &batch {
+                    fail(&replica, &unrecorded, id, error).await;
+                } else if replica.timer().elapsed(signed) > KEEPALIVE_INTERVAL {
+                    signed = replica.timer().now();
+                    let sign = propose(&replica, TransactionCommand::Touch { id });
+                    if let Err(error) = sign.await {
+                        tracing::debug!(transaction = %id, %error, "failed to record client activity for a transaction");
+                    }
+                }
+                Some((batch, (batches, replica, unrecorded, signed)))
+            },
+        );
+        Execution { batches: watched.boxed(), ..execution }
+    }
+}
+
+/// Fails a transaction after a failed statement, whose error the client is about to receive.
+async fn fail(replica: &Replica, unrecorded: &Unrecorded, id: TransactionId, error: &Error) {
+    let failure = error;
+    let command = TransactionCommand::Fail { id, error: error.clone(), told: true, idle_since_ms: None };
+    match propose(replica, command).await {
+        Ok(_) => {}
+        // The transaction has not begun, so there is nothing to roll back.
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => {
+            tracing::warn!(transaction = %id, %error, "a transaction with a failed statement has not been rolled back yet");
+            unrecorded.insert(id, failure.clone());
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! Planning and scheduling of jobs, and table maintenance.
+//!
+//! The [`planner`] turns a job into slices, and the [`scheduler`] leases them to workers and commits their results. Each phase is
+//! recorded in the replicated state, so a new leader resumes a job where it stopped.
+
+#![doc(hidden)]
+
+mod compat;
+pub mod loads;
+pub mod maintenance;
+pub mod planner;
+pub mod progress;
+pub mod schedule;
+pub mod scheduler;
+pub mod statement_timeout;
+pub mod webhooks;

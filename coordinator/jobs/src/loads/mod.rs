@@ -1,0 +1,8 @@
+//! Relates the loads in a table's ledger to the table's rows, for REVERT, VERIFY and ON_CHANGE = REPLACE.
+//!
+//! Finds loads in the ledger, and asks a worker how many rows each has. Changes nothing: the scheduler does that.
+
+pub mod addresses;
+pub mod removal_plan;
+pub mod row_counts;
+pub(crate) mod selection;

@@ -1,0 +1,172 @@
+//! What removing some loads would delete from a table and its rejects tables. Shared by the job and by DRY RUN.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use stevedore_cluster::supervisor::blocking;
+use stevedore_sql::ast::{OnUpdated, RevertOptions};
+use stevedore_state::accounts::{Object, Requester};
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::jobs::{RemovedLoad, RewrittenTable};
+use stevedore_state::ledger::{LoadId, TableLedger};
+use stevedore_state::view::ReadView;
+use stevedore_storage::FileTally;
+use stevedore_tables::committer::check_rewritable;
+use stevedore_tables::context::Context;
+use stevedore_tables::file_versions::display_name;
+use stevedore_types::ids::TableId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
+
+use super::row_counts::RowCounter;
+use super::selection::{Selected, Selection};
+
+/// Each worker rewrites a share of a table's affected data files, up to this many workers.
+const MAX_SLICES: usize = 32;
+
+/// Loads to remove, and the versions of their tables at the same point of the log.
+pub struct Targets {
+    pub(crate) table: Table,
+    pub(crate) loads: Selected,
+    /// The rejects tables of those loads, each with its loads.
+    rejects: Vec<(Table, BTreeSet<LoadId>)>,
+}
+
+pub struct RemovalPlan {
+    pub loads: Vec<RemovedLoad>,
+    /// The tables that lose rows.
+    pub(crate) tables: Vec<RewrittenTable>,
+    pub(crate) notes: Vec<String>,
+}
+
+impl Targets {
+    pub async fn select(
+        view: Arc<dyn ReadView>,
+        table: TableId,
+        select: impl FnOnce(&mut Selection<'_>) -> Result<Selected> + Send + 'static,
+    ) -> Result<Self> {
+        blocking(move || {
+            let view = &*view;
+            let table = catalog::table_by_id(view, table)?
+                .ok_or_else(|| Error::not_found("the table no longer exists"))?;
+            let loads = select(&mut Selection::open(view, &table)?)?;
+            let mut by_uuid: BTreeMap<_, BTreeSet<LoadId>> = BTreeMap::new();
+            for (id, _) in loads.iter().filter(|(_, (_, load))| load.by.errors > 0) {
+                if let Some(uuid) = TableLedger::of(&table).details(view, id.job)?.and_then(|job| job.rejects)
+                {
+                    by_uuid.entry(uuid).or_default().insert(*id);
+                }
+            }
+            let mut rejects = Vec::new();
+            for (uuid, loads) in by_uuid {
+                rejects.extend(catalog::table_by_uuid(view, uuid)?.map(|table| (table, loads)));
+            }
+            Ok(Self { table, loads, rejects })
+        })
+        .await?
+    }
+
+    /// Counts the rows on a worker.
+    pub async fn plan(
+        &self,
+        context: &Context,
+        group: &WorkerGroup,
+        requester: Option<&Requester>,
+        on_updated: OnUpdated,
+    ) -> Result<RemovalPlan> {
+        let all: Vec<_> = self.loads.values().map(|(_, load)| load).collect();
+        let counts = RowCounter::new(context, group, &self.table).with_unknown(&all).await?;
+        let keeps_updated = on_updated == OnUpdated::Keep;
+        let (mut rejected, mut tables, mut notes) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (table, loads) in &self.rejects {
+            if requester.is_some_and(|user| {
+                !user.may(context.replica.local(), Privilege::Delete, &Object::Table(table.id))
+            }) {
+                notes.push(
+                    "earlier rejected rows were kept: removing them needs DELETE on the rejects table"
+                        .to_owned(),
+                );
+                continue;
+            }
+            let counts = RowCounter::new(context, group, table).by_source(loads).await?;
+            if !counts.is_empty() {
+                tables.push(rewritten(context, group, table, false).await?);
+                rejected.extend(counts);
+            }
+        }
+        let mut loads = Vec::with_capacity(self.loads.len());
+        for (id, (name, _)) in &self.loads {
+            let counts = counts.get(id).copied().unwrap_or_default();
+            loads.push(RemovedLoad {
+                id: *id,
+                name: name.clone(),
+                deleted: counts.rows - if keeps_updated { counts.updated } else { 0 },
+                updated: counts.updated,
+                unknown: counts.unknown,
+                rejects: rejected.get(id).map_or(0, |counts| counts.rows),
+            });
+        }
+        if loads.iter().any(|load| load.deleted > 0) {
+            tables.push(rewritten(context, group, &self.table, keeps_updated).await?);
+        }
+        Ok(RemovalPlan { loads, tables, notes })
+    }
+}
+
+async fn rewritten(
+    context: &Context,
+    group: &WorkerGroup,
+    table: &Table,
+    keeps_updated: bool,
+) -> Result<RewrittenTable> {
+    check_rewritable(&*context.committer.load(&table.metadata_location).await?)?;
+    let (workers, _) = context.directory.size(group).await?;
+    Ok(RewrittenTable {
+        table: table.id,
+        metadata_location: table.metadata_location.clone(),
+        slices: workers.clamp(1, MAX_SLICES) as u32,
+        keeps_updated,
+    })
+}
+
+impl RemovalPlan {
+    /// Describes a count, as in `3 rows of 'a', 'b'`. Returns `None` if it is 0 for all loads.
+    fn describe(&self, count: fn(&RemovedLoad) -> u64) -> Option<String> {
+        let rows: u64 = self.loads.iter().map(count).sum();
+        let names: BTreeSet<&str> =
+            self.loads.iter().filter(|load| count(load) > 0).map(|load| &*load.name).collect();
+        let mut files = FileTally::default();
+        names.into_iter().for_each(|name| files.add(display_name(name)));
+        let noun = if rows == 1 { "row" } else { "rows" };
+        (rows > 0).then(|| format!("{rows} {noun} of {}", files.examples(str::to_owned)))
+    }
+
+    fn check_sources(&self, verb: &str, remedy: &str) -> Result<()> {
+        let Some(rows) = self.describe(|load| load.unknown) else { return Ok(()) };
+        Err(Error::invalid(format!(
+            "cannot {verb} up to {rows}: the source is unknown for rows written by an older release, another engine or INSERT OVERWRITE"
+        ))
+        .hint(format!("nothing was changed; remove those rows with DELETE, then {remedy}")))
+    }
+
+    pub(crate) fn check_revert(&self, options: RevertOptions) -> Result<()> {
+        if options.on_updated == OnUpdated::Error
+            && let Some(rows) = self.describe(|load| load.updated)
+        {
+            return Err(Error::invalid(format!("cannot revert {rows}: updated since the load"))
+                .hint("nothing was changed; add ON_UPDATED = DELETE to remove updated rows too, or ON_UPDATED = KEEP"));
+        }
+        if options.keep_unknown { Ok(()) } else { self.check_sources("revert", "add ON_UNKNOWN = KEEP") }
+    }
+
+    /// Also adds the notes of the COPY.
+    pub(crate) fn check_replace(&mut self) -> Result<()> {
+        self.check_sources("replace", "run REVERT FILE … FORGET ON_UNKNOWN = KEEP and load the file again")?;
+        let replaced = self.describe(|load| load.deleted).map(|rows| format!("replaced {rows}"));
+        let updated =
+            self.describe(|load| load.updated).map(|rows| format!("discarded later updates to {rows}"));
+        self.notes.extend(replaced.into_iter().chain(updated));
+        Ok(())
+    }
+}

@@ -1,0 +1,394 @@
+//! Selects the files of a table to compact, and starts the compaction job.
+//!
+//! A query opens every file of a table, so many small files cost more than their size suggests. The files of a partition are
+//! grouped from the smallest up, and never with a file that is far larger than they are. A row is therefore rewritten only a
+//! few times, however many commits there are. A file of any size can be rewritten to apply its delete files.
+
+use std::collections::{BTreeMap, HashMap};
+
+use iceberg::spec::Struct;
+use stevedore_cluster::proposal::JobCreated;
+use stevedore_cluster::worker_directory::group_of;
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::command::Command;
+use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
+use stevedore_tables::committer::{LiveFile, check_rewritable, options};
+use stevedore_tables::context::Context;
+use stevedore_tables::locks;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{ErrorKind, Result};
+
+use crate::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
+
+/// The minimum number of small files for an automatic compaction.
+pub(super) const FEWEST: usize = 16;
+/// The minimum number if together they fill a target file.
+const FEWEST_FILLING: usize = 4;
+/// A data file is worth rewriting if it has this many delete files, or one deleted row per `ROWS_A_DELETE` rows.
+const DELETE_FILES: u64 = 8;
+const ROWS_A_DELETE: u64 = 10;
+/// A compaction of up to this many bytes is quick, so statements that change rows wait for it.
+const QUICK: u64 = 16 << 20;
+/// Files below this size in bytes are cheap enough to rewrite at any time.
+const TINY: u64 = 1 << 20;
+/// The maximum number of files that one slice merges.
+const MAX_FILES: usize = 1_000;
+/// The limit per job.
+const MAX_SLICES: usize = 16;
+/// The maximum number of files to examine.
+const MAX_EXAMINED: usize = 200_000;
+/// The relation that a job reads.
+const TARGET: &str = "__rel_0";
+
+/// How aggressively to compact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CompactionMode {
+    /// Only where the benefit exceeds the cost.
+    Auto,
+    /// Wherever it reduces the number of files.
+    Full,
+}
+
+/// The files that one slice merges.
+#[derive(Default)]
+struct Bundle {
+    files: Vec<LiveFile>,
+    bytes: u64,
+    /// The next file did not fit.
+    is_full: bool,
+}
+
+impl Bundle {
+    fn is_far_smaller_than(&self, file: &LiveFile) -> bool {
+        self.files.last().is_some_and(|last| file.bytes > self.bytes.max(2 * last.bytes).max(TINY))
+    }
+
+    fn is_worth_it(&self, zeal: CompactionMode) -> bool {
+        let is_burdened = |file: &LiveFile| match zeal {
+            CompactionMode::Full => file.delete_files > 0,
+            CompactionMode::Auto => {
+                file.delete_files >= DELETE_FILES || file.deletes > file.rows / ROWS_A_DELETE
+            }
+        };
+        let fewest = match zeal {
+            CompactionMode::Full => 2,
+            CompactionMode::Auto if self.is_full => FEWEST_FILLING,
+            CompactionMode::Auto => FEWEST,
+        };
+        self.files.len() >= fewest || self.files.iter().any(is_burdened)
+    }
+
+    /// The bytes that a query saves per byte written. Opening a file counts as reading a tiny one.
+    fn gain(&self) -> f64 {
+        let saved = |file: &LiveFile| {
+            let deleted = file.deletes.min(file.rows) as f64 / file.rows.max(1) as f64;
+            ((1 + file.delete_files) * TINY) as f64 + deleted * file.bytes as f64
+        };
+        self.files.iter().map(saved).sum::<f64>() / (self.bytes + TINY) as f64
+    }
+}
+
+/// The files of each slice, ordered by benefit per cost, best first.
+fn bundles(files: Vec<LiveFile>, target: u64, zeal: CompactionMode) -> Vec<Vec<LiveFile>> {
+    let mut partitions: HashMap<(i32, Struct), Vec<LiveFile>> = HashMap::new();
+    for file in files {
+        partitions.entry(file.partition.clone()).or_default().push(file);
+    }
+    let mut bundles = Vec::new();
+    for mut files in partitions.into_values() {
+        files.sort_by(|a, b| (a.bytes, &a.location).cmp(&(b.bytes, &b.location)));
+        let mut bundle = Bundle::default();
+        for file in files {
+            let stays_apart = zeal == CompactionMode::Auto && bundle.is_far_smaller_than(&file);
+            bundle.is_full =
+                !stays_apart && (bundle.files.len() >= MAX_FILES || bundle.bytes + file.bytes > target);
+            if stays_apart || bundle.is_full {
+                bundles.push(std::mem::take(&mut bundle));
+            }
+            bundle.bytes += file.bytes;
+            bundle.files.push(file);
+        }
+        bundles.push(bundle);
+    }
+    let worth_it = bundles.into_iter().filter(|bundle| bundle.is_worth_it(zeal));
+    let mut bundles: Vec<_> = worth_it.map(|bundle| (bundle.gain(), bundle.files)).collect();
+    bundles.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1[0].location.cmp(&b.1[0].location)));
+    bundles.into_iter().take(MAX_SLICES).map(|(_, files)| files).collect()
+}
+
+/// The files of a table that are small or have delete files.
+pub struct Candidates {
+    files: Vec<LiveFile>,
+    target: u64,
+}
+
+impl Candidates {
+    /// Finds a table's candidates.
+    pub async fn of(context: &Context, table: &Table) -> Result<Self> {
+        let metadata = context.committer.load(&table.metadata_location).await?;
+        let target = options::target_file_bytes(&table.options, &context.scheduling);
+        let files = context.committer.compaction_candidates(&metadata, target / 4 * 3, MAX_EXAMINED).await?;
+        Ok(Self { files, target })
+    }
+
+    pub fn count(&self) -> u64 {
+        self.files.len() as u64
+    }
+
+    /// Plans as much of the work as one job can do.
+    pub fn compaction(&self, zeal: CompactionMode) -> Compaction {
+        Compaction { bundles: bundles(self.files.clone(), self.target, zeal) }
+    }
+}
+
+/// The files to compact in one job.
+pub struct Compaction {
+    /// The files of each slice.
+    bundles: Vec<Vec<LiveFile>>,
+}
+
+impl Compaction {
+    /// The number and total size of the files that are replaced.
+    pub fn size(&self) -> (u64, u64) {
+        let files = self.bundles.iter().flatten();
+        files.fold((0, 0), |(count, bytes), file| (count + 1, bytes + file.bytes))
+    }
+
+    /// How many of them have delete files.
+    pub fn with_deletes(&self) -> u64 {
+        self.bundles.iter().flatten().filter(|file| file.delete_files > 0).count() as u64
+    }
+
+    /// Whether the compaction job improved the table. It may not have, since workers that are short of memory write small files.
+    pub fn has_paid(&self, job: &Job) -> bool {
+        job.data_files < self.size().0 || self.with_deletes() > 0
+    }
+
+    /// Trims the compaction to what can be done quickly, unless that would leave nothing.
+    fn shorten(&mut self) {
+        let (mut quick, mut bytes) = (Vec::new(), 0);
+        for bundle in &self.bundles {
+            let fitting = bundle.iter().take_while(|file| {
+                bytes += file.bytes;
+                bytes <= QUICK
+            });
+            quick.push(fitting.cloned().collect::<Vec<_>>());
+        }
+        quick.retain(|bundle| bundle.len() > 1);
+        if !quick.is_empty() {
+            self.bundles = quick;
+        }
+    }
+}
+
+/// The outcome of an automatic compaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    NothingToDo,
+    Done,
+    /// It yielded to a statement that changes rows, or to another compaction.
+    GaveWay,
+    /// It failed, or did not improve the table.
+    Failed,
+}
+
+/// Runs a compaction if it is worthwhile. A short one holds the same lock as statements that change rows, so that even a
+/// constantly changing table is compacted. A long one yields to those statements.
+pub(super) async fn in_background(
+    context: &Context,
+    id: TableId,
+    name: &str,
+    gave_way: bool,
+) -> Result<Outcome> {
+    let turn = locks::to_change_rows(context, id).await;
+    let Some(table) = catalog::table_by_id(&*context.replica.local(), id)? else {
+        return Ok(Outcome::NothingToDo);
+    };
+    if jobs::row_change(&*context.replica.local(), id)?.is_some() {
+        return Ok(Outcome::GaveWay);
+    }
+    let mut compaction = Candidates::of(context, &table).await?.compaction(CompactionMode::Auto);
+    if gave_way {
+        compaction.shorten();
+    }
+    let (files, bytes) = compaction.size();
+    if files == 0 {
+        return Ok(Outcome::NothingToDo);
+    }
+    let _turn = (bytes <= QUICK).then_some(turn);
+    let Some(job) = start(context, &table, name, &compaction).await? else { return Ok(Outcome::GaveWay) };
+    tracing::info!(%job, table = name, files, "compacting small files");
+    metrics::counter!("stevedore_compactions_total").increment(1);
+    let job = context.replica.wait_for_job(job).await?;
+    Ok(match &job.error {
+        Some(error) if error.kind() == ErrorKind::Conflict => Outcome::GaveWay,
+        None if compaction.has_paid(&job) => Outcome::Done,
+        _ => Outcome::Failed,
+    })
+}
+
+/// Chooses a group that has workers, preferably the default group.
+async fn group(context: &Context) -> Result<WorkerGroup> {
+    let workers = context.directory.listed().await?;
+    let groups: Vec<WorkerGroup> = workers.iter().map(group_of).collect();
+    let first = groups.iter().find(|group| group.is_default()).or(groups.first());
+    Ok(first.cloned().unwrap_or_default())
+}
+
+/// Creates the job. Returns `None` if there is nothing to do, or another job is already at work on the table.
+///
+/// # Errors
+/// Storage; rejected commands.
+pub async fn start(
+    context: &Context,
+    table: &Table,
+    name: &str,
+    compaction: &Compaction,
+) -> Result<Option<JobId>> {
+    let view = context.replica.local();
+    for id in jobs::live_jobs_of_table(&*view, table.id)? {
+        if jobs::job(&*view, id)?
+            .is_some_and(|job| matches!(job.kind, JobKind::Compact | JobKind::AlterTable))
+        {
+            return Ok(None);
+        }
+    }
+    if compaction.bundles.is_empty() {
+        return Ok(None);
+    }
+    let metadata = context.committer.load(&table.metadata_location).await?;
+    check_rewritable(&metadata)?;
+    let target = RelationTarget::Table {
+        table: table.id,
+        metadata_location: table.metadata_location.clone(),
+        empty: false,
+        snapshot_id: None,
+    };
+    let query = QueryPlan {
+        sql: String::new(),
+        relations: vec![RelationPlan { name: TARGET.to_owned(), target }],
+        parameters: None,
+        field_ids: Vec::new(),
+        settings: BTreeMap::new(),
+        traceparent: None,
+        new_table: None,
+        overwrite: false,
+        started_on_ms: context.replica.now_ms(),
+    };
+    let files = |bundle: &Vec<LiveFile>| bundle.iter().map(|file| file.location.clone()).collect();
+    let plan = MutationPlan {
+        parts: u32::try_from(compaction.bundles.len()).unwrap_or(u32::MAX),
+        rewritten: compaction.bundles.iter().map(files).collect(),
+        insertions: None,
+        base_snapshot: metadata.current_snapshot_id(),
+        target: TARGET.to_owned(),
+        query,
+    };
+    let job = JobId::generate();
+    let plan = JobPlan::Mutation(Box::new(plan)).store(job, context.stores.warehouse().store()).await?;
+    let statement = format!("OPTIMIZE TABLE {name} COMPACT");
+    let spec = JobSpec {
+        table: Some(table.id),
+        table_name: name.to_owned(),
+        epoch: table.epoch,
+        schema_id: metadata.current_schema_id(),
+        spec_id: metadata.default_partition_spec_id(),
+        ..JobSpec::without_files(JobKind::Compact, statement, plan, group(context).await?)
+    };
+    let JobCreated { job, .. } = context.replica.propose_for(Command::CreateJob { job, spec }).await?;
+    Ok(Some(job))
+}
+
+#[cfg(test)]
+mod tests {
+    use iceberg::spec::Literal;
+
+    use super::*;
+
+    fn files(partition: i32, sizes: impl IntoIterator<Item = u64>) -> Vec<LiveFile> {
+        let partition = (0, Struct::from_iter([Some(Literal::int(partition))]));
+        let file = |(number, bytes): (usize, u64)| LiveFile {
+            location: format!("{number:04}"),
+            bytes,
+            partition: partition.clone(),
+            rows: 1_000,
+            delete_files: 0,
+            deletes: 0,
+        };
+        sizes.into_iter().enumerate().map(file).collect()
+    }
+
+    fn sizes(bundles: &[Vec<LiveFile>]) -> Vec<Vec<u64>> {
+        bundles.iter().map(|bundle| bundle.iter().map(|file| file.bytes).collect()).collect()
+    }
+
+    #[test]
+    fn few_files_wait_and_a_large_one_is_left_alone() {
+        let target = 256 << 20;
+        assert!(bundles(files(1, vec![100; FEWEST - 1]), target, CompactionMode::Auto).is_empty());
+        let mut with_large = vec![100; FEWEST];
+        with_large.push(50 << 20);
+        assert_eq!(
+            sizes(&bundles(files(1, with_large.clone()), target, CompactionMode::Auto)),
+            [vec![100; FEWEST]]
+        );
+        assert_eq!(bundles(files(1, with_large), target, CompactionMode::Full)[0].len(), FEWEST + 1);
+        assert_eq!(sizes(&bundles(files(1, [1, 2]), target, CompactionMode::Full)), [vec![1, 2]]);
+    }
+
+    #[test]
+    fn partitions_stay_apart_and_the_best_bargain_comes_first() {
+        let mut all = files(1, vec![10 << 20; FEWEST]);
+        all.extend(files(2, vec![100; FEWEST * 2]));
+        // The last four files of 10 MB do not fill a target file yet.
+        let thrifty = bundles(all.clone(), 64 << 20, CompactionMode::Auto);
+        assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [FEWEST * 2, 6, 6]);
+        let thorough = bundles(all, 64 << 20, CompactionMode::Full);
+        assert_eq!(thorough.iter().map(Vec::len).collect::<Vec<_>>(), [FEWEST * 2, 6, 6, 4]);
+    }
+
+    #[test]
+    fn a_file_of_any_size_is_written_again_for_its_deletes() {
+        let is_due = |delete_files, deletes, zeal| {
+            let file = LiveFile { delete_files, deletes, ..files(1, [300 << 20]).remove(0) };
+            !bundles(vec![file], 256 << 20, zeal).is_empty()
+        };
+        assert!(!is_due(1, 5, CompactionMode::Auto) && is_due(1, 5, CompactionMode::Full));
+        assert!(is_due(1, 200, CompactionMode::Auto) && is_due(DELETE_FILES, 8, CompactionMode::Auto));
+        assert!(!is_due(0, 0, CompactionMode::Full));
+    }
+
+    #[test]
+    fn a_compaction_that_gave_way_is_cut_to_what_statements_wait_for() {
+        let shortened = |bundles| {
+            let mut compaction = Compaction { bundles };
+            compaction.shorten();
+            sizes(&compaction.bundles)
+        };
+        assert_eq!(shortened(vec![files(1, [1, 2, QUICK]), files(2, [QUICK; 4])]), [[1, 2]]);
+        assert_eq!(shortened(vec![files(2, [QUICK; 4])]), [[QUICK; 4]]);
+    }
+
+    #[test]
+    fn a_row_is_written_again_a_few_times_only() {
+        // 10,000 commits of a file each, and a compaction whenever one is due.
+        for size in [100_000, 2_000_000, 20_000_000] {
+            let (mut small, mut written) = (Vec::new(), 0);
+            for number in 0..10_000 {
+                small.push(size + number % 7);
+                for bundle in sizes(&bundles(files(1, small.clone()), 256 << 20, CompactionMode::Auto)) {
+                    let bytes: u64 = bundle.iter().sum();
+                    for gone in bundle {
+                        small.sort_unstable();
+                        small.remove(small.partition_point(|size| *size < gone));
+                    }
+                    small.extend(Some(bytes).filter(|bytes| *bytes < 64 << 20));
+                    written += bytes;
+                }
+                assert!(small.len() < 50, "{} files of {size} bytes and more", small.len());
+            }
+            assert!(written < 12 * 10_000 * size, "each byte was written {} times", written / 10_000 / size);
+        }
+    }
+}

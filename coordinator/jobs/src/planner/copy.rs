@@ -1,0 +1,329 @@
+//! The first phase of a COPY: listing and claiming files. Its slices are planned afterwards ([`super::planning`]).
+//!
+//! Runs on the leader and needs only the job's plan, so a new leader repeats it from the start. A file that the job already
+//! holds keeps its index. Files that the ledger shows as loaded are not sent through the log individually, so a COPY that
+//! runs every minute over a large directory costs only the listing and one lookup per name. Claimed files can be inspected
+//! between claiming and planning.
+//!
+//! Memory use does not grow with the number of files, because the listing is claimed as it streams in. No view of the state
+//! is held in the meantime, since a view would pin overwritten data in memory.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::blocking;
+use stevedore_state::catalog;
+use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
+use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
+use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadedBy, StoreLedger};
+use stevedore_state::pipes::{BatchFile, batch_files};
+use stevedore_state::result::ClaimOutcome;
+use stevedore_state::view::ReadView;
+use stevedore_storage::DataFiles;
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::file_identity::{FileEntry, OnChange};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
+
+use super::screening::{Screened, Screening, changed_error};
+use super::symlinks::changed_links;
+
+/// The limit per statement.
+const MAX_FILES: usize = 10_000_000;
+/// Commands in flight per statement. The log syncs several of them at once.
+pub(super) const PROPOSAL_CONCURRENCY: usize = 4;
+/// Byte limit for the names of files that are skipped without a claim. They are sent in a single command.
+const UNSENT_NAME_BYTES: usize = 32 << 10;
+
+/// A summary of a job's claims. The files themselves are in the state.
+#[derive(Debug)]
+pub struct Claimed {
+    files: u32,
+    pub(super) took: Duration,
+    /// Notes about the files, for the user.
+    pub(super) notes: Vec<String>,
+}
+
+impl Claimed {
+    /// Whether there is nothing to load.
+    pub fn is_empty(&self) -> bool {
+        self.files == 0
+    }
+}
+
+/// Lists the source's files and claims them.
+///
+/// # Errors
+/// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
+pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
+    claim_files(replica, source, job, async { Ok(None) }).await
+}
+
+/// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
+pub(crate) async fn claim_files(
+    replica: &Replica,
+    source: &ResolvedSource,
+    job: JobId,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Claimed> {
+    let started = Instant::now();
+    let notes = claim(replica, job, source, fingerprint).await?;
+    metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
+    // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
+    let files = record_of(&*replica.read().await?, job)?.files;
+    Ok(Claimed { files, took: started.elapsed(), notes })
+}
+
+pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
+    jobs::job(view, job)?.ok_or_else(|| Error::not_found(format!("job {job} no longer exists")))
+}
+
+/// Proposes a chunk of the listing.
+async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOutcome>> {
+    replica.propose_for(chunk).await
+}
+
+/// The files that a job tries to claim.
+enum Candidates {
+    Listing(Box<DataFiles>),
+    /// A pipe has selected the files and knows their versions.
+    Batch(std::vec::IntoIter<BatchFile>),
+}
+
+impl Candidates {
+    async fn of(
+        replica: &Replica,
+        job: JobId,
+        options: &jobs::LoadOptions,
+        source: &ResolvedSource,
+    ) -> Result<Self> {
+        let Some(pipe) = options.pipe else {
+            return Ok(Self::Listing(Box::new(source.files_to_load(options.manifest)?)));
+        };
+        let view = replica.local();
+        Ok(Self::Batch(blocking(move || batch_files(&*view, pipe, job)).await??.into_iter()))
+    }
+
+    async fn next(&mut self) -> Result<Option<FileEntry>> {
+        match self {
+            Self::Listing(files) => files.next().await,
+            Self::Batch(files) => Ok(files.next().map(|file| file.entry)),
+        }
+    }
+
+    fn notes(&self, source: &ResolvedSource) -> Vec<String> {
+        match self {
+            Self::Listing(files) => source.notes(files),
+            Self::Batch(_) => Vec::new(),
+        }
+    }
+}
+
+/// Files that need no claim, because the local ledger already shows that they would be skipped.
+#[derive(Default)]
+struct Unsent {
+    skipped: BTreeMap<SkipReason, SkippedFiles>,
+    name_bytes: usize,
+}
+
+impl Unsent {
+    fn add(&mut self, reason: SkipReason, name: &str) {
+        let group = self.skipped.entry(reason).or_insert_with(|| SkippedFiles {
+            reason,
+            by: None,
+            count: 0,
+            names: Vec::new(),
+        });
+        group.count += 1;
+        if group.count <= MAX_SKIPPED_NAMES && self.name_bytes + name.len() < UNSENT_NAME_BYTES {
+            self.name_bytes += name.len() + 8;
+            group.names.push(name.to_owned());
+        }
+    }
+}
+
+/// What the screening has found out, to be recorded in the ledger so that each file is examined only once.
+#[derive(Default)]
+struct Findings {
+    /// Earlier loads under other names, by listed path.
+    loads: Vec<(String, LoadedBy)>,
+    comparisons: Vec<(LoadId, Comparison)>,
+    bytes: usize,
+}
+
+impl Findings {
+    fn add(&mut self, path: &str, earlier_load: Option<LoadedBy>, comparisons: Vec<(LoadId, Comparison)>) {
+        self.bytes += earlier_load.as_ref().map_or(0, |_| path.len() + 400) + comparisons.len() * 400;
+        self.loads.extend(earlier_load.map(|loaded| (path.to_owned(), loaded)));
+        self.comparisons.extend(comparisons);
+    }
+
+    async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+        let Self { loads, comparisons, .. } = std::mem::take(self);
+        if !loads.is_empty() {
+            change_ledger(replica, job, LedgerChange::AdoptLoads(loads)).await?;
+        }
+        if !comparisons.is_empty() {
+            change_ledger(replica, job, LedgerChange::RecordComparisons(comparisons)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Below feature level 2 the ledger stays as it is, and only the screening keeps files from being loaded again.
+pub(crate) async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
+    if replica.level()? >= 2 {
+        replica.propose(Command::ChangeLedger { job, change }).await?;
+    }
+    Ok(())
+}
+
+/// Records which of these local files are symbolic links, before they are claimed.
+async fn record_links(replica: &Replica, job: JobId, ledger: &StoreLedger, paths: Vec<String>) -> Result<()> {
+    let mut links = changed_links(replica, ledger, paths).await?;
+    while !links.is_empty() {
+        let mut bytes = 0;
+        let fits = |(path, target): &&(String, Option<String>)| {
+            bytes += path.len() + target.as_ref().map_or(0, String::len) + 16;
+            bytes < CHUNK_BYTES
+        };
+        let rest = links.split_off(links.iter().take_while(fits).count().max(1));
+        change_ledger(replica, job, LedgerChange::LinkFiles(std::mem::replace(&mut links, rest))).await?;
+    }
+    Ok(())
+}
+
+/// Returns notes about the files, for the user.
+async fn claim(
+    replica: &Replica,
+    job: JobId,
+    source: &ResolvedSource,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Vec<String>> {
+    let (table, rule) = {
+        let view = replica.local();
+        let spec = jobs::job_spec(&*view, job)?
+            .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
+        let table = spec.table.map(|table| catalog::table_by_id(&*view, table)).transpose()?.flatten();
+        let table =
+            table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
+        (table, ClaimRule { force: spec.force, max_files: spec.max_files })
+    };
+    let options = jobs::load_options(&*replica.local(), job)?;
+    let mut screening = Screening::open(replica, &table, source, rule, &options, fingerprint).await?;
+    let linked = StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
+    for alias in screening.aliases() {
+        if !linked.covers(&*replica.local(), alias)? {
+            change_ledger(replica, job, LedgerChange::LinkStores(vec![alias.clone()])).await?;
+        }
+    }
+    let (mut unsent, mut findings) = (Unsent::default(), Findings::default());
+    let mut listing = Candidates::of(replica, job, &options, source).await?;
+    let counted = metrics::counter!("stevedore_listed_files_total");
+    let mut proposed = FuturesOrdered::new();
+    let mut chunk: Vec<ListedFile> = Vec::new();
+    // The local files of the chunk that are not loaded under their own paths.
+    let (is_local, mut new_paths) = (source.identity.kind == StorageType::Fs.as_str(), Vec::new());
+    let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
+    // The number of files that are certainly claimed.
+    let mut taken = 0u32;
+    // Files that seemed new, but are already loaded under another path.
+    let mut duplicates = 0u64;
+    loop {
+        let file = listing.next().await?;
+        let last = file.is_none();
+        if let Some(file) = file {
+            listed += 1;
+            counted.increment(1);
+            if listed > MAX_FILES {
+                return Err(Error::exhausted(format!("more than {MAX_FILES} files match"))
+                    .hint("narrow the path, or set MAX_FILES and repeat the statement"));
+            }
+            let name = source.name_of(&file.path);
+            if screening.holds_back(&file).await? {
+                continue;
+            }
+            let Screened { skip, earlier_load, comparisons, .. } = screening.screen(&file, taken).await?;
+            findings.add(&file.path, earlier_load, comparisons);
+            if findings.bytes >= CHUNK_BYTES {
+                findings.propose(replica, job).await?;
+            }
+            match skip {
+                Some(SkipReason::Changed) if options.on_change == Some(OnChange::Error) => {
+                    findings.propose(replica, job).await?;
+                    return Err(changed_error(name));
+                }
+                // With FORCE, this job may already hold the file.
+                Some(SkipReason::OverMaxFiles) if rule.force => {}
+                // TRUNCATE would end this load. After a concurrent REVERT … FORGET, the next COPY loads the file.
+                Some(
+                    reason @ (SkipReason::AlreadyLoaded
+                    | SkipReason::OverMaxFiles
+                    | SkipReason::Rejected
+                    | SkipReason::Reverted),
+                ) => {
+                    unsent.add(reason, name);
+                    continue;
+                }
+                None if is_local => new_paths.push(file.path.clone()),
+                Some(SkipReason::Changed | SkipReason::Claimed | SkipReason::Empty) | None => {}
+            }
+            let name = name.to_owned();
+            bytes += file.path.len() + name.len() + 160;
+            chunk.push(ListedFile { path: file.path, name, version: file.version });
+        }
+        if !last && bytes < CHUNK_BYTES - 4096 {
+            continue;
+        }
+        findings.propose(replica, job).await?;
+        if !new_paths.is_empty() {
+            record_links(replica, job, &linked, std::mem::take(&mut new_paths)).await?;
+        }
+        // The futures are first polled below in this order, so the commands are proposed and applied in this order.
+        if last && !unsent.skipped.is_empty() {
+            let skipped = std::mem::take(&mut unsent.skipped).into_values().collect();
+            proposed.push_back(propose_chunk(replica, Command::SkipFiles { job, chunk: number, skipped }));
+            number += 1;
+        }
+        if !chunk.is_empty() {
+            let files = std::mem::take(&mut chunk);
+            proposed.push_back(propose_chunk(replica, Command::ClaimFiles { job, chunk: number, files }));
+            number += 1;
+            bytes = 0;
+        }
+        loop {
+            let answer = match last || proposed.len() >= PROPOSAL_CONCURRENCY {
+                true => proposed.next().await,
+                false => proposed.next().now_or_never().flatten(),
+            };
+            let Some(answer) = answer else { break };
+            for outcome in answer? {
+                duplicates += u64::from(outcome == ClaimOutcome::AlreadyLoaded);
+                // A path that is listed twice (FILES, overlapping globs) is one file.
+                if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {
+                    taken = taken.max(index.saturating_add(1));
+                }
+            }
+        }
+        if last {
+            break;
+        }
+    }
+    // If a previous leader recorded a listing with more chunks, clear the extra ones so that they no longer count.
+    let chunks = jobs::job(&*replica.local(), job)?.map_or(0, |job| job.chunks);
+    for chunk in number..chunks {
+        replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
+    }
+    let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
+    let of_links = (duplicates > 0 && linked.has_links(&*replica.local())?).then(|| {
+        let files = if duplicates == 1 { "1 path".to_owned() } else { format!("{duplicates} paths") };
+        let hint =
+            if options.on_change == Some(OnChange::Replace) { "" } else { " (FORCE = TRUE loads each path)" };
+        format!("{files} skipped because a symbolic link and its target are one file{hint}")
+    });
+    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(listing.notes(source)).collect())
+}

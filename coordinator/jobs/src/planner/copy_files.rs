@@ -1,0 +1,97 @@
+//! Builds the worker messages that describe the files of a COPY.
+
+use stevedore_proto::v1;
+use stevedore_state::jobs::{self, ErrorMode, OnError};
+use stevedore_state::view::ReadView;
+use stevedore_tables::stores::{ResolvedSource, Stores};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::SliceKey;
+use stevedore_types::{Error, Result};
+
+use super::plan::CopyPlan;
+
+/// The files of a slice of a COPY.
+pub(super) fn copy_source(
+    view: &dyn ReadView,
+    stores: &Stores,
+    key: SliceKey,
+    plan: &CopyPlan,
+) -> Result<v1::CopySource> {
+    let source = stores.resolve(view, &plan.source)?;
+    let mut files = Vec::new();
+    for task in jobs::slice_files(view, key)? {
+        let file = jobs::job_file(view, key.job, task.file)?.ok_or_else(|| {
+            Error::internal(format!("file {} of job {} is not recorded", task.file, key.job))
+        })?;
+        files.push(v1::FileTask {
+            range_start: task.range_start,
+            range_end: task.range_end,
+            part: task.part,
+            parts: task.parts,
+            ..file_task(task.file.0, &file.path, &file.name, &file.version)
+        });
+    }
+    copy_files(&source, plan, files)
+}
+
+/// Builds a COPY source from the given files.
+pub(super) fn copy_files(
+    source: &ResolvedSource,
+    plan: &CopyPlan,
+    files: Vec<v1::FileTask>,
+) -> Result<v1::CopySource> {
+    let (transform, relation) = plan.transform.clone().map(|t| (t.sql, t.relation)).unwrap_or_default();
+    Ok(v1::CopySource {
+        scan: Some(v1::StageScan {
+            storage: Some(source.access()),
+            file_format: format_json(&plan.format)?,
+            files,
+            case_sensitive: plan.case_sensitive,
+            folders_from: source.folders_from,
+        }),
+        transform,
+        relation,
+        on_error: Some(on_error(plan.on_error)),
+        disable_variant_check: plan.disable_variant_check,
+        lossless: plan.lossless,
+        evolves: plan.evolution.is_some(),
+        takes_all: false,
+        rejects: None,
+        needs_checksums: false,
+    })
+}
+
+pub(super) fn format_json(format: &FileFormat) -> Result<String> {
+    serde_json::to_string(format)
+        .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))
+}
+
+fn on_error(on_error: OnError) -> v1::OnError {
+    let mode = match on_error.mode {
+        ErrorMode::Abort => v1::ErrorMode::Abort,
+        ErrorMode::AbortN => v1::ErrorMode::AbortN,
+        ErrorMode::Continue => v1::ErrorMode::Continue,
+        ErrorMode::SkipFile => v1::ErrorMode::SkipFile,
+        ErrorMode::SkipFileN => v1::ErrorMode::SkipFileN,
+        ErrorMode::SkipFilePercent => v1::ErrorMode::SkipFilePercent,
+    };
+    v1::OnError { mode: mode.into(), limit: on_error.limit }
+}
+
+pub(super) fn file_task(index: u32, path: &str, name: &str, version: &FileVersion) -> v1::FileTask {
+    v1::FileTask {
+        file: index,
+        path: path.to_owned(),
+        name: name.to_owned(),
+        size: version.size,
+        etag: version.etag.clone().unwrap_or_default(),
+        version: version.version.clone().unwrap_or_default(),
+        last_modified_ms: version.last_modified_ms,
+        range_start: 0,
+        range_end: 0,
+        part: 0,
+        parts: 1,
+        lines_before: 0,
+    }
+}

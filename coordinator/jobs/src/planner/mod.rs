@@ -1,0 +1,28 @@
+//! Job planning. A plan describes what a job will do, and is stored so that any leader can resume the job.
+//!
+//! Takes bound statements. Produces plans for job records, claims and slices for the state, and specs for workers. The
+//! planner lists files and reads table metadata, but never decodes rows.
+
+mod content;
+pub mod copy;
+mod copy_files;
+pub mod copy_questions;
+mod earlier_uploads;
+pub mod evolution;
+pub mod level;
+pub mod plan;
+pub mod planning;
+#[doc(hidden)]
+pub mod readiness;
+pub mod relations;
+pub(crate) mod removal_slices;
+#[doc(hidden)]
+pub mod screening;
+pub mod slice_commands;
+pub mod slices;
+pub mod slots;
+pub mod spec;
+pub mod splitting;
+#[doc(hidden)]
+pub mod spread;
+mod symlinks;

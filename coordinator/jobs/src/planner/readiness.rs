@@ -1,0 +1,66 @@
+//! SETTLE_TIME and MARKER_FILE: holds back the files of a listing that may be incomplete.
+
+use stevedore_state::jobs::LoadOptions;
+use stevedore_storage::{FileTally, MarkerFiles};
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::Result;
+use stevedore_types::clock::Clock;
+use stevedore_types::file_identity::FileEntry;
+
+/// What the notes about held files have in common.
+pub const NOT_LOADED_YET: &str = "not loaded yet";
+
+pub(super) struct Readiness {
+    /// The latest modification time of a settled file.
+    cutoff_ms: Option<i64>,
+    markers: Option<MarkerFiles>,
+    recent: FileTally,
+    unmarked: FileTally,
+}
+
+impl Readiness {
+    /// Returns `None` if all files are ready. The call must precede the listing.
+    pub(super) fn of(source: &ResolvedSource, options: &LoadOptions, clock: &dyn Clock) -> Option<Self> {
+        // A pipe applies both options before it forms a batch.
+        if options.pipe.is_some() {
+            return None;
+        }
+        let cutoff_ms = options
+            .settle_time_ms
+            .filter(|ms| *ms > 0)
+            .map(|ms| clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(ms)));
+        let markers = options
+            .marker_file
+            .as_ref()
+            .map(|name| MarkerFiles::new(source.store.clone(), &source.prefix, name));
+        let (recent, unmarked) = Default::default();
+        (cutoff_ms.is_some() || markers.is_some()).then_some(Self { cutoff_ms, markers, recent, unmarked })
+    }
+
+    pub(super) async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
+        if let Some(markers) = &mut self.markers {
+            if markers.is_marker(&file.path) {
+                return Ok(true);
+            }
+            if !markers.covers(&file.path).await? {
+                self.unmarked.add(&file.path);
+                return Ok(true);
+            }
+        }
+        let is_recent = self.cutoff_ms.is_some_and(|cutoff| file.version.last_modified_ms > cutoff);
+        if is_recent {
+            self.recent.add(&file.path);
+        }
+        Ok(is_recent)
+    }
+
+    pub(super) fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+        [
+            (&self.unmarked, "the MARKER_FILE is missing"),
+            (&self.recent, "SETTLE_TIME has not passed since the last change"),
+        ]
+        .into_iter()
+        .filter_map(|(files, reason)| files.note(&format!("{NOT_LOADED_YET} because {reason}"), &name_of))
+        .collect()
+    }
+}

@@ -1,0 +1,181 @@
+//! Finds and reserves the new columns of a load. This runs after its files are claimed, and again if the table's columns
+//! change so that the written data no longer fits.
+//!
+//! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
+//! the table still has that schema.
+
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use iceberg::spec::TableMetadataRef;
+use stevedore_cluster::replica::Replica;
+use stevedore_state::command::{Command, WantedColumn};
+use stevedore_state::jobs::{self, JobColumns};
+use stevedore_state::result::{ColumnsOutcome, CommandResult};
+use stevedore_state::transactions;
+use stevedore_tables::committer::{Evolution, assign_ids};
+use stevedore_tables::context::Context;
+use stevedore_tables::external::ExternalTable;
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
+
+use super::worker_requests;
+use crate::planner::evolution::{FileColumns, columns_of_files};
+use crate::planner::plan::{CopyPlan, EvolutionPlan};
+
+/// Claimed files read from the state at a time.
+const PAGE: usize = 1_000;
+/// Slices reopened by one command.
+const SLICE_BATCH_SIZE: u32 = 200;
+/// A load gives up after running its slices this many times, because the table's columns keep changing.
+const MAX_ROUNDS: u32 = 10;
+
+/// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
+///
+/// # Errors
+/// Invalid columns; rejected commands.
+pub(super) async fn reserve(
+    context: &Context,
+    job: JobId,
+    source: &ResolvedSource,
+    plan: &CopyPlan,
+    evolution: &EvolutionPlan,
+) -> Result<()> {
+    let group = context.spec(job)?.group;
+    let find = || {
+        columns_of_files(
+            &context.directory,
+            &group,
+            source,
+            plan,
+            evolution,
+            claimed_files(context.replica.clone(), job),
+        )
+    };
+    let Some(found) = worker_requests::retry(context, job, &group, find).await? else { return Ok(()) };
+    if let Some(table) = external_table(context, job).await? {
+        let table = add_to_external(table, &found).await?;
+        return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
+    }
+    loop {
+        let metadata = metadata_of(context, job).await?;
+        let table = TableSchema::from_metadata(&metadata)?;
+        let wanted = found
+            .new_to(&table)?
+            .into_iter()
+            .map(|column| WantedColumn { name: column.name, ty: column.ty, exists: false })
+            .collect();
+        if let Some(columns) = propose(context, job, &metadata, wanted).await? {
+            let names: Vec<&str> = columns.columns.iter().map(|column| column.name.as_str()).collect();
+            tracing::info!(%job, columns = names.join(", "), "checked the files for new columns");
+            return Ok(());
+        }
+    }
+}
+
+async fn external_table(context: &Context, job: JobId) -> Result<Option<ExternalTable>> {
+    let view = context.replica.local();
+    let Some(job) = jobs::job(&*view, job)? else { return Ok(None) };
+    ExternalTable::of_job(&context.stores, &*view, &job).await
+}
+
+/// An external catalog cannot reserve field ids, so the columns are committed before any rows are written.
+async fn add_to_external(table: ExternalTable, found: &FileColumns) -> Result<ExternalTable> {
+    let mut table = table.refreshed().await?;
+    for _ in 0..MAX_ROUNDS {
+        let mut columns = found.new_to(&TableSchema::from_metadata(table.metadata())?)?;
+        if columns.is_empty() {
+            return Ok(table);
+        }
+        assign_ids(&mut columns, table.metadata().last_column_id());
+        let (Ok(newer) | Err(newer)) =
+            table.alter(Evolution { columns }.plan_alone(table.metadata())?).await?;
+        table = newer;
+    }
+    Err(Error::conflict(format!("the columns of table '{}' change too often", table.name)))
+}
+
+fn claimed_files(replica: Replica, job: JobId) -> BoxStream<'static, Result<FileEntry>> {
+    let pages = move |after: Option<Option<FileIndex>>| {
+        let page = after.map(|after| jobs::job_files(&*replica.local(), job, after, PAGE));
+        std::future::ready(page.map(|page| {
+            let last = page.as_ref().ok().and_then(|page| page.last()).map(|(index, _)| Some(*index));
+            (page, last)
+        }))
+    };
+    stream::unfold(Some(None), pages)
+        .map_ok(|page| {
+            let entry = |(_, file): (FileIndex, jobs::JobFile)| {
+                Ok(FileEntry { path: file.path, version: file.version })
+            };
+            stream::iter(page.into_iter().map(entry))
+        })
+        .try_flatten()
+        .boxed()
+}
+
+/// The metadata of the table that a job loads into: the current one, or its transaction's.
+pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMetadataRef> {
+    if let Some(table) = external_table(context, job).await? {
+        return Ok(table.metadata().clone());
+    }
+    let view = context.replica.read().await?;
+    let record = jobs::job(&*view, job)?;
+    let table = match record.and_then(|job| Some((job.transaction, job.table?))) {
+        Some((transaction, table)) => transactions::table_of_job(&*view, transaction, table)?,
+        None => None,
+    };
+    let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
+    context.committer.load(&table.metadata_location).await
+}
+
+/// Returns `None` if the table's schema no longer matches the metadata.
+pub(super) async fn propose(
+    context: &Context,
+    job: JobId,
+    metadata: &TableMetadataRef,
+    columns: Vec<WantedColumn>,
+) -> Result<Option<JobColumns>> {
+    let command = Command::ReserveColumns {
+        job,
+        schema_id: metadata.current_schema_id(),
+        last_column_id: metadata.last_column_id(),
+        columns,
+    };
+    Ok(match context.replica.propose_for(command).await? {
+        ColumnsOutcome::Reserved(columns) => Some(columns),
+        ColumnsOutcome::Moved => None,
+    })
+}
+
+/// Handles a load whose slices wrote columns that no longer fit the table. Reserves the columns that the table now lacks,
+/// and reruns the slices.
+///
+/// # Errors
+/// `conflict`, which explains the mismatch, after too many rounds; rejected commands.
+pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error) -> Result<()> {
+    let known = jobs::job_columns(&*context.replica.local(), job)?;
+    let Some(known) = known.filter(|known| known.rounds < MAX_ROUNDS) else { return Err(conflict) };
+    tracing::info!(%job, %conflict, "the table's columns changed: the slices run again");
+    loop {
+        let metadata = metadata_of(context, job).await?;
+        let table = TableSchema::from_metadata(&metadata)?;
+        let wanted = known.columns.iter().map(|column| WantedColumn {
+            name: column.name.clone(),
+            ty: column.ty.clone(),
+            exists: table.columns.iter().any(|other| other.name.to_lowercase() == column.name.to_lowercase()),
+        });
+        if propose(context, job, &metadata, wanted.collect()).await?.is_some() {
+            return reopen(context, job).await;
+        }
+    }
+}
+
+/// Makes the accepted slices of a job pending again.
+pub(super) async fn reopen(context: &Context, job: JobId) -> Result<()> {
+    let command = Command::ReopenSlices { job, limit: SLICE_BATCH_SIZE };
+    while context.replica.propose(command.clone()).await? == (CommandResult::Progress { done: false }) {}
+    Ok(())
+}

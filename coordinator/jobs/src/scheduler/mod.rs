@@ -1,0 +1,34 @@
+//! The leader's scheduler. It decides which slice runs where, and moves every job through its phases.
+//!
+//! - [`decide`] is the pure assignment logic, `helpers` lends idle workers to lanes, and [`job_driver`] polls the state and acts on it.
+//! - [`phases`] has the steps of a job that the leader executes itself, and `columns` those of a load that adds columns.
+//! - [`table_commits`] commits jobs to their tables, and `external_commits` to those of external catalogs.
+//! - `outages` makes jobs wait for the warehouse, and `cleanup` and `external_upkeep` do the background work.
+//!
+//! All of them read views and propose commands. None of them writes to the state directly.
+
+mod cleanup;
+mod column_rewrite;
+mod columns;
+pub mod decide;
+#[doc(hidden)]
+pub mod external_commits;
+mod external_upkeep;
+mod helpers;
+mod job_change;
+pub mod job_driver;
+#[doc(hidden)]
+pub mod outages;
+pub mod phases;
+mod rejected_files;
+#[doc(hidden)]
+pub mod removal;
+pub mod table_commits;
+#[doc(hidden)]
+pub mod transaction_commits;
+#[doc(hidden)]
+pub mod transactions;
+#[doc(hidden)]
+pub mod unload;
+mod waits;
+mod worker_requests;

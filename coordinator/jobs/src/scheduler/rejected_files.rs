@@ -1,0 +1,61 @@
+//! Files whose rows were all rejected. They do not count as loaded; the ledger notes them, so that a scheduled COPY does not
+//! read them again until something has changed.
+
+use stevedore_state::command::Command;
+use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobSpec};
+use stevedore_state::ledger::LedgerChange;
+use stevedore_tables::context::Context;
+use stevedore_types::Result;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::TableSchema;
+
+use super::columns;
+use crate::planner::plan::{CopyPlan, JobPlan};
+use crate::planner::screening;
+
+/// Files read from the state, and recorded, at a time.
+const PAGE: usize = 1_000;
+
+/// The fingerprint of a job's load into the current version of its table; `None` below feature level 2.
+pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) -> Result<Option<String>> {
+    if context.replica.level()? < 2 {
+        return Ok(None);
+    }
+    let metadata = columns::metadata_of(context, job).await?;
+    screening::fingerprint(plan, &TableSchema::from_metadata(&metadata)?).map(Some)
+}
+
+/// Records the files of a job whose slices are accepted.
+pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Result<()> {
+    let options = jobs::load_options(&*context.replica.local(), job.id)?;
+    // Under SKIP_FILE every COPY tries a skipped file again and reports it, unless that would repeat its rejected rows.
+    let keeps_rejects = options.rejects.is_some();
+    if job.errors == 0 || (spec.on_error.mode.takes_whole_files() && !keeps_rejects) {
+        return Ok(());
+    }
+    let JobPlan::Copy(plan) = JobPlan::of(context, spec).await? else { return Ok(()) };
+    // The rows were validated against a schema that the table no longer has.
+    if columns::metadata_of(context, job.id).await?.current_schema_id() != spec.schema_id {
+        return Ok(());
+    }
+    let Some(fingerprint) = fingerprint(context, job.id, &plan).await? else { return Ok(()) };
+    let fingerprint = screening::with_rejects(fingerprint, &options);
+    // An error without a line number affects the whole file, and may not recur in another attempt.
+    let is_rejected = |file: &&FileStatus| {
+        file.status == FileStatusKind::Failed && (file.first_error_line > 0 || keeps_rejects)
+    };
+    let mut after = None;
+    loop {
+        let page = jobs::file_statuses(&*context.replica.local(), job, after, PAGE)?;
+        let files: Vec<FileIndex> = page.iter().filter(is_rejected).map(|file| file.file).collect();
+        if !files.is_empty() {
+            let change = LedgerChange::RecordRejections { fingerprint: fingerprint.clone(), files };
+            context.replica.propose(Command::ChangeLedger { job: job.id, change }).await?;
+        }
+        match page.last() {
+            Some(last) if page.len() == PAGE => after = Some(last.file),
+            _ => return Ok(()),
+        }
+        tokio::task::yield_now().await;
+    }
+}

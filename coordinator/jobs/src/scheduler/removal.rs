@@ -1,0 +1,187 @@
+//! Runs the rounds in which a REVERT, or a COPY with ON_CHANGE = REPLACE, removes earlier loads.
+//!
+//! A COPY begins only once its own slices are accepted, so a new version that fails removes nothing. A round that a leader did not
+//! finish listing is simply followed by another.
+
+use std::time::Duration;
+
+use stevedore_cluster::pause_point::pause_point;
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::blocking;
+use stevedore_proto::v1;
+use stevedore_sql::ast::OnUpdated;
+use stevedore_state::command::{CHUNK_BYTES, Command};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep};
+use stevedore_state::ledger::{FileLoad, Removal};
+use stevedore_state::result::CommandResult;
+use stevedore_storage::FileTally;
+use stevedore_tables::context::Context;
+use stevedore_tables::file_versions::display_name;
+use stevedore_tables::locks;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::{FileIndex, JobId, TableId};
+use stevedore_types::{Error, Result};
+
+use super::{columns, worker_requests};
+use crate::loads::removal_plan::{RemovalPlan, Targets};
+use crate::loads::selection::Selection;
+use crate::planner::plan::{JobPlan, RevertPlan};
+use crate::planner::screening::NOW_EMPTY;
+use crate::planner::spec::{columns_changed, written_table};
+
+/// A conflict at the commit takes two rounds: one that discards the slices, and one that plans them again.
+const MAX_ROUNDS: u32 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The size of a removed load in a command, without its name.
+const LOAD_BYTES: usize = 200;
+
+/// For a job whose slices are accepted. Returns whether it can commit now; otherwise it has more slices, or must be called again.
+///
+/// # Errors
+/// The statement cannot remove exactly the rows of its loads; storage; rejected commands.
+pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Result<bool> {
+    let current = jobs::job_removal(&*context.replica.local(), job.id)?;
+    let is_listed = current.as_ref().is_some_and(|removal| removal.first_slice.is_some());
+    let removes = job.kind == JobKind::Revert || replaces(&context.replica, job.id)?;
+    // A COPY in Committing had nothing to replace.
+    let Some(table) = job.table.filter(|_| removes && !is_listed && job.phase == JobPhase::Running) else {
+        return Ok(true);
+    };
+    let revert = match JobPlan::of(context, spec).await? {
+        JobPlan::Revert(plan) => Some(*plan),
+        _ => None,
+    };
+    let select = || select(context, job, spec, table, revert.clone());
+    let lock = match current {
+        None if revert.is_none() && select().await?.loads.is_empty() => return Ok(true),
+        None => Some(locks::after_row_changes(context, table).await?),
+        Some(_) => None,
+    };
+    let round = current.map_or(0, |removal| removal.round) + 1;
+    let removal = if revert.as_ref().is_some_and(|plan| !plan.options.forget) {
+        Removal::Reverted
+    } else {
+        Removal::Forgotten
+    };
+    let has_begun = propose(context, job.id, round, RemovalStep::Begin(removal)).await?;
+    drop(lock);
+    if !has_begun {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        return Ok(false);
+    }
+    let targets = select().await?;
+    let on_updated = revert.as_ref().map_or(OnUpdated::Delete, |plan| plan.options.on_updated);
+    let plan = || targets.plan(context, &job.group, spec.asked_by.as_ref(), on_updated);
+    let Some(mut plan) = worker_requests::retry(context, job.id, &job.group, plan).await? else {
+        return Ok(false);
+    };
+    match &revert {
+        Some(revert) => plan.check_revert(revert.options)?,
+        None => plan.check_replace()?,
+    }
+    let new_columns = jobs::job_columns(&*context.replica.local(), job.id)?;
+    if new_columns.is_some_and(|columns| columns.schema_id != targets.table.schema_id) {
+        columns::reserve_again(context, job.id, columns_changed(&spec.table_name)).await?;
+    } else {
+        run(context, job.id, round, plan).await?;
+    }
+    Ok(false)
+}
+
+fn replaces(replica: &Replica, job: JobId) -> Result<bool> {
+    Ok(jobs::load_options(&*replica.local(), job)?.on_change == Some(OnChange::Replace))
+}
+
+async fn select(
+    context: &Context,
+    job: &Job,
+    spec: &JobSpec,
+    table: TableId,
+    revert: Option<RevertPlan>,
+) -> Result<Targets> {
+    let (job, store) = (job.clone(), spec.store.clone());
+    Targets::select(context.replica.read().await?, table, move |selection| match (revert, store) {
+        (Some(revert), _) => selection.reverted(&revert.loads),
+        (None, Some(store)) => selection.replaced_by(&job, &store),
+        (None, None) => Err(Error::internal("a COPY has no store")),
+    })
+    .await
+}
+
+async fn run(context: &Context, job: JobId, round: u32, plan: RemovalPlan) -> Result<()> {
+    let RemovalPlan { loads, tables, notes } = plan;
+    let longest = loads.iter().map(|load| load.name.len()).max().unwrap_or_default();
+    for chunk in loads.chunks((CHUNK_BYTES / (LOAD_BYTES + 2 * longest)).max(1)) {
+        propose(context, job, round, RemovalStep::Add(chunk.to_vec())).await?;
+    }
+    pause_point("remove-loads").await;
+    propose(context, job, round, RemovalStep::Run { tables, notes }).await.map(drop)
+}
+
+async fn propose(context: &Context, job: JobId, round: u32, step: RemovalStep) -> Result<bool> {
+    let result = context.replica.propose(Command::RemoveLoads { job, round, step }).await?;
+    Ok(result == CommandResult::Progress { done: true })
+}
+
+/// Discards the current round after a conflict at the commit. Returns `false` if the job removes no loads.
+///
+/// # Errors
+/// `conflict` after too many rounds; rejected commands.
+pub(super) async fn restart(context: &Context, job: JobId, conflict: &Error) -> Result<bool> {
+    let Some(current) = jobs::job_removal(&*context.replica.local(), job)? else { return Ok(false) };
+    if current.round >= MAX_ROUNDS {
+        return Err(conflict.clone());
+    }
+    tracing::info!(%job, %conflict, "the table changed: planning the removal of earlier loads again");
+    propose(context, job, current.round + 1, RemovalStep::Begin(current.removal)).await
+}
+
+/// Checks the reports of new versions that cannot replace an earlier one. Adds a note for empty files. Returns why the job must
+/// fail if a file could not be read to its end, because its first rows are already in the data files.
+pub async fn check_reports(
+    replica: &Replica,
+    job: JobId,
+    reports: &mut [v1::FileReport],
+) -> Result<Option<Error>> {
+    let is_empty = |report: &v1::FileReport| report.outcome() == v1::FileOutcome::Empty;
+    let indexes = |is_wanted: fn(&v1::FileReport) -> bool| {
+        reports.iter().filter(|report| is_wanted(report)).map(|report| FileIndex(report.file)).collect()
+    };
+    let incomplete = with_rows_to_replace(replica, job, indexes(|report| report.is_incomplete)).await?;
+    let empty = with_rows_to_replace(replica, job, indexes(is_empty)).await?;
+    if let Some(note) = empty.note(NOW_EMPTY, str::to_owned)
+        && let Some(report) = reports.iter_mut().find(|report| is_empty(report))
+    {
+        report.note = note;
+    }
+    Ok((incomplete.count() > 0).then(|| {
+Error::bad_data(format!("the new version of {} cannot be read to the end, so it replaces nothing", incomplete.examples(str::to_owned)))
+.hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")
+}))
+}
+
+/// The names of those files of a job whose earlier rows it would replace.
+async fn with_rows_to_replace(replica: &Replica, job: JobId, files: Vec<FileIndex>) -> Result<FileTally> {
+    let mut names = FileTally::default();
+    if files.is_empty() || !replaces(replica, job)? {
+        return Ok(names);
+    }
+    let view = replica.local();
+    blocking(move || {
+        let view = &*view;
+        let Some(JobSpec { table: Some(table), store: Some(store), .. }) = jobs::job_spec(view, job)? else {
+            return Ok(names);
+        };
+        let table = written_table(view, table)?;
+        let mut selection = Selection::open(view, &table)?;
+        for index in files {
+            if let Some(file) = jobs::job_file(view, job, index)?
+                && selection.at(&store, &file.path)?.iter().any(FileLoad::is_live)
+            {
+                names.add(display_name(&file.name));
+            }
+        }
+        Ok(names)
+    })
+    .await?
+}

@@ -1,0 +1,96 @@
+//! Sends notifications to the webhooks of integrations, subject to the egress policy.
+
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat};
+use stevedore_cluster::replica::Replica;
+use stevedore_state::catalog;
+use stevedore_state::sealing::SecretLocation;
+use stevedore_state::tasks::{self, NotificationIntegration};
+use stevedore_tables::stores::Stores;
+use stevedore_types::backoff::Backoff;
+use stevedore_types::clock::{DAY_MS, UnixMillis};
+use stevedore_types::{Error, Result};
+use url::Url;
+
+/// Limits one attempt, from name resolution to the response headers.
+const DEADLINE: Duration = Duration::from_secs(10);
+pub const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
+
+/// Makes one attempt. `payload` takes the id of the cluster.
+///
+/// # Errors
+/// The notification is to be sent again. One that is a day old, or whose integration is disabled or dropped, is not.
+pub async fn notify(
+    replica: &Replica,
+    stores: &Stores,
+    name: &str,
+    created_on_ms: UnixMillis,
+    payload: impl FnOnce(&str) -> serde_json::Value,
+) -> Result<()> {
+    let Some(integration) = tasks::integration(&*replica.local(), name)? else {
+        tracing::warn!(integration = name, "a notification cannot be sent: its integration no longer exists");
+        return Ok(());
+    };
+    if !integration.enabled {
+        return Ok(());
+    }
+    let cluster = catalog::cluster(&*replica.local())?.map(|cluster| cluster.id).unwrap_or_default();
+    let sent = tokio::time::timeout(DEADLINE, send(stores, &integration, payload(&cluster)))
+        .await
+        .unwrap_or_else(|_| {
+            Err(Error::unavailable(format!(
+                "the webhook of '{name}' did not respond within {} seconds",
+                DEADLINE.as_secs()
+            )))
+        });
+    let outcome = if sent.is_ok() { "delivered" } else { "failed" };
+    metrics::counter!("stevedore_notifications_total", "outcome" => outcome).increment(1);
+    match sent {
+        Err(error) if replica.now_ms() - created_on_ms > DAY_MS => {
+            tracing::error!(integration = name, %error, "giving up on a notification after a day");
+            Ok(())
+        }
+        sent => sent,
+    }
+}
+
+async fn send(
+    stores: &Stores,
+    integration: &NotificationIntegration,
+    payload: serde_json::Value,
+) -> Result<()> {
+    let webhook = &integration.webhook;
+    let url = stores.open(&SecretLocation::webhook_url(&integration.name).owner(), &webhook.url)?;
+    let url = Url::parse(url.expose()).map_err(|_| Error::invalid("invalid webhook URL"))?;
+    let egress = stores.egress();
+    egress.check_target(url.host_str().unwrap_or_default()).await?;
+    let method = reqwest::Method::from_bytes(webhook.method.as_bytes())
+        .map_err(|_| Error::internal("invalid webhook method"))?;
+    let mut request = egress
+        .client()?
+        .request(method, url)
+        .header(reqwest::header::CONTENT_TYPE, "application/json")
+        .body(payload.to_string());
+    if let Some(header) = &webhook.authorization_header {
+        let header = stores.open(&SecretLocation::webhook_header(&integration.name).owner(), header)?;
+        request = request.header(reqwest::header::AUTHORIZATION, header.expose());
+    }
+    // The library's errors include the URL, which may contain a secret.
+    let answer = request.send().await.map_err(|error| {
+        Error::unavailable(format!(
+            "the webhook of '{}' cannot be reached: {}",
+            integration.name,
+            error.without_url()
+        ))
+    })?;
+    if answer.status().is_success() {
+        return Ok(());
+    }
+    Err(Error::unavailable(format!("the webhook of '{}' returned {}", integration.name, answer.status())))
+}
+
+pub fn timestamp(ms: Option<UnixMillis>) -> serde_json::Value {
+    ms.and_then(DateTime::from_timestamp_millis)
+        .map_or(serde_json::Value::Null, |time| time.to_rfc3339_opts(SecondsFormat::Millis, true).into())
+}

@@ -1,0 +1,98 @@
+//! Derives the new records of a batch's files from its ended job. A file without an update stays due.
+
+use std::collections::HashMap;
+
+use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
+use stevedore_state::pipes::{self, BatchFile, BatchTotals, FileUpdate, Origin, Pipe};
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
+
+use crate::bound::BoundPipe;
+use crate::ledger_status::PipeLedger;
+use crate::transitions::Transition;
+
+#[derive(Default)]
+pub(crate) struct BatchResult {
+    /// The number of files in the batch.
+    pub(crate) size: usize,
+    /// The job had one file, and failed with an error that names it.
+    pub(crate) is_fault_of_file: bool,
+    pub(crate) updates: Vec<FileUpdate>,
+    pub(crate) totals: BatchTotals,
+    /// When the first of the loaded files was received.
+    pub(crate) first_received_ms: Option<UnixMillis>,
+}
+
+fn error_of(file: &FileStatus) -> Error {
+    match file.first_error_line {
+        0 => Error::bad_data(&file.first_error),
+        line => Error::bad_data(&file.first_error).context(format!("line {line}")),
+    }
+}
+
+impl BatchResult {
+    /// `bound` is only needed for files that the job skipped.
+    pub(crate) fn of(
+        view: &dyn ReadView,
+        pipe: &Pipe,
+        bound: Option<&BoundPipe>,
+        job: &Job,
+        now_ms: UnixMillis,
+    ) -> Result<Self> {
+        let files = pipes::batch_files(view, pipe.id, job.id)?;
+        let statuses = jobs::file_statuses(view, job, None, files.len())?;
+        let statuses: HashMap<&str, &FileStatus> =
+            statuses.iter().map(|file| (file.path.as_str(), file)).collect();
+        let ledger = bound.map(|bound| PipeLedger::open(view, pipe, bound)).transpose()?;
+        // The failures of a replaced statement do not count against the files.
+        let is_current = job.created_on_ms >= pipe.created_on_ms;
+        let mut result = Self { size: files.len(), ..Self::default() };
+        for BatchFile { entry, revision } in files {
+            let (status, record) =
+                (statuses.get(entry.path.as_str()), pipes::file(view, pipe.id, &entry.path)?);
+            let has_rows = |file: &&&FileStatus| {
+                matches!(file.status, FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded)
+            };
+            let loaded = status.filter(has_rows).filter(|_| job.phase.is_committed());
+            if let Some(loaded) = loaded {
+                result.count(loaded, record.as_ref());
+            }
+            let Some(file) = record.filter(|record| record.revision == revision) else { continue };
+            let transition = Transition { file, now_ms }.observe(&entry.version);
+            let update = match (status, bound.zip(ledger.as_ref())) {
+                _ if loaded.is_some() => transition.done(),
+                _ if !is_current => continue,
+                (Some(file), _) if file.status == FileStatusKind::Failed => {
+                    transition.failed(&error_of(file))
+                }
+                _ if !job.phase.is_committed() => match &job.error {
+                    Some(error) if result.size == 1 => {
+                        result.is_fault_of_file =
+                            error.to_string().contains(&format!("{}'", pipe.scope.name_of(&entry.path)));
+                        transition.failed(&error.clone().retryable(!result.is_fault_of_file))
+                    }
+                    _ => continue,
+                },
+                (Some(_empty), _) => transition.done(),
+                (None, Some((bound, ledger))) => {
+                    transition.not_claimed(ledger.status(&entry.path, &entry.version)?, bound.on_change)
+                }
+                (None, None) => continue,
+            };
+            result.updates.push(update);
+        }
+        Ok(result)
+    }
+
+    fn count(&mut self, loaded: &FileStatus, record: Option<&pipes::PipeFile>) {
+        self.totals.files += 1;
+        self.totals.rejected_rows += loaded.errors;
+        self.totals.bytes += loaded.version.size;
+        self.totals.last_file = Some(loaded.name.clone());
+        if let Some(record) = record.filter(|record| !record.state.is_final()) {
+            self.totals.missed_files += u64::from(record.origin == Origin::Missed);
+            self.first_received_ms = self.first_received_ms.into_iter().chain([record.received_on_ms]).min();
+        }
+    }
+}

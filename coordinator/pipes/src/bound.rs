@@ -1,0 +1,42 @@
+//! A pipe's statement, bound to the objects that it names now.
+
+use async_trait::async_trait;
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{JobSpec, LoadOptions};
+use stevedore_state::pipes::{Pipe, Scope, StallCause};
+use stevedore_storage::MarkerFiles;
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::Result;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::JobId;
+
+/// Binds the statement of a pipe with the privileges of its owner.
+#[async_trait]
+pub trait Binder: Send + Sync {
+    /// Changes nothing.
+    async fn bind(&self, pipe: &Pipe) -> Result<BoundPipe>;
+
+    /// The job for a batch of files in the pipe's recorded scope.
+    async fn bind_job(&self, pipe: &Pipe, job: JobId) -> Result<(JobSpec, LoadOptions)>;
+
+    /// Why [`Binder::bind`] has failed.
+    async fn stall_cause(&self, pipe: &Pipe) -> StallCause;
+}
+
+#[derive(Clone)]
+pub struct BoundPipe {
+    pub source: ResolvedSource,
+    pub scope: Scope,
+    pub table: Table,
+    pub is_external: bool,
+    pub purges: bool,
+    pub settle_time_ms: u64,
+    pub on_change: Option<OnChange>,
+}
+
+impl BoundPipe {
+    pub(crate) fn markers(&self) -> Option<MarkerFiles> {
+        let name = self.scope.marker_file.as_ref()?;
+        Some(MarkerFiles::new(self.source.store.clone(), &self.scope.prefix, name))
+    }
+}

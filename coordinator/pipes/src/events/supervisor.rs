@@ -1,0 +1,91 @@
+//! Keeps one receiver running for each enabled queue that a pipe uses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::propagate_panic;
+use stevedore_state::Event;
+use stevedore_state::catalog::{Connection, require_connection};
+use stevedore_state::event_sources::{Channel, QueueKind, event_source};
+use stevedore_state::pipes::pipes;
+use stevedore_state::view::ReadView;
+use stevedore_storage::queue::Queue;
+use stevedore_tables::stores::Stores;
+use stevedore_types::{Error, Result};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
+
+use super::inbox::Inbox;
+use super::receiver::Receiver;
+
+/// The state is read at this interval even if no change is announced.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A receiver is restarted when any of this changes.
+#[derive(Clone, PartialEq, Eq)]
+struct Subscription {
+    source: String,
+    version: u64,
+    kind: QueueKind,
+    url: String,
+    connection: Connection,
+}
+
+/// Sends no request.
+pub fn open_queue(stores: &Stores, kind: QueueKind, url: &str, connection: &Connection) -> Result<Queue> {
+    let (options, expected) = (stores.open_connection(connection)?, kind.storage_type());
+    if options.storage_type != expected {
+        return Err(Error::invalid(format!(
+            "connection '{}' is of type {}, but {} needs {expected}",
+            connection.name,
+            connection.storage_type,
+            kind.as_str()
+        )));
+    }
+    Queue::new(kind, url, options.params, options.secrets, stores.policy().clone())
+}
+
+fn subscriptions(view: &dyn ReadView) -> Result<Vec<Subscription>> {
+    let names: BTreeSet<String> =
+        pipes(view)?.into_iter().filter_map(|pipe| pipe.definition.integration).collect();
+    let mut wanted = Vec::new();
+    for name in names {
+        if let Some(source) = event_source(view, &name)?.filter(|source| source.enabled)
+            && let Channel::Queue { kind, url, connection } = source.channel
+        {
+            let connection = require_connection(view, &connection)?;
+            wanted.push(Subscription { source: name, version: source.version, kind, url, connection });
+        }
+    }
+    Ok(wanted)
+}
+
+/// Runs on the leader. Dropping the future stops all receivers.
+pub(crate) async fn receive(replica: Replica, stores: Arc<Stores>) {
+    let (inbox, mut events) = (Inbox::new(replica.clone()), replica.events());
+    let mut tasks = JoinSet::new();
+    let mut running: Vec<(Subscription, AbortHandle)> = Vec::new();
+    loop {
+        let mut wanted = subscriptions(&*replica.local()).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the event sources");
+            running.iter().map(|(known, _)| known.clone()).collect()
+        });
+        let outdated = running.extract_if(.., |(known, task)| task.is_finished() || !wanted.contains(known));
+        outdated.for_each(|(_, task)| task.abort());
+        while tasks.len() > running.len() {
+            tasks.join_next().await.and_then(propagate_panic);
+        }
+        wanted.retain(|subscription| running.iter().all(|(known, _)| known != subscription));
+        for subscription in wanted {
+            let Subscription { source, kind, url, connection, version: _ } = subscription.clone();
+            let stores = stores.clone();
+            let open = move || open_queue(&stores, kind, &url, &connection);
+            running.push((subscription, tasks.spawn(Receiver::new(source, inbox.clone()).run(open))));
+        }
+        let changed =
+            async { while events.recv().await.is_ok_and(|event| event != Event::CatalogChanged) {} };
+        let _ = timeout(RECHECK_INTERVAL, changed).await;
+    }
+}

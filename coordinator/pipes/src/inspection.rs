@@ -1,0 +1,170 @@
+//! Examines the files of a pipe that are due, and selects those that a batch can load.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::blocking;
+use stevedore_state::pipes::{BatchFile, FileState, FileUpdate, Pipe, PipeChange, PipeFile};
+use stevedore_state::view::ReadView;
+use stevedore_storage::ListOptions;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::{Error, ErrorKind, Result};
+
+use crate::baseline::ExistingFiles;
+use crate::bound::BoundPipe;
+use crate::intake::{change_files, propose_all};
+use crate::ledger_status::PipeLedger;
+use crate::selection::Selection;
+use crate::transitions::Transition;
+
+const HEAD_CONCURRENCY: usize = 64;
+/// How long the version from a listing is used without asking the store again.
+const LISTED_VERSION_MS: i64 = 120_000;
+/// A batch takes no further file once it has this size, so that a backlog of large files is committed in steps.
+const MAX_BATCH_BYTES: u64 = 64 << 30;
+
+/// What the store reports about a file.
+struct Found {
+    version: FileVersion,
+    has_marker: bool,
+}
+
+fn is_store_error(error: &Error) -> bool {
+    error.kind() != ErrorKind::NotFound
+}
+
+#[derive(Clone)]
+pub(crate) struct Inspection {
+    pub(crate) pipe: Pipe,
+    pub(crate) bound: BoundPipe,
+    pub(crate) existing: ExistingFiles,
+    pub(crate) trusts_listing: bool,
+}
+
+impl Inspection {
+    /// Updates the records of the files that cannot be loaded now, and returns the others.
+    ///
+    /// # Errors
+    /// The location as a whole cannot be accessed, which counts against no file.
+    pub(crate) async fn run(&self, replica: &Replica, due: Vec<PipeFile>) -> Result<Vec<BatchFile>> {
+        let selection = Selection::of(&self.bound.scope)?;
+        let (files, others): (Vec<_>, Vec<_>) =
+            due.into_iter().partition(|file| selection.is_data_file(&file.path));
+        let found = self.ask_store(files, replica.now_ms()).await;
+        if found.iter().any(|(_, found)| found.as_ref().is_err_and(is_store_error))
+            && found.iter().all(|(_, found)| found.is_err())
+        {
+            self.bound.source.store.list(&self.bound.scope.prefix, ListOptions::default()).try_next().await?;
+        }
+
+        let (inspection, view, now_ms) = (self.clone(), replica.local(), replica.now_ms());
+        let (batch, updates) = blocking(move || inspection.decide(&*view, found, now_ms)).await??;
+        propose_all(replica, &self.pipe, updates, PipeChange::UpdateFiles).await?;
+
+        // These are marker files, or files that the statement no longer selects.
+        let mut removals = Vec::new();
+        for other in others {
+            if let Some(directory) = selection.marked_directory(&other.path) {
+                let wake = |file: PipeFile| {
+                    (file.state == FileState::Waiting && file.due_ms > now_ms)
+                        .then_some(FileUpdate::Put(PipeFile { due_ms: now_ms, ..file }))
+                };
+                change_files(replica, &self.pipe, directory, wake, PipeChange::UpdateFiles).await?;
+            }
+            removals.push(FileUpdate::Remove(other.path, other.revision));
+        }
+        propose_all(replica, &self.pipe, removals, PipeChange::UpdateFiles).await?;
+        Ok(batch)
+    }
+
+    /// Stops early if the store appears to be down. The remaining files stay due.
+    async fn ask_store(&self, files: Vec<PipeFile>, now_ms: UnixMillis) -> Vec<(PipeFile, Result<Found>)> {
+        // Markers come first, because a version that was read before its marker existed may be incomplete.
+        let (mut markers, mut marked) = (self.bound.markers(), Vec::new());
+        for file in files {
+            let has_marker = match &mut markers {
+                Some(markers) => markers.covers(&file.path).await,
+                None => Ok(true),
+            };
+            let has_failed = has_marker.is_err();
+            marked.push((file, has_marker));
+            if has_failed {
+                break;
+            }
+        }
+        let ask = |(file, has_marker): (PipeFile, Result<bool>)| async move {
+            let found =
+                async { Ok(Found { has_marker: has_marker?, version: self.version(&file, now_ms).await? }) }
+                    .await;
+            (file, found)
+        };
+        let mut answers = stream::iter(marked).map(ask).buffered(HEAD_CONCURRENCY);
+        let (mut found, mut errors) = (Vec::new(), 0);
+        while errors < HEAD_CONCURRENCY
+            && let Some(answer) = answers.next().await
+        {
+            errors += usize::from(answer.1.as_ref().is_err_and(is_store_error));
+            found.push(answer);
+        }
+        found
+    }
+
+    async fn version(&self, file: &PipeFile, now_ms: UnixMillis) -> Result<FileVersion> {
+        let BoundPipe { settle_time_ms, scope, purges, source, .. } = &self.bound;
+        let is_stable = self.trusts_listing && *settle_time_ms == 0 && scope.marker_file.is_none() && !purges;
+        if let Some((listed, on_ms)) = &file.observed
+            && is_stable
+            && file.state == FileState::Pending
+            && now_ms - on_ms < LISTED_VERSION_MS
+        {
+            return Ok(listed.clone());
+        }
+        let mut found = source.store.head(&file.path).await?.version;
+        // Listings have no version ids. They and events must agree that a repeated upload has the same content.
+        if found.etag.is_some() && !purges {
+            found.version = None;
+        }
+        Ok(found)
+    }
+
+    fn decide(
+        &self,
+        view: &dyn ReadView,
+        files: Vec<(PipeFile, Result<Found>)>,
+        now_ms: UnixMillis,
+    ) -> Result<(Vec<BatchFile>, Vec<FileUpdate>)> {
+        let ledger = PipeLedger::open(view, &self.pipe, &self.bound)?;
+        let (mut batch, mut updates, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (file, found) in files {
+            let (path, revision) = (file.path.clone(), file.revision);
+            let transition = Transition { file, now_ms };
+            match found {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    updates.push(transition.missing(ledger.has_load(&path)?))
+                }
+                Err(error) => updates.push(transition.failed(&error)),
+                Ok(found) if self.existing.excludes(&transition.file, &found.version) => {
+                    updates.push(transition.done())
+                }
+                Ok(Found { version, has_marker }) => {
+                    let status = ledger.status(&path, &version)?;
+                    let missing_marker = self.bound.scope.marker_file.as_deref().filter(|_| !has_marker);
+                    match transition.observe(&version).obstacle(
+                        status,
+                        self.bound.settle_time_ms,
+                        missing_marker,
+                    ) {
+                        Some(update) => updates.push(update),
+                        None if bytes < MAX_BATCH_BYTES => {
+                            bytes = version.size.saturating_add(bytes);
+                            batch.push(BatchFile { entry: FileEntry { path, version }, revision });
+                        }
+                        None => {}
+                    }
+                }
+            }
+        }
+        batch.sort_by(|a, b| a.entry.path.cmp(&b.entry.path));
+        Ok((batch, updates))
+    }
+}

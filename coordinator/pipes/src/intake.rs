@@ -1,0 +1,164 @@
+//! Records the files that events and users name. Runs on any coordinator, and never accesses a store.
+
+use futures::{StreamExt, TryStreamExt, future, stream};
+use serde::Serialize;
+use stevedore_cluster::replica::Replica;
+use stevedore_state::CHUNK_BYTES;
+use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange, PipeFile};
+use stevedore_types::{Error, Result};
+
+use crate::selection::Selection;
+
+/// Commands in flight. The log syncs several of them at once.
+const PROPOSAL_CONCURRENCY: usize = 4;
+/// File records read at a time.
+const PAGE: usize = 500;
+
+/// The announcement of a new object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectEvent {
+    pub(crate) bucket: String,
+    /// The possible readings of its key, if it is unknown whether that is encoded.
+    pub(crate) keys: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    /// The file is durably pending in every pipe that it belongs to.
+    Queued,
+    Unmatched,
+    /// The event must be delivered again.
+    Deferred(Error),
+}
+
+/// Gives events to all pipes of an integration. Returns the outcome of each event.
+pub(crate) async fn deliver(
+    replica: &Replica,
+    integration: &str,
+    events: &[ObjectEvent],
+) -> Result<Vec<Delivery>> {
+    let mut pipes = pipes::pipes(&*replica.read().await?)?;
+    pipes.retain(|pipe| pipe.definition.integration.as_deref() == Some(integration));
+    let outcomes = future::try_join_all(pipes.iter().map(|pipe| deliver_to(replica, pipe, events))).await?;
+    let mut deliveries = vec![Delivery::Unmatched; events.len()];
+    for (matched, delivery) in outcomes {
+        for index in matched {
+            if !matches!(deliveries[index], Delivery::Deferred(_)) {
+                deliveries[index] = delivery.clone();
+            }
+        }
+    }
+    Ok(deliveries)
+}
+
+/// Returns the indexes of the events that match the pipe, and their outcome.
+async fn deliver_to(
+    replica: &Replica,
+    pipe: &Pipe,
+    events: &[ObjectEvent],
+) -> Result<(Vec<usize>, Delivery)> {
+    let selection = Selection::of(&pipe.scope)?;
+    let (mut matched, mut files) = (Vec::new(), Vec::new());
+    for (index, event) in
+        events.iter().enumerate().filter(|(_, event)| event.bucket == pipe.scope.store.container)
+    {
+        let origin = if event.keys.len() > 1 { Origin::AmbiguousEvent } else { Origin::Event };
+        for key in event.keys.iter().filter(|key| selection.is_relevant(key)) {
+            matched.push(index);
+            files.push(NewFile { path: key.clone(), origin, version: None });
+        }
+    }
+    let queued = propose_all(replica, pipe, files, PipeChange::Enqueue).await;
+    Ok((matched, queued.map_or_else(Delivery::Deferred, |()| Delivery::Queued)))
+}
+
+/// Returns how many of the files belong to the pipe, and are now pending.
+///
+/// # Errors
+/// Invalid input for a name that leaves the location; resource exhausted while the backlog is full.
+pub async fn insert_files(replica: &Replica, pipe: &Pipe, names: &[String]) -> Result<u64> {
+    let selection = Selection::of(&pipe.scope)?;
+    let mut files = Vec::new();
+    for name in names {
+        let path = selection.path_of_file(name)?;
+        if selection.is_relevant(&path) {
+            files.push(NewFile { path, origin: Origin::Request, version: None });
+        }
+    }
+    let count = files.len() as u64;
+    propose_all(replica, pipe, files, PipeChange::Enqueue).await?;
+    Ok(count)
+}
+
+/// Makes the named files pending again, or all that have failed or were skipped. Returns their number.
+///
+/// # Errors
+/// Not found for a name of which the pipe has no record.
+pub async fn retry(replica: &Replica, pipe: &Pipe, names: Option<&[String]>) -> Result<u64> {
+    let Some(names) = names else {
+        let path = |file: PipeFile| {
+            (file.state.is_final() || file.state == FileState::Retrying).then_some(file.path)
+        };
+        return change_files(replica, pipe, "", path, PipeChange::Retry).await;
+    };
+    let (selection, mut paths) = (Selection::of(&pipe.scope)?, Vec::new());
+    for name in names {
+        let file =
+            pipes::file(&*replica.local(), pipe.id, &selection.path_of_file(name)?)?.ok_or_else(|| {
+                Error::not_found(format!("pipe '{}' has no failed file '{name}'", pipe.name))
+                    .hint("system.pipe_files lists its files; ALTER PIPE … REFRESH finds new ones")
+            })?;
+        paths.push(file.path);
+    }
+    propose_all(replica, pipe, paths, PipeChange::Retry).await?;
+    Ok(names.len() as u64)
+}
+
+/// Proposes a change for each recorded file with a prefix for which `item` returns one. Returns their number.
+pub(crate) async fn change_files<T: Serialize>(
+    replica: &Replica,
+    pipe: &Pipe,
+    prefix: &str,
+    item: impl Fn(PipeFile) -> Option<T>,
+    change: fn(Vec<T>) -> PipeChange,
+) -> Result<u64> {
+    let (mut after, mut count) = (None, 0);
+    loop {
+        let page = pipes::files(&*replica.local(), pipe.id, prefix, after.as_deref(), PAGE)?;
+        let Some(last) = page.last() else { return Ok(count) };
+        after = Some(last.path.clone());
+        let items: Vec<T> = page.into_iter().filter_map(&item).collect();
+        count += items.len() as u64;
+        propose_all(replica, pipe, items, change).await?;
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Proposes items in as many commands as their size requires. After an error, some may have been applied.
+pub(crate) async fn propose_all<T: Serialize>(
+    replica: &Replica,
+    pipe: &Pipe,
+    items: Vec<T>,
+    change: impl FnMut(Vec<T>) -> PipeChange,
+) -> Result<()> {
+    let changes: Vec<PipeChange> = chunks(items).into_iter().map(change).collect();
+    let propose = |change| async move { replica.propose(pipe.change(change)).await.map(drop) };
+    stream::iter(changes).map(Ok).try_for_each_concurrent(PROPOSAL_CONCURRENCY, propose).await
+}
+
+/// Splits items into groups that each fit into a command.
+pub(crate) fn chunks<T: Serialize>(items: Vec<T>) -> Vec<Vec<T>> {
+    let (mut chunks, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let size = serde_json::to_vec(&item).map_or(0, |json| json.len() + 1);
+        bytes += size;
+        match chunks.last_mut() {
+            Some(last) if bytes <= CHUNK_BYTES => last.push(item),
+            _ => {
+                chunks.push(vec![item]);
+                bytes = size;
+            }
+        }
+    }
+    chunks
+}

@@ -1,0 +1,23 @@
+//! Continuous loading. Events, requests and listings add files to a pipe's records in the replicated state, and the leader
+//! loads them in batches, each of which is an ordinary COPY job.
+//!
+//! Only the name of a file is taken from an event. The store reports its version, and the ledger decides whether it is loaded.
+//! Any step can be interrupted and repeated by another leader.
+
+#![doc(hidden)]
+
+mod alerts;
+mod baseline;
+mod batch_result;
+mod batching;
+pub mod bound;
+pub mod driver;
+pub mod events;
+mod inspection;
+pub mod intake;
+mod ledger_status;
+mod lister;
+pub mod listing;
+mod loader;
+mod selection;
+mod transitions;

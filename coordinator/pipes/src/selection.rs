@@ -1,0 +1,133 @@
+//! Decides from a path alone whether a file belongs to a pipe.
+
+use stevedore_state::pipes::Scope;
+use stevedore_storage::StagePattern;
+use stevedore_types::Result;
+use stevedore_types::location::{can_be_named, check_store_path, is_hidden, is_temporary};
+use stevedore_types::storage_type::StorageType;
+
+/// No store has longer paths.
+const MAX_PATH_BYTES: usize = 4_096;
+
+pub(crate) struct Selection<'a> {
+    scope: &'a Scope,
+    storage_type: StorageType,
+    pattern: Option<StagePattern>,
+}
+
+impl<'a> Selection<'a> {
+    pub(crate) fn of(scope: &'a Scope) -> Result<Self> {
+        Ok(Self {
+            scope,
+            // Internal stages have no storage type of their own.
+            storage_type: StorageType::parse(&scope.store.kind).unwrap_or(StorageType::Fs),
+            pattern: scope.pattern.as_deref().map(StagePattern::new).transpose()?,
+        })
+    }
+
+    pub(crate) fn is_data_file(&self, path: &str) -> bool {
+        let Some(rest) = path.strip_prefix(&self.scope.prefix) else { return false };
+        self.is_valid(path)
+            && !is_hidden(&self.scope.prefix, path)
+            && !is_temporary(path)
+            && self.marked_directory(path).is_none()
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(rest))
+    }
+
+    /// The directory of a path that is one of the pipe's marker files.
+    pub(crate) fn marked_directory<'p>(&self, path: &'p str) -> Option<&'p str> {
+        let directory = directory_of(path);
+        let is_marker = self.scope.marker_file.as_deref() == Some(&path[directory.len()..]);
+        (is_marker && self.is_valid(path) && directory.starts_with(directory_of(&self.scope.prefix)))
+            .then_some(directory)
+    }
+
+    /// Whether the pipe needs to know that this file has arrived.
+    pub(crate) fn is_relevant(&self, path: &str) -> bool {
+        self.is_data_file(path) || self.marked_directory(path).is_some()
+    }
+
+    fn is_valid(&self, path: &str) -> bool {
+        path.len() <= MAX_PATH_BYTES && can_be_named(self.storage_type, path)
+    }
+
+    /// The path for a file name that a user gives.
+    ///
+    /// # Errors
+    /// Invalid input for a name that would leave the location.
+    pub(crate) fn path_of_file(&self, name: &str) -> Result<String> {
+        check_store_path(self.storage_type, name.strip_prefix('/').unwrap_or(name))?;
+        Ok(self.path_of(name))
+    }
+
+    /// A name is relative to the stage, as in all results, if that puts it into the pipe's location. Otherwise it is relative
+    /// to that location, as in Snowflake.
+    pub(crate) fn path_of(&self, name: &str) -> String {
+        let Scope { folder, prefix, .. } = self.scope;
+        let name = name.strip_prefix('/').unwrap_or(name);
+        let in_stage = format!("{folder}{name}");
+        if name.is_empty() {
+            prefix.clone()
+        } else if in_stage.starts_with(prefix) {
+            in_stage
+        } else {
+            format!("{}/{name}", prefix.trim_end_matches('/'))
+        }
+    }
+}
+
+fn directory_of(path: &str) -> &str {
+    path.rfind('/').map_or("", |slash| &path[..=slash])
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use stevedore_types::file_identity::StoreIdentity;
+
+    use super::*;
+
+    fn scope(pattern: Option<&str>) -> Scope {
+        Scope {
+            ledger: Default::default(),
+            store: StoreIdentity { kind: "s3".into(), endpoint: String::new(), container: "lake".into() },
+            folder: "landing/".into(),
+            prefix: "landing/orders/".into(),
+            pattern: pattern.map(str::to_owned),
+            marker_file: Some("DONE".into()),
+        }
+    }
+
+    #[test]
+    fn only_finished_data_files_in_the_location_are_selected() {
+        let scope = scope(None);
+        let selection = Selection::of(&scope).unwrap();
+        assert!(selection.is_data_file("landing/orders/day=1/a b+c%.csv"));
+        for name in
+            ["a.csv.part", "a.TMP", "_SUCCESS", "_temporary/a.csv", "day=1/DONE", "day=1/", "x/../../a.csv"]
+        {
+            assert!(!selection.is_data_file(&format!("landing/orders/{name}")), "{name}");
+        }
+        assert!(!selection.is_data_file("landing/returns/a.csv"));
+    }
+
+    #[test]
+    fn a_marker_is_relevant_regardless_of_the_pattern() {
+        let scope = scope(Some(".*[.]csv"));
+        let selection = Selection::of(&scope).unwrap();
+        assert!(!selection.is_relevant("landing/orders/a.json"));
+        assert!(!selection.is_relevant("landing/DONE"));
+        assert_eq!(selection.marked_directory("landing/orders/day=1/DONE"), Some("landing/orders/day=1/"));
+    }
+
+    #[test]
+    fn names_are_relative_to_the_stage_or_to_the_location() {
+        let scope = scope(None);
+        let selection = Selection::of(&scope).unwrap();
+        for name in ["orders/a.csv", "a.csv", "/a.csv"] {
+            assert_eq!(selection.path_of_file(name).unwrap(), "landing/orders/a.csv");
+        }
+        assert!(selection.path_of_file("../secret.csv").is_err());
+    }
+}

@@ -1,0 +1,212 @@
+//! How the record of a pipe's file changes. Pure logic.
+
+use std::time::Duration;
+
+use stevedore_state::pipes::{FileState, FileUpdate, Origin, PipeFile};
+use stevedore_types::Error;
+use stevedore_types::backoff::Backoff;
+use stevedore_types::clock::{DAY_MS, UnixMillis};
+use stevedore_types::file_identity::{FileVersion, OnChange};
+
+use crate::ledger_status::LedgerStatus;
+
+const MAX_ATTEMPTS: u32 = 3;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120)).with_factor(4);
+const WAIT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
+const MAX_REASON_CHARS: usize = 1_000;
+
+/// Shortens a message for the state.
+pub(crate) fn clipped(message: impl ToString) -> String {
+    message.to_string().chars().take(MAX_REASON_CHARS).collect()
+}
+
+/// A file that is being examined.
+pub(crate) struct Transition {
+    pub(crate) file: PipeFile,
+    pub(crate) now_ms: UnixMillis,
+}
+
+impl Transition {
+    /// Another version starts over.
+    pub(crate) fn observe(mut self, version: &FileVersion) -> Self {
+        let file = &mut self.file;
+        if !file.version().is_some_and(|known| known.same_content(version)) {
+            if file.state.is_final() {
+                file.received_on_ms = self.now_ms;
+            }
+            (file.state, file.attempts) = (FileState::Pending, 0);
+            file.observed = Some((version.clone(), self.now_ms));
+        }
+        self
+    }
+
+    /// Returns `None` if the observed version is to be loaded now.
+    pub(crate) fn obstacle(
+        &self,
+        status: LedgerStatus,
+        settle_time_ms: u64,
+        missing_marker: Option<&str>,
+    ) -> Option<FileUpdate> {
+        let observed_ms = self.file.observed.as_ref().map_or(self.now_ms, |(_, since_ms)| *since_ms);
+        let settled_ms = observed_ms.saturating_add_unsigned(settle_time_ms);
+        match status {
+            LedgerStatus::Done => Some(self.done()),
+            _ if self.file.state.is_final() => Some(self.give_up(self.file.state, &self.file.reason)),
+            LedgerStatus::ClaimedBy(job) => Some(self.wait(&format!("job {job} is loading the file"))),
+            _ if settle_time_ms > 0 && settled_ms > self.now_ms => Some(self.put(
+                FileState::Settling,
+                settled_ms,
+                "the file must stay unchanged for SETTLE_TIME",
+            )),
+            _ => {
+                missing_marker.map(|name| self.wait(&format!("the marker file '{name}' does not exist yet")))
+            }
+        }
+    }
+
+    pub(crate) fn done(&self) -> FileUpdate {
+        FileUpdate::Remove(self.file.path.clone(), self.file.revision)
+    }
+
+    /// The store has no such file. `was_loaded` covers a repeated event for a file that has been purged.
+    pub(crate) fn missing(mut self, was_loaded: bool) -> FileUpdate {
+        if was_loaded
+            || self.file.state.is_final()
+            || matches!(self.file.origin, Origin::AmbiguousEvent | Origin::Retry)
+        {
+            return self.done();
+        }
+        self.file.observed = None;
+        self.failed(
+            &Error::not_found("the file does not exist")
+                .hint("it was deleted or renamed before it was loaded"),
+        )
+    }
+
+    pub(crate) fn failed(mut self, error: &Error) -> FileUpdate {
+        if self.file.state.is_final() {
+            return self.wait_in(self.file.state, &self.file.reason);
+        }
+        let backoff_ms = RETRY_BACKOFF.exponential(self.file.attempts).as_millis() as i64;
+        self.file.attempts = self.file.attempts.saturating_add(1);
+        if self.file.attempts >= MAX_ATTEMPTS && !error.is_transient() {
+            return self.give_up(FileState::Failed, &error.to_string());
+        }
+        self.put(FileState::Retrying, self.now_ms + backoff_ms, &error.to_string())
+    }
+
+    /// A job that has committed did not claim the file.
+    pub(crate) fn not_claimed(self, status: LedgerStatus, on_change: Option<OnChange>) -> FileUpdate {
+        let changed = "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";
+        match status {
+            LedgerStatus::Done => self.done(),
+            LedgerStatus::Changed if on_change == Some(OnChange::Error) => {
+                self.give_up(FileState::Failed, changed)
+            }
+            LedgerStatus::Changed if !on_change.is_some_and(OnChange::loads) => {
+                self.give_up(FileState::Skipped, changed)
+            }
+            LedgerStatus::ClaimedBy(job) => self.wait(&format!("job {job} is loading the file")),
+            // The job did not read it again, because the result would be the same.
+            LedgerStatus::Attempted => {
+                let earlier = Some(self.file.reason.clone()).filter(|_| self.file.attempts > 0);
+                self.failed(&Error::bad_data(earlier.unwrap_or_else(|| {
+                    "an earlier load rejected the file, and the file, statement and table are unchanged (copy_history shows the error)".to_owned()
+                })))
+            }
+            LedgerStatus::Changed | LedgerStatus::New => self.wait("another job had claimed the file"),
+        }
+    }
+
+    fn wait(&self, reason: &str) -> FileUpdate {
+        self.wait_in(FileState::Waiting, reason)
+    }
+
+    /// The longer a file has waited, the less often it is examined.
+    fn wait_in(&self, state: FileState, reason: &str) -> FileUpdate {
+        let waited = Duration::from_millis((self.now_ms - self.file.received_on_ms).max(0).unsigned_abs());
+        let pause_ms = WAIT_BACKOFF.proportional(waited, 2).as_millis() as i64;
+        self.put(state, self.now_ms + pause_ms, reason)
+    }
+
+    /// The file is examined once a day, so that its record does not outlive it.
+    fn give_up(&self, state: FileState, reason: &str) -> FileUpdate {
+        self.put(state, self.now_ms + DAY_MS, reason)
+    }
+
+    fn put(&self, state: FileState, due_ms: UnixMillis, reason: &str) -> FileUpdate {
+        FileUpdate::Put(PipeFile { state, due_ms, reason: clipped(reason), ..self.file.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn version(size: u64) -> FileVersion {
+        FileVersion { size, etag: None, version: None, last_modified_ms: 0 }
+    }
+
+    fn announced(origin: Origin) -> Transition {
+        let file = PipeFile {
+            path: "a.csv".into(),
+            state: FileState::Pending,
+            origin,
+            revision: 1,
+            received_on_ms: 0,
+            due_ms: 0,
+            observed: None,
+            attempts: 0,
+            reason: String::new(),
+        };
+        Transition { file, now_ms: 0 }
+    }
+
+    fn when_due(update: FileUpdate) -> Transition {
+        let FileUpdate::Put(file) = update else { panic!("the record was removed") };
+        Transition { now_ms: file.due_ms, file }
+    }
+
+    fn after_failures(count: usize, error: &Error) -> Transition {
+        (0..count).fold(announced(Origin::Event), |file, _| when_due(file.observe(&version(1)).failed(error)))
+    }
+
+    #[test]
+    fn a_bad_file_fails_after_three_attempts_until_it_changes() {
+        let error = Error::bad_data("not a number");
+        let retrying = after_failures(2, &error);
+        assert_eq!((retrying.file.state, retrying.now_ms), (FileState::Retrying, 10_000));
+
+        let same = after_failures(3, &error).observe(&version(1));
+        let failed = when_due(same.obstacle(LedgerStatus::Attempted, 0, None).unwrap());
+        assert_eq!((failed.file.state, failed.file.reason.as_str()), (FileState::Failed, "not a number"));
+        assert_eq!(failed.observe(&version(2)).obstacle(LedgerStatus::New, 0, None), None);
+    }
+
+    #[test]
+    fn an_outage_never_fails_a_file() {
+        assert_eq!(after_failures(100, &Error::unavailable("no route")).file.state, FileState::Retrying);
+    }
+
+    #[test]
+    fn a_growing_file_settles_again() {
+        let examine =
+            |file: Transition, size| file.observe(&version(size)).obstacle(LedgerStatus::New, 5_000, None);
+        let first = when_due(examine(announced(Origin::Listing), 1).unwrap());
+        let second = when_due(examine(first, 2).unwrap());
+        assert_eq!((second.file.state, second.now_ms), (FileState::Settling, 10_000));
+        assert_eq!(examine(second, 2), None);
+    }
+
+    #[test]
+    fn a_missing_file_is_reported_only_if_rows_may_be_lost() {
+        assert_eq!(when_due(announced(Origin::Event).missing(false)).file.state, FileState::Retrying);
+        for (origin, was_loaded) in
+            [(Origin::Event, true), (Origin::AmbiguousEvent, false), (Origin::Retry, false)]
+        {
+            assert_eq!(announced(origin).missing(was_loaded), announced(origin).done());
+        }
+    }
+}

@@ -1,8 +1,0 @@
-//! Relates the loads in a table's ledger to the table's rows, for REVERT, VERIFY and ON_CHANGE = REPLACE.
-//!
-//! Finds loads in the ledger, and asks a worker how many rows each has. Changes nothing: the scheduler does that.
-
-pub(crate) mod addresses;
-pub(crate) mod removal_plan;
-pub(crate) mod row_counts;
-pub(crate) mod selection;

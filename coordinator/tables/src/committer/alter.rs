@@ -1,0 +1,293 @@
+//! Plans changes to a table's columns or properties, which change no rows.
+
+use std::collections::HashMap;
+
+use iceberg::TableUpdate;
+use iceberg::spec::{NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
+use stevedore_iceberg::name_mapping::{after_adding, after_rename};
+use stevedore_types::schema::{
+    Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widened_field,
+    widens_to,
+};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+
+use super::pending::schema_updates;
+use super::{Committer, PendingCommit, check_writable};
+
+/// The prefix of the internal columns that row-changing statements carry alongside the table's columns.
+const OWN_PREFIX: &str = "__target_";
+
+/// Rejects reserved column names.
+///
+/// # Errors
+/// Invalid input that names the column.
+pub fn check_column_name(name: &str) -> Result<()> {
+    if !name.to_lowercase().starts_with(OWN_PREFIX) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "a column cannot be named '{name}': names that begin with {OWN_PREFIX} are reserved"
+    ))
+    .about(name)
+    .hint("give the column another name"))
+}
+
+/// Rejects a name for a column (a new one, or the column `id`) that a partition field already has. The Iceberg specification
+/// gives each name only one meaning.
+///
+/// # Errors
+/// Invalid input that names the partition field.
+pub(super) fn check_partition_names(metadata: &TableMetadata, id: Option<i32>, name: &str) -> Result<()> {
+    let is_free = |field: &PartitionField| {
+        field.name != name || (field.transform == Transform::Identity && Some(field.source_id) == id)
+    };
+    let default = metadata.default_partition_spec().fields().iter();
+    // A former column name may be reused even if a partition spec that is no longer in use has that name.
+    let was_there = metadata.schemas_iter().any(|schema| schema.field_by_name(name).is_some());
+    let former = metadata.partition_specs_iter().flat_map(|spec| spec.fields()).filter(|_| !was_there);
+    let Some(field) = default.chain(former).find(|field| !is_free(field)) else { return Ok(()) };
+    let of =
+        metadata.current_schema().name_by_field_id(field.source_id).unwrap_or("a column that was dropped");
+    Err(Error::invalid(format!(
+        "a column cannot be named '{name}': the table's partitioning has a field of that name ({} of {of})",
+        field.transform
+    ))
+    .about(name)
+    .hint("give the column another name; a COPY can name the columns that it loads"))
+}
+
+/// Returns the table's schema with columns appended, and their properties. Deterministic: the same metadata, columns and
+/// previously reserved ids produce the same field ids.
+///
+/// # Errors
+/// Already exists if a name is taken; invalid input for the name of a partition field, and for a NOT NULL column, which
+/// existing rows could not satisfy.
+fn plan_new_columns(
+    metadata: &TableMetadata,
+    columns: &[Column],
+    last_reserved_id: i32,
+) -> Result<(Schema, HashMap<String, String>)> {
+    let current = metadata.current_schema();
+    let mut fields: Vec<NestedFieldRef> = current.as_struct().fields().to_vec();
+    let mut properties = HashMap::new();
+    let mut last_id = metadata.last_column_id().max(last_reserved_id);
+    for column in columns {
+        if fields.iter().any(|field| field.name.eq_ignore_ascii_case(&column.name)) {
+            return Err(
+                Error::already_exists(format!("column '{}' already exists", column.name)).about(&column.name)
+            );
+        }
+        if !column.nullable && metadata.current_snapshot().is_some() {
+            return Err(Error::invalid(format!(
+                "column '{}' cannot be added as NOT NULL: existing rows have no value for it",
+                column.name
+            )));
+        }
+        check_partition_names(metadata, None, &column.name)?;
+        last_id += 1;
+        let id = last_id;
+        fields.push(new_iceberg_field(column, id, &mut last_id));
+        properties.insert(type_property(id), column.ty.to_string());
+        if let Some(default) = &column.default {
+            properties.insert(default_property(id), default.clone());
+        }
+    }
+    let added = fields.get(current.as_struct().fields().len()..).unwrap_or_default();
+    properties.extend(after_adding(metadata.properties(), added)?);
+    Ok((rebuilt(current, fields)?, properties))
+}
+
+/// A schema with the same id and different fields. Identifier fields are kept if they still exist.
+pub(super) fn rebuilt(current: &Schema, fields: Vec<NestedFieldRef>) -> Result<Schema> {
+    let identifiers: Vec<i32> =
+        current.identifier_field_ids().filter(|id| fields.iter().any(|field| field.id == *id)).collect();
+    Schema::builder()
+        .with_schema_id(current.schema_id())
+        .with_fields(fields)
+        .with_identifier_field_ids(identifiers)
+        .build()
+        .map_err(|e| Error::invalid(format!("the columns do not form a valid table: {}", e.message())))
+}
+
+impl Committer {
+    /// ALTER TABLE ADD COLUMN. Field ids up to `last_reserved_id` are reserved by loads that add columns.
+    ///
+    /// # Errors
+    /// Already exists if a name is taken; invalid input for a NOT NULL column in a table with rows; storage.
+    #[doc(hidden)]
+    pub async fn plan_add_columns(
+        &self,
+        metadata: &TableMetadata,
+        columns: &[Column],
+        last_reserved_id: i32,
+    ) -> Result<PendingCommit> {
+        let (schema, properties) = plan_new_columns(metadata, columns, last_reserved_id)?;
+        self.change_schema(metadata, schema, properties, &[]).await
+    }
+
+    /// ALTER TABLE DROP COLUMN.
+    ///
+    /// # Errors
+    /// Not found; invalid input for the last column and for one that the table is partitioned by.
+    #[doc(hidden)]
+    pub async fn plan_drop_column(&self, metadata: &TableMetadata, name: &str) -> Result<PendingCommit> {
+        let mut fields = metadata.current_schema().as_struct().fields().to_vec();
+        let index = position(&fields, name)?;
+        let field = fields.remove(index);
+        if fields.is_empty() {
+            return Err(Error::invalid(format!("column '{name}' is the only column of the table")));
+        }
+        if metadata.default_partition_spec().fields().iter().any(|p| p.source_id == field.id) {
+            return Err(Error::invalid(format!("the table is partitioned by column '{name}'")));
+        }
+        if metadata.default_sort_order().fields.iter().any(|sorted| sorted.source_id == field.id) {
+            return Err(Error::invalid(format!("the table is sorted by column '{name}'"))
+                .hint("change its sort order in the engine that set it"));
+        }
+        let schema = rebuilt(metadata.current_schema(), fields)?;
+        // Keep the property with its exact type, because snapshots that have the column can still be read.
+        let removed = [default_property(field.id)];
+        self.change_schema(metadata, schema, HashMap::new(), &removed).await
+    }
+
+    /// ALTER TABLE RENAME COLUMN.
+    ///
+    /// # Errors
+    /// Not found; already exists; invalid input for the name of a partition field.
+    #[doc(hidden)]
+    pub async fn plan_rename_column(
+        &self,
+        metadata: &TableMetadata,
+        name: &str,
+        to: &str,
+    ) -> Result<PendingCommit> {
+        let mut fields = metadata.current_schema().as_struct().fields().to_vec();
+        let index = position(&fields, name)?;
+        if fields.iter().enumerate().any(|(i, f)| i != index && f.name.eq_ignore_ascii_case(to)) {
+            return Err(Error::already_exists(format!("column '{to}' already exists")));
+        }
+        let mut field = fields[index].as_ref().clone();
+        check_partition_names(metadata, Some(field.id), to)?;
+        field.name = to.to_owned();
+        fields[index] = field.into();
+        let names = after_rename(metadata.properties(), &fields[index])?;
+        let schema = rebuilt(metadata.current_schema(), fields)?;
+        self.change_schema(metadata, schema, names.into_iter().collect(), &[]).await
+    }
+
+    /// ALTER TABLE MODIFY COLUMN.
+    ///
+    /// # Errors
+    /// Not found; invalid input for a type that cannot represent the existing values, or for NOT NULL if they may be NULL.
+    #[doc(hidden)]
+    pub async fn plan_modify_columns(
+        &self,
+        metadata: &TableMetadata,
+        changes: &[ColumnChange],
+    ) -> Result<PendingCommit> {
+        let (schema, properties) = with_changes(metadata, changes)?;
+        self.change_schema(metadata, schema, properties, &[]).await
+    }
+
+    /// Sets and removes table properties.
+    ///
+    /// # Errors
+    /// Invalid input for a property that Iceberg reserves; storage.
+    #[doc(hidden)]
+    pub async fn plan_set_properties(
+        &self,
+        metadata: &TableMetadata,
+        set: HashMap<String, String>,
+        remove: &[String],
+    ) -> Result<PendingCommit> {
+        check_writable(metadata)?;
+        let totals = self.totals(metadata).await?;
+        let invalid = |e: iceberg::Error| Error::invalid(e.message().to_owned());
+        metadata
+            .clone()
+            .into_builder(None)
+            .set_properties(set.clone())
+            .and_then(|builder| builder.remove_properties(remove))
+            .map_err(invalid)?;
+        let updates = vec![
+            TableUpdate::SetProperties { updates: set },
+            TableUpdate::RemoveProperties { removals: remove.to_vec() },
+        ];
+        Ok(PendingCommit::new(metadata, updates, totals))
+    }
+
+    async fn change_schema(
+        &self,
+        metadata: &TableMetadata,
+        schema: Schema,
+        set: HashMap<String, String>,
+        remove: &[String],
+    ) -> Result<PendingCommit> {
+        check_writable(metadata)?;
+        let mut updates = schema_updates(schema, set);
+        updates.push(TableUpdate::RemoveProperties { removals: remove.to_vec() });
+        Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
+    }
+}
+
+/// Returns the table's schema after changes that need no rewrite, and the properties to set.
+pub(super) fn with_changes(
+    metadata: &TableMetadata,
+    changes: &[ColumnChange],
+) -> Result<(Schema, HashMap<String, String>)> {
+    let columns = TableSchema::from_metadata(metadata)?.columns;
+    let mut fields = metadata.current_schema().as_struct().fields().to_vec();
+    let mut properties = HashMap::new();
+    for change in changes {
+        let index = position(&fields, &change.name)?;
+        let column = &columns[index];
+        let mut field = fields[index].as_ref().clone();
+        if let Some(ty) = change.ty.as_ref().filter(|ty| **ty != column.ty) {
+            check_widening(metadata, column, ty)?;
+            field = widened_field(&field, ty);
+            properties.insert(type_property(column.id), ty.to_string());
+        }
+        if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
+            return Err(Error::invalid(format!(
+                "column '{}' cannot be changed to NOT NULL: existing rows may contain NULL",
+                column.name
+            )));
+        }
+        if let Some(nullable) = change.nullable {
+            field.required = !nullable;
+        }
+        if let Some(default) = &change.default {
+            properties.insert(default_property(column.id), default.clone());
+        }
+        if let Some(comment) = &change.comment {
+            field.doc = (!comment.is_empty()).then(|| comment.clone());
+        }
+        fields[index] = field.into();
+    }
+    Ok((rebuilt(metadata.current_schema(), fields)?, properties))
+}
+
+fn check_widening(metadata: &TableMetadata, column: &Column, ty: &SqlType) -> Result<()> {
+    let Column { name, ty: known, .. } = column;
+    if !widens_to(known, ty) {
+        return Err(Error::invalid(format!("column '{name}' ({known}) cannot be changed to {ty}")).hint(
+            "allowed changes: a number to a wider type, DATE to TIMESTAMP, and numbers, dates or booleans to VARCHAR; \
+             for other types, add a column and fill it",
+        ));
+    }
+    if metadata.default_partition_spec().fields().iter().any(|field| field.source_id == column.id) {
+        return Err(Error::invalid(format!(
+            "the table is partitioned by column '{name}', so its type cannot be changed"
+        )));
+    }
+    Ok(())
+}
+
+fn position(fields: &[NestedFieldRef], name: &str) -> Result<usize> {
+    fields
+        .iter()
+        .position(|field| field.name == name)
+        .or_else(|| fields.iter().position(|field| field.name.eq_ignore_ascii_case(name)))
+        .ok_or_else(|| Error::not_found(format!("column '{name}' does not exist")).about(name))
+}

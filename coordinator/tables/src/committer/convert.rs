@@ -1,0 +1,156 @@
+//! Plans ALTER TABLE MODIFY COLUMN for type changes that Iceberg cannot make in place.
+//!
+//! Each such column gets a new field id, and all data files are replaced in the same commit. To other engines, that is a dropped
+//! column, an added one and a compaction. Earlier snapshots keep their schema.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use iceberg::spec::{MAIN_BRANCH, Schema, TableMetadata, TableMetadataRef};
+use stevedore_iceberg::converted_fields::{Predecessor, predecessors};
+use stevedore_types::schema::{
+    Column, ColumnChange, TableSchema, converts_to, default_property, type_property, widened_field,
+};
+use stevedore_types::{Error, Result};
+
+use super::alter::{rebuilt, with_changes};
+use super::pending::{apply_updates, schema_updates};
+use super::refs::refs_of;
+use super::{Append, Committer, PendingCommit, RewrittenRows, check_rewritable};
+
+/// The columns that `changes` can change only by a rewrite, with their current ids and new types.
+pub fn converted_columns(metadata: &TableMetadata, changes: &[ColumnChange]) -> Result<Vec<Column>> {
+    let table = TableSchema::from_metadata(metadata)?;
+    let converted = |change: &ColumnChange| {
+        let (column, ty) = (table.column(&change.name)?, change.ty.as_ref()?);
+        converts_to(&column.ty, ty).then(|| Column { ty: ty.clone(), ..column.clone() })
+    };
+    Ok(changes.iter().filter_map(converted).collect())
+}
+
+/// The changes of one statement, bound to a schema of the table.
+#[derive(Debug)]
+pub struct Conversion {
+    pub changes: Vec<ColumnChange>,
+    pub schema_id: i32,
+    /// The [`converted_columns`], with their new field ids.
+    pub columns: Vec<Column>,
+    pub timezone: String,
+}
+
+impl Conversion {
+    /// Returns the new schema, and the properties to set.
+    ///
+    /// # Errors
+    /// Invalid input for a change that is not allowed; conflict if the table has another schema by now.
+    pub fn apply(&self, metadata: &TableMetadata) -> Result<(Schema, HashMap<String, String>)> {
+        if metadata.current_schema_id() != self.schema_id {
+            return Err(Error::conflict("another statement changed the table's columns during the rewrite")
+                .hint("run the statement again"));
+        }
+        check_rewritable(metadata)?;
+        let converted =
+            |name: &str| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+        let mut in_place = self.changes.clone();
+        for change in in_place.iter_mut().filter(|change| converted(&change.name).is_some()) {
+            change.ty = None;
+        }
+        let (schema, mut properties) = with_changes(metadata, &in_place)?;
+        let mut fields = schema.as_struct().fields().to_vec();
+        for field in &mut fields {
+            let Some(column) = self.columns.iter().find(|column| column.name == field.name) else { continue };
+            check_unreferenced(metadata, field.id, &field.name)?;
+            let default = default_property(field.id);
+            let default =
+                properties.remove(&default).or_else(|| metadata.properties().get(&default).cloned());
+            properties.extend(default.map(|default| (default_property(column.id), default)));
+            properties.extend([
+                (type_property(column.id), column.ty.to_string()),
+                Predecessor { id: field.id, timezone: &self.timezone }.property(column.id),
+            ]);
+            let mut new = widened_field(field, &column.ty);
+            new.id = column.id;
+            *field = new.into();
+        }
+        Ok((rebuilt(&schema, fields)?, properties))
+    }
+}
+
+/// Rejects a column whose field id the table's definition refers to.
+fn check_unreferenced(metadata: &TableMetadata, id: i32, name: &str) -> Result<()> {
+    let mut partitions = metadata.partition_specs_iter().flat_map(|spec| spec.fields());
+    let reason = if partitions.any(|field| field.source_id == id) {
+        "the table is partitioned by"
+    } else if metadata.default_sort_order().fields.iter().any(|field| field.source_id == id) {
+        "the table is sorted by"
+    } else if metadata.current_schema().identifier_field_ids().any(|identifier| identifier == id) {
+        "rows are identified by"
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid(format!("{reason} column '{name}', so its type cannot be changed")))
+}
+
+/// Branches are read with the current schema, so the converted columns would be NULL in their files.
+pub fn check_no_branches(metadata: &TableMetadata) -> Result<()> {
+    let refs =
+        refs_of(metadata).map_err(|e| Error::internal(format!("the table's refs cannot be read: {e}")))?;
+    match refs.iter().find(|(name, reference)| *name != MAIN_BRANCH && reference.is_branch()) {
+        Some((name, _)) => {
+            Err(Error::not_supported(format!("rewriting a column of a table with the branch '{name}'"))
+                .hint("drop the branch in the engine that created it"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Rejects files that were written with a field that has since been replaced, because readers would miss its values.
+pub(super) fn check_not_converted(written: &Schema, metadata: &TableMetadata) -> Result<()> {
+    let is_written = |id| written.field_by_id(id).is_some();
+    for field in metadata.current_schema().as_struct().fields() {
+        if !is_written(field.id)
+            && predecessors(metadata.properties(), field.id).any(|old| is_written(old.id))
+        {
+            return Err(Error::conflict(format!(
+                "the type of column '{}' changed while the rows were written",
+                field.name
+            ))
+            .hint("run the statement again"));
+        }
+    }
+    Ok(())
+}
+
+impl Committer {
+    /// Plans the version with the new schema, in which the converted files replace `removed`. They were read in the snapshot `base`
+    /// or later.
+    ///
+    /// # Errors
+    /// A retryable conflict unless `removed` has each of the table's files once; as [`Conversion::apply`] and [`Self::plan_rewrite`].
+    #[doc(hidden)]
+    pub async fn plan_conversion(
+        &self,
+        metadata: &TableMetadataRef,
+        conversion: &Conversion,
+        append: &Append,
+        removed: &[String],
+        base: Option<i64>,
+    ) -> Result<PendingCommit> {
+        check_no_branches(metadata)?;
+        let (schema, properties) = conversion.apply(metadata)?;
+        let live = self.compaction_candidates(metadata, u64::MAX, usize::MAX).await?;
+        let read: HashSet<&String> = removed.iter().collect();
+        if live.len() != removed.len() || !live.iter().all(|file| read.contains(&file.location)) {
+            return Err(Error::conflict("the table's data files changed during the rewrite").retryable(true));
+        }
+        let mut updates = schema_updates(schema, properties);
+        let converted = Arc::new(apply_updates(metadata, None, &updates)?.metadata);
+        let append = Append { schema_id: converted.current_schema_id(), ..append.clone() };
+        let rewrite = self.plan_rewrite(&converted, &append, removed, base, RewrittenRows::Same).await?;
+        updates.extend(rewrite.updates);
+        Ok(PendingCommit {
+            written: rewrite.written,
+            ..PendingCommit::new(metadata, updates, rewrite.totals)
+        })
+    }
+}

@@ -1,0 +1,236 @@
+//! Load records: files in a table's directory that list what was loaded into it, so that its ledger can be rebuilt.
+//!
+//! Each commit that loads files or advances streams writes a record next to the table. A record is compressed JSON lines, and
+//! its name begins with the time. A table property names the newest record, and each record names the previous one. Any
+//! version of the table therefore leads to its whole load history, as far back as records are kept.
+
+use std::fmt::Display;
+use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
+
+use bytes::Bytes;
+use iceberg::spec::TableMetadata;
+use serde::{Deserialize, Serialize};
+use stevedore_state::external_catalogs::Link;
+use stevedore_state::restore::{LedgerUpdate, RestoredFile};
+use stevedore_state::streams::StreamMove;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use super::{Append, Committer, failed};
+
+/// The table property that names the newest record.
+pub(super) const NEWEST: &str = "stevedore.loads";
+/// The records' subdirectory within the table's directory.
+const FOLDER: &str = "loads";
+
+/// What a commit records about loaded files.
+#[derive(Debug, Clone, Default)]
+pub enum Loads {
+    /// The commit loads no files.
+    #[default]
+    None,
+    /// The lines of a job, compressed.
+    Of(Bytes),
+    /// TRUNCATE: files that were loaded earlier may be loaded again.
+    Forgotten,
+}
+
+/// A line of a record.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Line {
+    /// Names the previous record. If present, this is the first line.
+    After(String),
+    /// Earlier loads no longer count.
+    Forgotten,
+    /// The files that follow were loaded by this job.
+    Job {
+        id: JobId,
+        /// The store that holds its files.
+        store: Option<StoreIdentity>,
+        /// When it was about to commit.
+        on_ms: UnixMillis,
+    },
+    /// A loaded file.
+    File(LoadedFile),
+    /// Another effect of the job on the ledger. Feature level 2.
+    Ledger(LedgerUpdate),
+    /// A stream that the job has advanced.
+    Stream(StreamMove),
+    /// The first line of a record of an external table: the state of its commits after this one.
+    Link {
+        writer: Uuid,
+        link: Box<Link>,
+        /// The snapshot id of the attempt whose record has the loaded files.
+        attempt: Option<i64>,
+    },
+}
+
+/// A file's entry in a record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadedFile {
+    /// Its index within the job.
+    #[serde(rename = "n")]
+    pub index: FileIndex,
+    /// The path within the store.
+    #[serde(rename = "p")]
+    pub path: String,
+    /// The version that was read.
+    #[serde(rename = "v")]
+    pub version: FileVersion,
+    /// Rows loaded.
+    #[serde(rename = "r")]
+    pub rows: u64,
+    /// Rows rejected.
+    #[serde(rename = "e", default, skip_serializing_if = "is_zero")]
+    pub errors: u64,
+    /// PURGE was to delete it afterwards.
+    #[serde(rename = "d", default, skip_serializing_if = "std::ops::Not::not")]
+    pub purged: bool,
+}
+
+impl From<LoadedFile> for RestoredFile {
+    fn from(LoadedFile { index, path, version, rows, errors, purged }: LoadedFile) -> Self {
+        Self { path, file: index, version, rows, errors, purged }
+    }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// Encodes and compresses the lines of a record.
+pub struct LineWriter(BufWriter<zstd::Encoder<'static, Vec<u8>>>);
+
+impl LineWriter {
+    pub fn new() -> Result<Self> {
+        Ok(Self(BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?)))
+    }
+
+    pub fn add(&mut self, line: &Line) -> Result<()> {
+        serde_json::to_writer(&mut self.0, line)
+            .map_err(|e| Error::internal(format!("a record of loaded files cannot be encoded: {e}")))?;
+        Ok(self.0.write_all(b"\n")?)
+    }
+
+    /// Returns the compressed lines.
+    pub fn finish(self) -> Result<Bytes> {
+        Ok(self.0.into_inner().map_err(std::io::Error::from)?.finish()?.into())
+    }
+}
+
+/// The newest record that a version of a table names.
+pub fn newest(metadata: &TableMetadata) -> Option<&str> {
+    metadata.properties().get(NEWEST).map(String::as_str)
+}
+
+/// When a record was written, parsed from its name.
+pub fn written_ms(name: &str) -> Option<UnixMillis> {
+    name.split_once('-')?.0.parse().ok()
+}
+
+/// Like [`written_ms`], but takes a path. Returns `None` for any other file of a table.
+pub fn written_ms_of_path(path: &str) -> Option<UnixMillis> {
+    let (folder, name) = path.rsplit_once('/')?;
+    if folder.ends_with(&format!("/{FOLDER}")) { written_ms(name) } else { None }
+}
+
+/// The record that a commit will write, and the table property that names it.
+pub(super) struct NewRecord {
+    location: String,
+    bytes: Bytes,
+    pub(super) property: (String, String),
+}
+
+impl NewRecord {
+    /// Returns `None` if the commit has nothing to record.
+    pub(super) fn of(
+        metadata: &TableMetadata,
+        appends: &[&Append],
+        now_ms: UnixMillis,
+    ) -> Result<Option<Self>> {
+        let is_forgotten = appends.iter().any(|append| matches!(append.loads, Loads::Forgotten));
+        if !is_forgotten && appends.iter().all(|append| matches!(append.loads, Loads::None)) {
+            return Ok(None);
+        }
+        let mut first = LineWriter::new()?;
+        match newest(metadata) {
+            _ if is_forgotten => first.add(&Line::Forgotten)?,
+            Some(before) => first.add(&Line::After(before.to_owned()))?,
+            None => {}
+        }
+        let mut bytes = first.finish()?.to_vec();
+        for append in appends {
+            if let Loads::Of(lines) = &append.loads {
+                bytes.extend_from_slice(lines);
+            }
+        }
+        Ok(Some(Self::with(metadata, bytes.into(), now_ms)))
+    }
+
+    /// The record of a commit that clears the load history and loads nothing.
+    pub(super) fn forgetting(metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
+        let mut lines = LineWriter::new()?;
+        lines.add(&Line::Forgotten)?;
+        Ok(Self::with(metadata, lines.finish()?, now_ms))
+    }
+
+    fn with(metadata: &TableMetadata, bytes: Bytes, now_ms: UnixMillis) -> Self {
+        let name = format!("{:013}-{}", now_ms.max(0), Uuid::new_v4().simple());
+        Self { location: location(metadata, &name), bytes, property: (NEWEST.to_owned(), name) }
+    }
+}
+
+/// The directory of a table's records.
+#[doc(hidden)]
+pub fn folder(metadata: &TableMetadata) -> String {
+    format!("{}/{FOLDER}", metadata.location().trim_end_matches('/'))
+}
+
+#[doc(hidden)]
+pub fn location(metadata: &TableMetadata, name: &str) -> String {
+    format!("{}/{name}", folder(metadata))
+}
+
+/// Decodes a record; `location` is for error messages.
+#[doc(hidden)]
+pub fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item = Result<Line>>> {
+    let damaged = move |e: &dyn Display| Error::bad_data(format!("{location} cannot be read: {e}"));
+    let text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);
+    let line = move |line: std::io::Result<String>| {
+        serde_json::from_str(&line.map_err(|e| damaged(&e))?).map_err(|e| damaged(&e))
+    };
+    Ok(text.lines().map(line))
+}
+
+impl Committer {
+    /// Writes a record, and returns its location.
+    pub(super) async fn write_record(&self, record: &NewRecord) -> Result<String> {
+        let write = async { self.file_io().new_output(&record.location)?.write(record.bytes.clone()).await };
+        write.await.map_err(|e| failed(&format!("writing {}", record.location), e))?;
+        Ok(record.location.clone())
+    }
+
+    /// The lines of a record; `None` if it no longer exists.
+    ///
+    /// # Errors
+    /// Storage; bad data, which each line can also return.
+    pub async fn read_record(
+        &self,
+        metadata: &TableMetadata,
+        name: &str,
+    ) -> Result<Option<impl Iterator<Item = Result<Line>> + use<>>> {
+        let location = location(metadata, name);
+        let read = async {
+            let input = self.file_io().new_input(&location)?;
+            if input.exists().await? { input.read().await.map(Some) } else { Ok(None) }
+        };
+        let Some(bytes) = read.await.map_err(|e| failed(&format!("reading {location}"), e))? else {
+            return Ok(None);
+        };
+        lines(location, bytes).map(Some)
+    }
+}

@@ -1,0 +1,352 @@
+//! Builds changes of Iceberg tables. It never commits them: `tables::commit` does.
+//!
+//! Each `plan_…` method takes the metadata that the change is based on, writes the manifests under new names, and returns
+//! a `PendingCommit`. Calling it again on newer metadata is the rebase: the same data files are added again, unchanged.
+//!
+//! It never overwrites or deletes a file that a metadata file could refer to, and takes the time of a snapshot as an
+//! argument. It fails with `Conflict` if the data files no longer fit the table, and with a retryable `Storage` error if
+//! the warehouse is unreachable.
+
+mod added;
+mod adopt;
+mod alter;
+mod append;
+mod completeness;
+mod convert;
+mod create;
+mod evolve;
+mod external;
+mod external_files;
+mod history;
+mod live_files;
+pub mod load_record;
+mod manifests;
+mod merges;
+pub mod options;
+mod overwrite;
+mod pending;
+mod refs;
+mod removal;
+mod rewrite;
+mod snapshot;
+pub mod sweep;
+mod thinning;
+#[doc(hidden)]
+pub mod timeline;
+mod unused;
+
+use std::sync::Arc;
+
+pub use alter::check_column_name;
+pub use append::Append;
+#[doc(hidden)]
+pub use convert::Conversion;
+#[doc(hidden)]
+pub use convert::check_no_branches;
+#[doc(hidden)]
+pub use convert::converted_columns;
+pub(crate) use create::new_metadata;
+pub use create::{Created, NewTable, PartitionField};
+#[doc(hidden)]
+pub use evolve::assign_ids;
+pub use evolve::{Evolution, with_columns};
+#[doc(hidden)]
+pub use external::ExternalCommit;
+#[doc(hidden)]
+pub use external::ExternalPlan;
+#[doc(hidden)]
+pub use external::Reservations;
+pub(crate) use external::check_supported;
+use futures::{StreamExt, stream};
+#[doc(hidden)]
+pub use history::last_expiry_ms;
+pub use history::{ExpiredFiles, Moment, Retention};
+use iceberg::MetadataLocation;
+use iceberg::compression::CompressionCodec;
+use iceberg::io::FileIO;
+use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
+pub use live_files::LiveFile;
+pub use load_record::Loads;
+use merges::Merges;
+#[doc(hidden)]
+pub use pending::PendingCommit;
+pub use rewrite::RewrittenRows;
+pub use snapshot::Totals;
+pub use stevedore_iceberg::ancestry::{COMMIT_ID, INSERTED_ROWS};
+use stevedore_iceberg::metadata_cache::MetadataCache;
+pub use stevedore_iceberg::row_lineage::JOB_ID;
+use stevedore_iceberg::table_metadata;
+use stevedore_iceberg::table_metadata::History;
+use stevedore_state::catalog::external::table_directory;
+use stevedore_state::command::TableContents;
+use stevedore_types::{Error, Result};
+#[doc(hidden)]
+pub use thinning::record_gaps;
+use unused::Unused;
+pub use unused::UnusedJournal;
+
+#[allow(deprecated)]
+pub use crate::compat::{Together, find_commit};
+
+/// The summary key for the comma-separated job ids, if a snapshot has the rows of several jobs.
+pub const JOB_IDS: &str = "stevedore.job-ids";
+
+/// The summary key for the transaction that created a snapshot. Other transactions see the snapshot only once it has committed.
+pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
+
+/// Starts the table property with the commit marker, and the summary keys of commits to an external catalog.
+#[doc(hidden)]
+pub const EXTERNAL_PREFIX: &str = "stevedore.commit.";
+/// The summary key for the comma-separated job ids in an external catalog. That may be another cluster, which reserves
+/// [`JOB_ID`] for its own jobs.
+#[doc(hidden)]
+pub const EXTERNAL_JOB_IDS: &str = "stevedore.commit.jobs";
+/// The summary key that marks a fence, with the ids of the jobs that it was meant to stop.
+pub(crate) const FENCE: &str = "stevedore.commit.fence";
+/// The property of an external table with the id of the statement that created it.
+pub(crate) const CREATED_BY: &str = "stevedore.created-by";
+/// The file in a table's metadata directory that points to the current version. It contains that version's file name,
+/// without [`METADATA_SUFFIX`].
+pub const HINT: &str = "version-hint.text";
+pub const METADATA_SUFFIX: &str = ".metadata.json";
+/// Files deleted concurrently.
+const DELETES: usize = 16;
+/// Memory for parsed metadata.
+const CACHE_BYTES: u64 = 128 << 20;
+
+/// A version of a table that is written, but not committed yet.
+#[derive(Debug, Clone)]
+pub struct Prepared {
+    /// The metadata location to commit.
+    pub metadata_location: String,
+    pub table_uuid: String,
+    /// The current snapshot of the new version, if it has one.
+    pub snapshot_id: Option<i64>,
+    /// Rows of the table in the new version.
+    pub rows_total: u64,
+    /// Bytes of its data files.
+    pub bytes_total: u64,
+    /// The current schema of the version that it was built on.
+    pub base_schema_id: i32,
+    /// Its current schema.
+    pub schema_id: i32,
+    /// The last field id that it has assigned.
+    pub last_column_id: i32,
+    /// Its default partition spec.
+    pub spec_id: i32,
+    /// Everything that was written for this version, the metadata file last.
+    pub written: Vec<String>,
+    /// Metadata files of older versions that this one no longer refers to.
+    pub outdated: Vec<String>,
+}
+
+impl Prepared {
+    /// The table's contents, in the form that the catalog records.
+    pub fn contents(&self) -> TableContents {
+        TableContents {
+            snapshot_id: self.snapshot_id,
+            num_rows: self.rows_total,
+            data_size: self.bytes_total,
+        }
+    }
+}
+
+/// Prepares versions of tables in one warehouse. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Committer {
+    file_io: FileIO,
+    cache: Arc<MetadataCache>,
+    merges: Arc<Merges>,
+    unused: Arc<Unused>,
+    is_external: bool,
+}
+
+impl Committer {
+    pub fn new(file_io: FileIO) -> Self {
+        Self {
+            file_io,
+            cache: Arc::new(MetadataCache::new(CACHE_BYTES)),
+            merges: Arc::default(),
+            unused: Arc::default(),
+            is_external: false,
+        }
+    }
+
+    /// A committer for the store of a table in an external catalog. It shares this one's caches.
+    pub(crate) fn for_external_table(&self, file_io: FileIO) -> Self {
+        Self { file_io, is_external: true, ..self.clone() }
+    }
+
+    /// The directory for new manifests. Only external tables can choose it, as [`next_location`] explains.
+    fn manifest_directory(&self, metadata: &TableMetadata) -> String {
+        match metadata.properties().get("write.metadata.path").filter(|_| self.is_external) {
+            Some(path) => path.trim_end_matches('/').to_owned(),
+            None => format!("{}/metadata", metadata.location().trim_end_matches('/')),
+        }
+    }
+
+    /// The warehouse's files.
+    pub fn file_io(&self) -> &FileIO {
+        &self.file_io
+    }
+
+    /// Loads the metadata at a location. Metadata files never change, so they are cached by location.
+    ///
+    /// # Errors
+    /// Storage (retryable) if it cannot be read; internal if it is not valid table metadata.
+    pub async fn load(&self, metadata_location: &str) -> Result<TableMetadataRef> {
+        self.read(metadata_location, History::Whole).await
+    }
+
+    /// Like [`Committer::load`], but with far less parsing, for callers that need no history and build no version on the result.
+    ///
+    /// # Errors
+    /// As [`Committer::load`].
+    pub async fn head(&self, metadata_location: &str) -> Result<TableMetadataRef> {
+        self.read(metadata_location, History::Current).await
+    }
+
+    async fn read(&self, location: &str, history: History) -> Result<TableMetadataRef> {
+        let metadata = self.cache.table(&self.file_io, location, history).await;
+        let metadata = metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))?;
+        // Another engine can overwrite the file. Its location limits both file deletion and vended credentials.
+        if table_directory(location).trim_end_matches('/') != metadata.location().trim_end_matches('/') {
+            return Err(Error::bad_data(format!("the table metadata {location} names another directory")));
+        }
+        Ok(metadata)
+    }
+
+    /// Deletes files of versions that nothing refers to and nothing ever will. Best effort.
+    pub async fn discard_files(&self, written: &[String]) {
+        for location in written.iter().filter(|location| location.ends_with(METADATA_SUFFIX)) {
+            self.cache.forget_table(location).await;
+        }
+        let delete = |location| async move {
+            if let Err(error) = self.file_io.delete(location).await {
+                tracing::debug!(location, %error, "an unused file was left behind");
+            }
+        };
+        let deletions: Vec<_> = written.iter().map(delete).collect();
+        stream::iter(deletions).buffer_unordered(DELETES).collect::<()>().await;
+    }
+
+    /// Writes the version hint, which DuckDB, PyIceberg and others use to find the current version in a table's directory.
+    pub async fn write_hint(&self, metadata_location: &str) -> Result<()> {
+        let Some((folder, name)) = metadata_location.rsplit_once('/') else { return Ok(()) };
+        let version = name.trim_end_matches(METADATA_SUFFIX).to_owned();
+        let hint = format!("{folder}/{HINT}");
+        let write = async { self.file_io.new_output(&hint)?.write(version.into()).await };
+        write.await.map_err(|e| failed(&format!("writing {hint}"), e))
+    }
+
+    /// Applies `pending` to the metadata at `location`, and writes the result as the next metadata file.
+    pub(crate) async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
+        let built = pending.apply(&*self.load(location).await?, Some(location))?;
+        self.write_next(location, built, pending.totals, pending.written.clone()).await
+    }
+
+    /// Writes `metadata` as the version after `current_location`.
+    async fn write_next(
+        &self,
+        current_location: &str,
+        built: TableMetadataBuildResult,
+        totals: Totals,
+        mut written: Vec<String>,
+    ) -> Result<Prepared> {
+        let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
+        let base_schema_id = self.load(current_location).await?.current_schema_id();
+        let location = next_location(current_location, &metadata)
+            .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
+        let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
+        written.push(metadata_location.clone());
+        let prepared = Prepared {
+            table_uuid: metadata.uuid().to_string(),
+            snapshot_id: metadata.current_snapshot_id(),
+            rows_total: totals.records,
+            bytes_total: totals.bytes,
+            base_schema_id,
+            schema_id: metadata.current_schema_id(),
+            last_column_id: metadata.last_column_id(),
+            spec_id: metadata.default_partition_spec_id(),
+            outdated: expired_metadata_logs
+                .into_iter()
+                .map(|entry| entry.metadata_file)
+                .filter(|file| is_own(&metadata, file))
+                .collect(),
+            written,
+            metadata_location,
+        };
+        self.cache.keep_table(prepared.metadata_location.clone(), metadata).await;
+        Ok(prepared)
+    }
+
+    /// Writes metadata. Returns it as readers will see it, and its location.
+    async fn write_metadata(
+        &self,
+        metadata: TableMetadata,
+        location: &MetadataLocation,
+    ) -> Result<(TableMetadata, String)> {
+        let encoded = tokio::task::spawn_blocking(move || table_metadata::encode(&metadata))
+            .await
+            .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;
+        let (metadata, bytes) = encoded.map_err(|e| failed("checking new table metadata", e))?;
+        let written = match location.compression_codec() {
+            CompressionCodec::None => {
+                async { self.file_io.new_output(location.to_string())?.write(bytes.into()).await }.await
+            }
+            // A table property requests compression.
+            _ => metadata.write_to(&self.file_io, location).await,
+        };
+        written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
+        Ok((metadata, location.to_string()))
+    }
+}
+
+/// The location of the version after `current`. It is in the same directory regardless of `write.metadata.path`, because the
+/// version hint, orphan file cleanup and restore look only there.
+fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<MetadataLocation> {
+    let next = current.parse::<MetadataLocation>()?.with_next_version().try_with_new_metadata(metadata)?;
+    let directory = current.rsplit_once('/').map_or("", |(directory, _)| directory);
+    format!("{directory}/{}", sweep::file_name(&next.to_string())).parse()
+}
+
+/// Tables of format version 1 are read-only.
+fn check_writable(metadata: &TableMetadata) -> Result<()> {
+    match metadata.format_version() {
+        FormatVersion::V2 | FormatVersion::V3 => Ok(()),
+        other => Err(Error::not_supported(format!("writing Iceberg tables of format {other}"))
+            .hint("tables of format versions 2 and 3 can be written")),
+    }
+}
+
+/// Rejects copying rows to new files in format version 3, which would have to preserve their row ids.
+#[doc(hidden)]
+pub fn check_rewritable(metadata: &TableMetadata) -> Result<()> {
+    if metadata.format_version() != FormatVersion::V3 {
+        return Ok(());
+    }
+    Err(Error::not_supported("DELETE, UPDATE, MERGE INTO and compaction on Iceberg format version 3")
+        .hint("run it in an engine that preserves row ids, such as Spark"))
+}
+
+/// Whether a file is in the table's directory. A registered table may refer to other files, which are never deleted.
+fn is_own(metadata: &TableMetadata, file: &str) -> bool {
+    file.strip_prefix(metadata.location().trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// Converts an error of the iceberg crate, adding what was being done. Its storage errors do not distinguish a network
+/// failure from a missing file, so all of them are retryable.
+fn failed(what: &str, error: iceberg::Error) -> Error {
+    let error = match error.kind() {
+        iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),
+        iceberg::ErrorKind::FeatureUnsupported => Error::not_supported(format!("{error}")),
+        _ => match std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>()) {
+            Some(own) => Error::storage(own.to_string()).retryable(true),
+            None => Error::storage(format!("iceberg: {error}")).retryable(true),
+        },
+    };
+    error.context(what)
+}
+
+#[cfg(test)]
+mod tests;

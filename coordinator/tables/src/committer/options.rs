@@ -1,0 +1,174 @@
+//! Table options that control how a table is written and maintained.
+
+use std::collections::{BTreeMap, HashMap};
+
+use stevedore_cluster::config::Scheduling;
+use stevedore_types::{Error, Result};
+
+use super::Retention;
+
+/// Starts the table property that repeats an option.
+pub(crate) const OPTION_PREFIX: &str = "stevedore.option.";
+/// The target size of data files.
+pub const TARGET_FILE_SIZE: &str = "target_file_size";
+/// How long a snapshot is kept after it was replaced.
+pub const RETENTION_HOURS: &str = "data_retention_period_in_hours";
+/// The maximum number of snapshots to keep.
+pub const MAX_SNAPSHOTS: &str = "data_retention_num_snapshots_to_keep";
+/// Whether the table is maintained automatically.
+pub const AUTO_OPTIMIZE: &str = "auto_optimize";
+/// Limits how recent the encodings in the table's files may be.
+pub const SERIALIZATION_POLICY: &str = "storage_serialization_policy";
+/// The policy that allows only encodings that every reader supports.
+pub const COMPATIBLE: &str = "compatible";
+/// Whether loads re-encode Parquet columns that would be much larger if they were copied.
+pub const RECOMPRESS: &str = "recompress";
+/// Whether loads add columns that the table lacks.
+pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
+/// The file format options that `stevedore load` remembers for later loads. The server only stores them.
+pub const LOAD_FORMAT: &str = "load_format";
+const MAX_LOAD_FORMAT_BYTES: usize = 4096;
+
+pub(super) const HOUR_MS: i64 = 3_600_000;
+const DEFAULT_HOURS: i64 = 5 * 24;
+const DEFAULT_MAX_SNAPSHOTS: usize = 500;
+/// This many of the newest snapshots are kept, regardless of age.
+pub(super) const MIN_KEPT_SNAPSHOTS: usize = 100;
+
+#[doc(hidden)]
+pub fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
+    options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone())).collect()
+}
+
+/// The target size of a table's data files.
+pub fn target_file_bytes(options: &BTreeMap<String, String>, scheduling: &Scheduling) -> u64 {
+    number(options, TARGET_FILE_SIZE).unwrap_or(scheduling.target_file_bytes)
+}
+
+/// How much of a table's history is kept.
+pub fn retention(options: &BTreeMap<String, String>) -> Retention {
+    let at_most = number(options, MAX_SNAPSHOTS).unwrap_or(DEFAULT_MAX_SNAPSHOTS);
+    Retention {
+        age_ms: number(options, RETENTION_HOURS).unwrap_or(DEFAULT_HOURS) * HOUR_MS,
+        at_least: MIN_KEPT_SNAPSHOTS.min(at_most),
+        at_most,
+    }
+}
+
+/// Whether a table is maintained automatically.
+pub fn is_automatic(options: &BTreeMap<String, String>) -> bool {
+    options.get(AUTO_OPTIMIZE).is_none_or(|value| value != "false")
+}
+
+/// Whether loads add the columns that their files have and the table lacks.
+pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
+    options.get(SCHEMA_EVOLUTION).is_some_and(|value| value == "true")
+}
+
+fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) -> Option<T> {
+    options.get(name)?.parse().ok()
+}
+
+/// Validates the options of CREATE TABLE and ALTER TABLE SET OPTIONS.
+///
+/// # Errors
+/// Invalid input that names the option and its allowed values.
+pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>> {
+    let mut checked = BTreeMap::new();
+    for (name, value) in options {
+        match name.as_str() {
+            TARGET_FILE_SIZE => {
+                let bytes: u64 = value.parse().map_err(|_| {
+                    Error::invalid(format!("option {name} is '{value}'; a number of bytes is expected"))
+                })?;
+                if !(1 << 20..=8 << 30).contains(&bytes) {
+                    return Err(Error::invalid(format!("option {name} is {bytes}; allowed: 1 MiB to 8 GiB")));
+                }
+            }
+            SERIALIZATION_POLICY if value == COMPATIBLE || value == "optimized" => {}
+            SERIALIZATION_POLICY => {
+                return Err(Error::invalid(format!(
+                    "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
+                )));
+            }
+            SCHEMA_EVOLUTION | RECOMPRESS if value == "true" || value == "false" => {}
+            SCHEMA_EVOLUTION | RECOMPRESS => {
+                return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
+            }
+            LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
+            LOAD_FORMAT => {
+                return Err(Error::invalid(format!(
+                    "option {name} is longer than {MAX_LOAD_FORMAT_BYTES} bytes"
+                )));
+            }
+            AUTO_OPTIMIZE | RETENTION_HOURS | MAX_SNAPSHOTS => check(name, value)?,
+            _ => {
+                return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
+                    "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
+                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}"
+                )));
+            }
+        }
+        checked.insert(name.clone(), value.clone());
+    }
+    Ok(checked)
+}
+
+/// Validates the value of a maintenance option.
+fn check(name: &str, value: &str) -> Result<()> {
+    let allowed = match name {
+        RETENTION_HOURS => 0..=87_600,
+        MAX_SNAPSHOTS => 1..=10_000,
+        _ if value == "true" || value == "false" => return Ok(()),
+        _ => return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false"))),
+    };
+    if value.parse::<i64>().is_ok_and(|number| allowed.contains(&number)) {
+        return Ok(());
+    }
+    let (from, to) = allowed.into_inner();
+    Err(Error::invalid(format!("option {name} is '{value}'; allowed: {from} to {to}")))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_table_says_how_much_of_its_history_it_keeps() {
+        let none = BTreeMap::new();
+        let default = retention(&none);
+        assert_eq!((default.age_ms / HOUR_MS, default.at_least, default.at_most), (120, 100, 500));
+        assert!(is_automatic(&none));
+        let few = [(MAX_SNAPSHOTS, "1"), (RETENTION_HOURS, "0"), (AUTO_OPTIMIZE, "false")];
+        for (name, value) in few {
+            check(name, value).unwrap();
+        }
+        let few = few.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        assert_eq!(retention(&few), Retention { age_ms: 0, at_least: 1, at_most: 1 });
+        assert!(!is_automatic(&few));
+        for (name, value) in [(MAX_SNAPSHOTS, "0"), (RETENTION_HOURS, "-1"), (AUTO_OPTIMIZE, "yes")] {
+            assert!(check(name, value).unwrap_err().to_string().contains("allowed"), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_option_is_checked_and_an_unknown_one_says_which_there_are() {
+        let of = |name: &str, value: &str| checked(&[(name.to_owned(), value.to_owned())]);
+        for (name, value) in [(SERIALIZATION_POLICY, COMPATIBLE), (TARGET_FILE_SIZE, "1048576")] {
+            assert_eq!(of(name, value).unwrap(), [(name.to_owned(), value.to_owned())].into());
+        }
+        assert!(takes_new_columns(&of(SCHEMA_EVOLUTION, "true").unwrap()));
+        for (name, value, why) in [
+            (SERIALIZATION_POLICY, "new", "allowed: OPTIMIZED, COMPATIBLE"),
+            (TARGET_FILE_SIZE, "1 MB", "a number of bytes is expected"),
+            (TARGET_FILE_SIZE, "1", "allowed: 1 MiB to 8 GiB"),
+            (SCHEMA_EVOLUTION, "yes", "allowed: true, false"),
+            ("target_size", "1", "unknown table option 'target_size'"),
+        ] {
+            let error = of(name, value).unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
+        }
+        assert!(of("target_size", "1").unwrap_err().to_string().contains(TARGET_FILE_SIZE));
+    }
+}

@@ -1,0 +1,20 @@
+//! Iceberg tables and their storage: metadata, catalogs, locks and the commit path.
+//!
+//! Every change of a table goes through [`commit`]. This layer proposes commands and never writes the state itself. It deletes the
+//! files of a commit only if the commit was certainly not applied.
+
+#![doc(hidden)]
+
+pub mod catalog;
+pub mod commit;
+pub mod committer;
+mod compat;
+pub mod context;
+pub mod external;
+pub mod file_versions;
+pub mod loaded_files;
+pub mod locks;
+pub mod new_table;
+pub mod rest_client;
+pub mod stores;
+pub mod table_queues;
