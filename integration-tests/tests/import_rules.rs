@@ -64,6 +64,7 @@ fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_an
 #[test]
 fn only_the_worker_links_datafusion() {
     assert!(dependencies("stevedore-worker", u32::MAX).contains("datafusion"));
+    assert!(!dependencies("stevedore-files", u32::MAX).contains("datafusion"));
     assert!(!dependencies("stevedore-coordinator", u32::MAX).contains("datafusion"));
 }
 

@@ -23,7 +23,7 @@ use stevedore_worker::read::WorkerResources;
 use stevedore_worker::slice::StageFiles;
 
 #[allow(dead_code)]
-#[path = "../src/query/test_history.rs"]
+#[path = "../src/test_history.rs"]
 mod test_history;
 
 use test_history::History;

@@ -25,16 +25,17 @@ use arrow_flight::{
 };
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
+use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_files::messages::TARGET_MESSAGE_BYTES;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{Progress, PutCommand, QuerySpec};
+use stevedore_query::QueryEngine;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_status::{error_of_status, status_of};
 use stevedore_types::Error;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
-use crate::messages::TARGET_MESSAGE_BYTES;
-use crate::query::{QueryEngine, ScanProgress};
 use crate::slice::{SliceRunner, attempt_key};
 
 /// The interval between progress messages for a query.
@@ -240,15 +241,17 @@ mod tests {
 
     use super::*;
     use crate::flight_token::FlightToken;
-    use crate::query::test_support::{Fixture, text_rows};
+    use crate::test_support::{Fixture, text_rows};
 
     fn flight() -> WorkerFlight {
         let Fixture { engine, .. } = Fixture::new();
         let engine = Arc::new(engine);
         let stores = Arc::new(stevedore_storage::Stores::default());
-        let resources = crate::read::WorkerResources::new(1, 64 << 20).unwrap();
-        let stages = Arc::new(crate::slice::StageFiles::new(stores.clone(), resources.clone()));
-        let encoders = crate::write::Encoders::new(crate::read::CpuPool::new(1).unwrap(), 64 << 20);
+        let resources = stevedore_files::read::WorkerResources::new(1, 64 << 20).unwrap();
+        let stages =
+            Arc::new(stevedore_query::scans::stage_files::StageFiles::new(stores.clone(), resources.clone()));
+        let encoders =
+            stevedore_files::write::Encoders::new(stevedore_files::read::CpuPool::new(1).unwrap(), 64 << 20);
         let runner = SliceRunner {
             engine: engine.clone(),
             stores,
@@ -257,7 +260,7 @@ mod tests {
             stages,
             inbox: Arc::default(),
             lanes: crate::slice::LaneResources::new(1),
-            folder: crate::health::WorkFolder::new(std::env::temp_dir()),
+            folder: stevedore_files::health::WorkFolder::new(std::env::temp_dir()),
             token: FlightToken::default(),
             dialer: stevedore_status::Dialer::default(),
         };

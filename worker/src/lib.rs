@@ -7,27 +7,37 @@
 mod compat;
 pub mod flight;
 pub mod flight_token;
-pub mod health;
 pub mod inbox;
-pub mod infer;
-mod messages;
-pub mod query;
-pub mod read;
 pub mod session;
 pub mod slice;
-mod spare_memory;
-mod spool;
-pub mod storage_access;
+#[cfg(test)]
+#[path = "../files/src/test_files.rs"]
+mod test_files;
+#[cfg(test)]
+mod test_history;
+#[cfg(test)]
+#[allow(dead_code)]
+#[path = "../query/src/test_support.rs"]
+mod test_support;
 pub mod transform;
 mod unload;
 pub mod worker;
 mod worker_metrics;
-pub mod write;
 
-pub use spare_memory::set_up_allocator;
+pub use stevedore_files::spare_memory::set_up_allocator;
+pub use stevedore_files::{THREAD_STACK_BYTES, health, infer, read, storage_access, write};
 
 pub use crate::compat::in_root::*;
 
-/// The stack size of every worker thread, including the runtime's. Expressions are evaluated recursively and may be 1,000
-/// operators deep. Only the used part of a stack takes memory.
-pub const THREAD_STACK_BYTES: usize = 32 << 20;
+/// Plans and runs queries.
+pub mod query {
+    pub use stevedore_compute::error::{from_datafusion, to_datafusion};
+    pub use stevedore_compute::execution::allocator::QueryAllocator;
+    pub use stevedore_compute::execution::progress::ScanProgress;
+    pub use stevedore_compute::functions;
+    pub use stevedore_query::{
+        EngineConfig, PlannedQuery, QueryEngine, ResultStream, function_names, scans, session,
+    };
+
+    pub use crate::compat::in_query::*;
+}

@@ -6,7 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use stevedore_files::health::WorkFolder;
+use stevedore_files::read::{ReadLimits, WorkerResources};
+use stevedore_files::spare_memory;
+use stevedore_files::write::Encoders;
 use stevedore_proto::v1::Register;
+use stevedore_query::scans::stage_files::StageFiles;
+use stevedore_query::{EngineConfig, QueryEngine};
 use stevedore_server::http_port::Probes;
 use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_status::port::{Incoming, tls_interceptor};
@@ -23,13 +29,9 @@ use tonic::service::interceptor::InterceptedService;
 
 use crate::flight::WorkerFlight;
 use crate::flight_token::FlightToken;
-use crate::health::WorkFolder;
-use crate::query::{EngineConfig, QueryEngine};
-use crate::read::{ReadLimits, WorkerResources};
 use crate::session::{SessionConfig, run_session};
-use crate::slice::{LaneResources, LaneServer, SliceRunner, StageFiles};
-use crate::write::Encoders;
-use crate::{spare_memory, worker_metrics};
+use crate::slice::{LaneResources, LaneServer, SliceRunner};
+use crate::worker_metrics;
 
 /// The limit on what queries spill to disk.
 const SPILL_BYTES: u64 = 64 << 30;

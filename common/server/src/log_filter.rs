@@ -16,6 +16,16 @@ const MOVED: &[(&str, &str)] = &[
     ("stevedore_coordinator::tables", "stevedore_tables"),
     ("stevedore_coordinator::tables::maintenance", "stevedore_jobs::maintenance"),
     ("stevedore_coordinator::tables::warehouse_health", "stevedore_cluster::warehouse_health"),
+    ("stevedore_worker::health", "stevedore_files::health"),
+    ("stevedore_worker::infer", "stevedore_files::infer"),
+    ("stevedore_worker::query", "stevedore_query"),
+    ("stevedore_worker::query::error", "stevedore_compute::error"),
+    ("stevedore_worker::query::execution", "stevedore_compute::execution"),
+    ("stevedore_worker::query::functions", "stevedore_compute::functions"),
+    ("stevedore_worker::read", "stevedore_files::read"),
+    ("stevedore_worker::spare_memory", "stevedore_files::spare_memory"),
+    ("stevedore_worker::spool", "stevedore_files::spool"),
+    ("stevedore_worker::write", "stevedore_files::write"),
 ];
 
 /// Adds directives for the internal targets that the directives of `filter` select by their public paths.

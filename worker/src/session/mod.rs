@@ -21,6 +21,8 @@ use std::time::Duration;
 use connect::{Connection, Coordinators};
 use deliver::{Link, deliver};
 use running::{Running, SliceId};
+use stevedore_files::health::WorkerHealth;
+use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::coordinator_message::Message as FromCoordinator;
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::{Heartbeat, Register, SliceProgress, SliceSpec, WorkerMessage};
@@ -35,9 +37,7 @@ use tracing::Instrument;
 
 pub use crate::compat::in_session::*;
 use crate::flight_token::FlightToken;
-use crate::health::WorkerHealth;
 use crate::slice::SliceExecutor;
-use crate::storage_access::storage_spec;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The capacity of the outgoing message queue.

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use stevedore_decode::errors::parts;
 use stevedore_decode::sniff::{Detection, difference};
 use stevedore_decode::spec::RowError;
+use stevedore_files::infer::detect_file;
+use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::Error;
 use stevedore_types::file_format::FileFormat;
 
 use super::copy::Ready;
-use crate::infer::detect_file;
-use crate::read::{FileEvent, WorkerResources, is_fault_of_file};
 
 /// For invalid bytes beyond the part of a file that is examined.
 fn encoding_advice(error: &RowError) -> Option<String> {

@@ -13,10 +13,14 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
+use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::errors::{parts, reason_of};
 use stevedore_decode::names::are_of_old_hive;
+use stevedore_files::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
+use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
+use stevedore_query::scans::hive_partitions::add_inferred;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
@@ -24,10 +28,6 @@ use stevedore_types::{Error, Result, rejects};
 
 use super::copy::{Input, Prepared, Ready};
 use super::{SliceRunner, missing, parse_target};
-use crate::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
-use crate::query::planning::normalize::{natural_batch, natural_schema};
-use crate::query::scans::hive_partitions::add_inferred;
-use crate::read::{FileEvent, ReadOptions, is_fault_of_file};
 use crate::transform::{RejectedRow, target_columns, zero_text};
 
 /// The rows of a check and their schema.

@@ -17,7 +17,17 @@ use futures::stream::{BoxStream, Fuse};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use stevedore_decode::spec::ExpectedColumns;
+use stevedore_files::infer::first_record_fields;
+use stevedore_files::read::{
+    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
+    read_files_for,
+};
+use stevedore_files::storage_access::storage_spec;
+use stevedore_files::write::foreign_types;
 use stevedore_proto::v1::{CopySource, FileReport, FileTask, StageScan, TableTarget, TaskEnd};
+use stevedore_query::scans::hive_partitions::columns_of;
+use stevedore_query::scans::stage_scan::StageFile;
+use stevedore_query::session::QueryEngine;
 use stevedore_storage::Store;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
@@ -28,17 +38,7 @@ use super::advice::FormatAdvisor;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::load_sink::LoadSink;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
-use crate::infer::first_record_fields;
-use crate::query::scans::hive_partitions::columns_of;
-use crate::query::scans::stage_scan::StageFile;
-use crate::query::session::QueryEngine;
-use crate::read::{
-    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
-    read_files_for,
-};
-use crate::storage_access::storage_spec;
 use crate::transform::{HivePartitions, LoadRules, TableRows, Transform, TransformRequest, target_columns};
-use crate::write::foreign_types;
 
 /// The approximate number of rows transformed per job.
 const CHUNK_ROWS: usize = 4096;

@@ -1,12 +1,12 @@
 //! ON_ERROR: how a bad row or file affects its slice.
 
 use stevedore_decode::spec::RowError;
+use stevedore_files::read::FileTotals;
 use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError, PartEnd};
 use stevedore_types::Error;
 use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
-use crate::read::FileTotals;
 
 /// Counts errors across the files of a slice, and fails the slice when there are too many.
 #[derive(Debug)]

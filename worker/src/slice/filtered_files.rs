@@ -12,12 +12,18 @@ use arrow::datatypes::SchemaRef;
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::DataFile;
 use parquet::file::metadata::ParquetMetaData;
+use stevedore_compute::normalize::natural_batch;
 use stevedore_decode::parquet::{
     ColumnDefaults, MIN_ROWS, ParquetFile, ParquetLayout, PassthroughTarget, RowFilter,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_files::read::{
+    FileEvent, FileRead, ReadOptions, WorkerResources, filters_in_memory, read_files_for, unrequested_rows,
+};
+use stevedore_files::write::BatchSink;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::FileTask;
+use stevedore_query::scans::plain_scan::{PlainScan, ScanFilter};
 use stevedore_storage::Store;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::{Column, TableSchema};
@@ -25,12 +31,6 @@ use stevedore_types::{Error, Result};
 
 use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};
-use crate::query::planning::normalize::natural_batch;
-use crate::query::scans::plain_scan::{PlainScan, ScanFilter};
-use crate::read::{
-    FileEvent, FileRead, ReadOptions, WorkerResources, filters_in_memory, read_files_for, unrequested_rows,
-};
-use crate::write::BatchSink;
 
 /// A plan for reading one table's data files into another table.
 pub(super) struct FilteredRead {

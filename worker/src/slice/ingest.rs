@@ -9,6 +9,8 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use arrow_flight::decode::FlightRecordBatchStream;
 use futures::TryStreamExt;
+use stevedore_files::messages::{batches, failure, owned};
+use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::TableTarget;
 use stevedore_types::ids::AttemptKey;
 use stevedore_types::schema::TableSchema;
@@ -17,8 +19,6 @@ use stevedore_types::{Error, Result};
 use super::insert::Insert;
 use super::{SliceCounters, SliceFailure, SliceRunner};
 use crate::inbox::Delivery;
-use crate::messages::{batches, failure, owned};
-use crate::write::BatchSink;
 
 /// The number of rows cast at a time. A client may send all its rows in one batch.
 const CHUNK_ROWS: usize = 64 << 10;

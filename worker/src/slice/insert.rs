@@ -9,18 +9,18 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
 use futures::TryStreamExt;
+use stevedore_compute::functions::{self, kernel};
 use stevedore_decode::cast::{CastContext, check_field};
 use stevedore_decode::errors::null_value;
 use stevedore_decode::spec::CastOptions;
+use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
+use stevedore_query::QueryEngine;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::{SliceCounters, SliceFailure, SliceRunner};
-use crate::query::QueryEngine;
-use crate::query::functions::{self, kernel};
 use crate::transform::DefaultValue;
-use crate::write::BatchSink;
 
 impl SliceRunner {
     /// Runs the query and writes its rows to the sink.

@@ -11,9 +11,8 @@ use arrow::array::{
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use stevedore_iceberg::{row_lineage, row_source};
+use stevedore_query::scans::origins::Origins;
 use stevedore_types::{Error, Result};
-
-use crate::query::scans::origins::Origins;
 
 /// The identity of each row in a batch. NULL marks a new row.
 pub(super) struct Lineage {

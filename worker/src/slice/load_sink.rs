@@ -9,12 +9,12 @@ use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use prost::Message;
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_files::read::FileTotals;
 use stevedore_proto::v1::{CopySource, RejectedRow};
 use stevedore_types::{Error, Result};
 
 use super::rejects::FileQuota;
 use super::sources::{SourceColumn, run_of, sources_of};
-use crate::read::FileTotals;
 use crate::transform;
 
 /// Rejected rows are passed on in amounts of this size.
@@ -28,7 +28,7 @@ pub(super) trait LoadOutput: Send {
     /// The Parquet layout, if encoded row groups are accepted.
     fn stored_layout(&self) -> Option<Arc<ParquetLayout>>;
 
-    /// See [`crate::write::TableWriter::write_group`].
+    /// See [`stevedore_files::write::TableWriter::write_group`].
     async fn write_group(&mut self, group: EncodedRowGroup, sources: Vec<Range<i64>>) -> Result<()>;
 
     async fn reject(&mut self, rows: Vec<RejectedRow>) -> Result<()>;

@@ -24,7 +24,6 @@ mod rejects;
 mod report;
 mod sort_order;
 mod sources;
-mod stage_files;
 #[cfg(test)]
 mod tests;
 mod whole_files;
@@ -42,9 +41,15 @@ pub use lane::LaneResources;
 pub(crate) use lane::{LaneLink, LaneServer};
 use mutate::Mutated;
 pub use report::SliceReport;
-pub use stage_files::StageFiles;
+use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_files::health::{WorkFolder, WorkerHealth};
+use stevedore_files::read::WorkerResources;
+use stevedore_files::write::Encoders;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
+use stevedore_query::QueryEngine;
+pub use stevedore_query::scans::stage_files::StageFiles;
+use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_status::Dialer;
 use stevedore_storage::Stores;
 use stevedore_types::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
@@ -54,13 +59,8 @@ use tokio_util::sync::CancellationToken;
 use writers::Written;
 
 use crate::flight_token::FlightToken;
-use crate::health::{WorkFolder, WorkerHealth};
 use crate::inbox::Inbox;
-use crate::query::scans::stage_scan::StageReader;
-use crate::query::{QueryEngine, ScanProgress};
-use crate::read::WorkerResources;
 use crate::unload;
-use crate::write::Encoders;
 
 /// The progress of an attempt, as totals since it started.
 #[derive(Debug, Default)]

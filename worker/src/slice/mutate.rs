@@ -24,7 +24,12 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Int64Type, Schema};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::StreamExt;
+use stevedore_compute::error::from_datafusion;
+use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::{MutationSource, QuerySpec, Relation, TableScan, TableTarget, relation};
+use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::row_set::RowSet;
+use stevedore_query::scans::table_scan::DataFileInfo;
 use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
@@ -33,11 +38,6 @@ use self::sources::{SourceTranslator, select_stored_source};
 use super::insert::Insert;
 use super::lineage::Lineage;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
-use crate::query::from_datafusion;
-use crate::query::scans::numbered_scan::Number;
-use crate::query::scans::row_set::RowSet;
-use crate::query::scans::table_scan::DataFileInfo;
-use crate::write::BatchSink;
 
 /// The columns that precede the new row's values: file, row and action, followed by the row's source and lineage.
 const LEADING: usize = 3;

@@ -15,19 +15,19 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMeta
 use stevedore_decode::parquet::{
     EncodedRowGroup, GroupBytes, MIN_ROWS, ParquetLayout, RowGroupColumn, SourceChunk,
 };
+use stevedore_files::storage_access::storage_spec;
+use stevedore_files::write::{BatchSink, is_written_by_worker};
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, Relation, relation};
+use stevedore_query::PlannedQuery;
+use stevedore_query::planning::optimizer::optimizes_scans;
+use stevedore_query::scans::plain_scan::PlainScan;
 use stevedore_storage::Store;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::filtered_files::FilteredRead;
 use super::{SliceCounters, SliceRunner};
-use crate::query::PlannedQuery;
-use crate::query::planning::optimizer::optimizes_scans;
-use crate::query::scans::plain_scan::PlainScan;
-use crate::storage_access::storage_spec;
-use crate::write::{BatchSink, is_written_by_worker};
 
 /// The number of row groups read concurrently, in addition to the one being written.
 const GROUPS_AHEAD: usize = 2;
@@ -179,5 +179,5 @@ async fn read(scan: &PlainScan, file: &DataFile, group: Group) -> Result<Encoded
 }
 
 fn not_read(error: parquet::errors::ParquetError) -> Error {
-    crate::query::from_datafusion(&error.into())
+    stevedore_compute::error::from_datafusion(&error.into())
 }

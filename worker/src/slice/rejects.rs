@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Schema, SchemaRef};
+use stevedore_files::read::CpuPool;
+use stevedore_files::write::{BatchSink, TableWriter};
 use stevedore_iceberg::row_source::{self, Segment};
 use stevedore_proto::v1::{FileReport, FileTask, RejectedRow, Rejects, SliceSpec};
 use stevedore_types::Result;
@@ -13,8 +15,6 @@ use stevedore_types::sql_type::SqlType;
 use super::insert::Insert;
 use super::sources::{SourceColumn, checked_pack, segment_of};
 use super::{SliceRunner, attempt_of, missing, parse_target};
-use crate::read::CpuPool;
-use crate::write::{BatchSink, TableWriter};
 
 /// Limits the number of rejected rows kept for each file. Files must arrive one after another.
 pub(super) struct FileQuota {

@@ -7,10 +7,9 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{ColumnarValue, Expr, SortExpr, Volatility, create_udf};
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{NullOrder, SortDirection, TableMetadata, Transform};
+use stevedore_compute::error::to_datafusion;
+use stevedore_files::write::{TransformedField, to_storage};
 use stevedore_types::Result;
-
-use crate::query::to_datafusion;
-use crate::write::{TransformedField, to_storage};
 
 /// The sort keys for rows that start with the table's columns. Empty if the table has no sort order.
 ///

@@ -21,13 +21,13 @@ use stevedore_proto::v1::{
     CopyCheck, CopyCheckKind, CopySource, ErrorMode, FileOutcome, FileTask, OnError, QuerySpec, StageScan,
     StorageAccess,
 };
+use stevedore_query::EngineConfig;
+use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
 use super::*;
-use crate::query::EngineConfig;
-use crate::query::scans::stage_scan::StageReader;
 
 struct Fixture {
     folder: tempfile::TempDir,
@@ -74,7 +74,7 @@ impl Fixture {
             engine: Arc::new(engine),
             stores,
             resources,
-            encoders: Encoders::new(crate::read::CpuPool::new(2).unwrap(), 64 << 20),
+            encoders: Encoders::new(stevedore_files::read::CpuPool::new(2).unwrap(), 64 << 20),
             stages,
             inbox: Arc::default(),
             lanes: LaneResources::new(2),

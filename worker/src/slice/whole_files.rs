@@ -12,15 +12,15 @@
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
+use stevedore_files::read::{
+    FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file, unrequested_rows,
+};
 use stevedore_types::Error;
 
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{FileState, SkipRule};
 use super::load_sink::LoadSink;
 use super::{SliceCounters, SliceFailure};
-use crate::read::{
-    FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file, unrequested_rows,
-};
 
 /// A slice may buffer this much regardless of the budget, so that read-ahead by other slices does not force small files to be
 /// read twice.

@@ -7,6 +7,8 @@ use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use iceberg::spec::{PartitionSpec, Schema};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_files::storage_access::storage_spec;
+use stevedore_files::write::{BatchSink, TableWriter, WriteTarget, WrittenFile};
 use stevedore_iceberg::{row_lineage, row_source};
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{CopySource, RejectedRow, SliceSpec, TableTarget};
@@ -15,8 +17,6 @@ use stevedore_types::{Error, Result};
 use super::load_sink::LoadOutput;
 use super::rejects::{Offsets, RejectsWriter};
 use super::{SliceRunner, TargetTable, attempt_of, missing};
-use crate::storage_access::storage_spec;
-use crate::write::{BatchSink, TableWriter, WriteTarget, WrittenFile};
 
 pub(super) struct Writers {
     pub(super) target: TableWriter,

@@ -11,6 +11,8 @@ use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_expr::PhysicalExpr;
+use stevedore_compute::error::from_datafusion;
+use stevedore_compute::functions::kernel;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::error::ResultExt;
@@ -19,8 +21,6 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::compile::physical;
-use crate::query::from_datafusion;
-use crate::query::functions::kernel;
 
 /// A compiled DEFAULT.
 #[derive(Debug, Clone)]

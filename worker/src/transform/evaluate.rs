@@ -12,22 +12,22 @@ use arrow::compute::{concat, filter, filter_record_batch, interleave};
 use arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
+use stevedore_compute::error::from_datafusion;
+use stevedore_compute::functions::kernel;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::errors::{for_column, null_value, parts};
 use stevedore_decode::source_records::SourceRecords;
 use stevedore_decode::spec::{DecodedBatch, Member, OutputColumn, RowError};
+use stevedore_files::write::to_storage;
+use stevedore_query::scans::file_columns::FileColumn;
+use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues};
+use stevedore_query::scans::stage_scan::{StageFile, names_elements};
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::rows::{Cause, TableRows};
 use super::{Output, OutputSource, Transform};
-use crate::query::from_datafusion;
-use crate::query::functions::kernel;
-use crate::query::scans::file_columns::FileColumn;
-use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues};
-use crate::query::scans::stage_scan::{StageFile, names_elements};
-use crate::write::to_storage;
 
 /// The memory limit for one expression's values in a batch.
 const COLUMN_BYTES: usize = 512 << 20;

@@ -11,15 +11,15 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
+use stevedore_compute::error::from_datafusion;
+use stevedore_compute::expand::{Expanded, Expander, Expansion};
 use stevedore_decode::spec::DecodedBatch;
+use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::Result;
 
 use super::evaluate::{Failures, Rows};
 use super::select::PlannedLevel;
 use super::{TableRows, Transform};
-use crate::query::flatten::{Expanded, Expander, Expansion};
-use crate::query::from_datafusion;
-use crate::query::scans::stage_scan::StageFile;
 
 /// Per batch. Each error may have its own copy of the same raw record.
 const MAX_ERRORS: usize = 128;

@@ -32,16 +32,16 @@ pub(crate) use rows::{RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
+use stevedore_files::read::FileDefaults;
+use stevedore_query::scans::file_columns::{FileColumn, wanted_files};
+use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
+use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 pub use crate::compat::in_transform::*;
-use crate::query::scans::file_columns::{FileColumn, wanted_files};
-use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
-use crate::query::scans::stage_scan::StageFile;
-use crate::read::FileDefaults;
 
 /// The inputs for compiling a transform.
 #[derive(Debug, Clone, Copy)]

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
+use stevedore_compute::error::from_datafusion;
+use stevedore_compute::functions::cast_with_epochs;
 use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
@@ -15,9 +17,6 @@ use stevedore_types::Result;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::sql_type::SqlType;
-
-use crate::query::from_datafusion;
-use crate::query::functions::cast_with_epochs;
 
 /// The rules of one load. The default treats all columns the same.
 #[derive(Debug, Default)]

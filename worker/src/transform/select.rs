@@ -12,14 +12,14 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, LogicalPlan, Unnest, ident};
 use datafusion::sql::sqlparser::ast::{self, Ident, SetExpr, Statement, TableFactor, VisitorMut};
+use stevedore_compute::error::to_datafusion;
+use stevedore_compute::expand::{ElementColumn, Expansion};
+use stevedore_query::flatten::paths::EarlyPaths;
+use stevedore_query::flatten::syntax::Call;
+use stevedore_query::flatten::{FlattenNode, element_field};
 use stevedore_types::Error;
 use stevedore_types::sql_type::SqlType;
 use stevedore_walk::walk_mut;
-
-use crate::query::flatten::paths::EarlyPaths;
-use crate::query::flatten::syntax::Call;
-use crate::query::flatten::{ElementColumn, Expansion, FlattenNode, element_field};
-use crate::query::to_datafusion;
 
 /// All columns are unqualified.
 #[derive(Default)]

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec};
+use stevedore_query::planning::names::mentioned;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::TransformRequest;
-use crate::query::planning::names::mentioned;
 
 /// Returns the number of target columns that the `*` supplies, if there is one. Expands it, except where it selects the
 /// columns of an embedded schema by position.

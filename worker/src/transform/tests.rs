@@ -6,13 +6,13 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch, StringArray};
 use arrow::datatypes::{Field, Schema};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
 use super::{HivePartitions, LoadedBatch, Transform, TransformRequest};
-use crate::query::scans::stage_scan::StageFile;
-use crate::query::test_support::{Fixture, column, text_rows};
+use crate::test_support::{Fixture, column, text_rows};
 
 fn table(columns: Vec<Column>) -> TableSchema {
     let columns =

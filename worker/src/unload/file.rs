@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
+use stevedore_compute::text_output::text::TextEncoder;
 use stevedore_storage::StoreWriter;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use super::parquet::ParquetEncoder;
-use super::text::TextEncoder;
 use super::{UnloadTarget, UnloadedFile};
 
 /// Encoded bytes are sent to the store in pieces of at least this size.

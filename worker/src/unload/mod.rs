@@ -7,13 +7,10 @@
 //! Never writes under a user-visible name, and never silently writes a value that would be read back differently. The files of
 //! a failed attempt are removed on a best-effort basis, and the sweep deletes the rest.
 
-mod compress;
-mod delimited;
 mod file;
 mod lane;
 mod parquet;
 mod partition;
-mod text;
 
 use std::sync::Arc;
 
@@ -21,8 +18,13 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use file::extension;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_compute::functions;
 use stevedore_decode::spec::CastOptions;
+use stevedore_files::read::WorkerResources;
+use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::UnloadSource;
+use stevedore_query::QueryEngine;
 use stevedore_storage::{ListOptions, Store, Stores, UNFINISHED};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::AttemptKey;
@@ -30,10 +32,6 @@ use stevedore_types::unloaded_file::UnloadedFile;
 use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-
-use crate::query::{QueryEngine, ScanProgress, functions};
-use crate::read::WorkerResources;
-use crate::storage_access::storage_spec;
 
 /// Another lane starts for every this many bytes of rows.
 const LANE_BYTES: u64 = 32 << 20;

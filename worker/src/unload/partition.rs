@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::compute::take_record_batch;
+use stevedore_compute::functions::kernel;
 use stevedore_storage::UNFINISHED;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::UnloadTarget;
-use crate::query::functions::kernel;
 
 /// The path of rows whose partition is NULL.
 const NULL_PATH: &str = "_NULL_";

@@ -4,11 +4,11 @@ use std::io::Read as _;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray as _, BinaryArray, Float64Array, Int32Array, StringArray};
+use stevedore_compute::text_output::compress::Compressor;
+use stevedore_compute::text_output::text::TextEncoder;
 use stevedore_types::file_format::{BinaryFormat, Compression, EmptyFieldAs, QuoteStyle};
 use stevedore_types::sql_type::SqlType;
 
-use super::compress::Compressor;
-use super::text::TextEncoder;
 use super::*;
 
 fn batch() -> RecordBatch {

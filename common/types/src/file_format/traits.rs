@@ -1,7 +1,7 @@
 //! The fixed properties of each file format, in one table.
 //!
 //! To add a format, describe it here, then set and check its options in [`super`]. Compiler errors then point to the worker
-//! code that must read its files (`worker/src/read`) and infer their columns.
+//! code that must read its files (`worker/files/src/read`) and infer their columns.
 
 use super::{Compression, FormatKind};
 

@@ -10,13 +10,13 @@ use futures::stream::{self, BoxStream, StreamExt};
 use stevedore_decode::cast::try_cast;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, OutputColumn};
+use stevedore_files::read::{FileEvent, ReadOptions, read_files};
 use stevedore_proto::v1::FileTask;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{Input, Ready};
-use crate::read::{FileEvent, ReadOptions, read_files};
 
 /// Counted from the first batch that has a number.
 const SAMPLE_ROWS: usize = 8192;

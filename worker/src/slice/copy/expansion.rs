@@ -8,10 +8,10 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use stevedore_decode::spec::DecodeSpec;
+use stevedore_files::read::{FileEvent, FileRead};
 use stevedore_types::Result;
 
 use super::{Input, Ready};
-use crate::read::{FileEvent, FileRead};
 use crate::transform::{ExpandingRows, Transform};
 
 /// Bounds the duration of a job whose rows are all filtered, so that the load can be cancelled.

@@ -7,6 +7,8 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use stevedore_decode::blocks::has_quoted_line_breaks;
+use stevedore_files::read::{count_lines, version_of};
+use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
     CopySource, ErrorMode, FileReport, FileTask, LaneTask, OnError, ReadPortion, RejectedRows, Rejects,
@@ -25,14 +27,12 @@ use super::readers::tasks_at_a_time;
 use super::reports::{Reports, part_task};
 use super::rounds::{Merge, Place, RetainedPortion, Round};
 use super::segments::SegmentNumbers;
-use crate::read::{count_lines, version_of};
 use crate::slice::errors::SkipRule;
 use crate::slice::load_sink::{LoadOutput, LoadSink};
 use crate::slice::rejects::Offsets;
 use crate::slice::sources::segment_of;
 use crate::slice::writers::Writers;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing};
-use crate::write::BatchSink;
 
 /// Retained rows are distributed into this many buckets per reader.
 const BUCKETS_A_READER: usize = 3;

@@ -32,11 +32,10 @@ use parking_lot::Mutex;
 use peers::Peers;
 use retained::RetainedRows;
 pub(crate) use service::LaneServer;
+use stevedore_files::write::TableLayout;
 use stevedore_proto::v1::LaneHelpers;
 use stevedore_types::ids::AttemptKey;
 use tokio::sync::{Semaphore, watch};
-
-use crate::write::TableLayout;
 
 /// A worker's resources for lanes.
 #[derive(Debug)]

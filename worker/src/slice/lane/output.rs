@@ -11,13 +11,12 @@ use arrow::ipc::writer::StreamWriter;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
+use stevedore_files::messages::owned;
+use stevedore_files::spool::{Spool, Spooled};
+use stevedore_files::write::EncodedFile;
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::{LaneOutput, TaskEnd, WorkerPeer};
 use stevedore_types::{Error, Result};
-
-use crate::messages::owned;
-use crate::spool::{Spool, Spooled};
-use crate::write::EncodedFile;
 
 #[derive(Default)]
 pub(super) struct TaskOutput {

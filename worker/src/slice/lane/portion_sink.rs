@@ -8,6 +8,8 @@ use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use async_trait::async_trait;
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_files::spool::Spool;
+use stevedore_files::write::{BatchSink, Splitter, TableWriter, send_to_holder};
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::{ArrowRows, LaneOutput, ReadPortion, RejectedRow, RejectedRows, Retention};
 use stevedore_types::Result;
@@ -18,8 +20,6 @@ use super::retained::{Buckets, Retained};
 use super::shuffle::{are_in_few_partitions, distribute};
 use crate::slice::SliceRunner;
 use crate::slice::load_sink::LoadOutput;
-use crate::spool::Spool;
-use crate::write::{BatchSink, Splitter, TableWriter, send_to_holder};
 
 /// Rows are worth a row group once they reach either size.
 const GROUP_ROWS: usize = 16 << 10;

@@ -5,10 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use stevedore_files::spool::Spooled;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
-
-use crate::spool::Spooled;
 
 /// The Arrow IPC streams of each bucket.
 pub(super) type Buckets = Vec<Vec<Spooled>>;

@@ -9,10 +9,10 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 use stevedore_encode::scatter;
+use stevedore_files::write::Partitions;
 use stevedore_types::Result;
 
 use super::output::to_stream;
-use crate::write::Partitions;
 
 /// An odd multiplier that spreads each step of the checksum over all its bits.
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;

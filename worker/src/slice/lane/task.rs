@@ -6,6 +6,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use stevedore_files::read::guess_start;
+use stevedore_files::spool::{Spool, Spooled};
+use stevedore_files::write::{BatchSink, TableLayout, TableWriter, send_to_holder};
 use stevedore_iceberg::row_source;
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::lane_task::Work;
@@ -21,11 +24,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::output::{TaskOutput, from_streams};
 use super::portion_sink::PortionSink;
 use super::retained::Retained;
-use crate::read::guess_start;
 use crate::slice::load_sink::LoadSink;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing, parse_target};
-use crate::spool::{Spool, Spooled};
-use crate::write::{BatchSink, TableLayout, TableWriter, send_to_holder};
 
 /// The number of messages that may wait to be sent.
 pub(super) const OUTPUTS_READY: usize = 8;

@@ -12,17 +12,17 @@ use arrow::datatypes::Int64Type;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr, Statement};
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use stevedore_compute::error::from_datafusion;
 use stevedore_iceberg::row_source::{self, Segment, SegmentIndex, SegmentRegistry};
+use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::source_columns::{CONCURRENT_FOOTERS, read_segments};
+use stevedore_query::scans::table_files::ParquetFiles;
+use stevedore_query::scans::table_scan::DataFileInfo;
 use stevedore_types::Result;
 use stevedore_types::error::ResultExt;
 use stevedore_types::ids::JobId;
 
 use super::{LEADING, missing};
-use crate::query::from_datafusion;
-use crate::query::scans::numbered_scan::Number;
-use crate::query::scans::source_columns::{CONCURRENT_FOOTERS, read_segments};
-use crate::query::scans::table_files::ParquetFiles;
-use crate::query::scans::table_scan::DataFileInfo;
 
 /// The memory for a segment in a [`Translation`].
 const SEGMENT_BYTES: usize = 20;

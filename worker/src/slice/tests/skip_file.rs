@@ -1,5 +1,6 @@
 //! ON_ERROR = skip_file and its variants produce the same tables and reports whether files are buffered or read twice.
 
+use stevedore_files::storage_access::storage_spec;
 use stevedore_storage::Store;
 
 use super::super::copy::Input;
@@ -7,7 +8,6 @@ use super::super::errors::{FileState, SkipRule};
 use super::super::load_sink::LoadSink;
 use super::super::whole_files::load_again;
 use super::*;
-use crate::storage_access::storage_spec;
 use crate::transform::{HivePartitions, Transform, TransformRequest};
 
 const MANY: usize = 30_000;

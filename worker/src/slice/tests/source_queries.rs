@@ -6,7 +6,7 @@ use stevedore_proto::v1::{LoadedFiles, MutationSource, Relation, TableScan, rela
 
 use super::streams::{OURS, Table};
 use super::*;
-use crate::query::test_support::text_rows;
+use crate::test_support::text_rows;
 
 const SOURCES: &str = "SELECT id, source$file, source$row FROM s";
 

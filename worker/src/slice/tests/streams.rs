@@ -10,8 +10,8 @@ use stevedore_proto::v1::{MutationSource, Relation, StreamScan, TableScan, relat
 use stevedore_storage::Warehouse;
 
 use super::*;
-use crate::query::test_history::History;
-use crate::query::test_support::text_rows;
+use crate::test_history::History;
+use crate::test_support::text_rows;
 
 /// The properties with which our own jobs mark their rewrites.
 pub(super) const OURS: &[(&str, &str)] = &[(JOB_ID, "j"), (ROW_LINEAGE, "true")];

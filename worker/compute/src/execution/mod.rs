@@ -1,0 +1,11 @@
+//! Runs a planned query within its limits: threads, cancellation, memory and progress.
+
+pub mod allocator;
+pub mod control;
+pub mod interrupts;
+pub mod memory_guard;
+pub mod progress;
+pub mod repeated_values;
+pub mod runtime;
+pub mod window_partitions;
+pub mod wrapped_exec;

@@ -1,0 +1,136 @@
+//! Walks the elements of JSON text, depth first, without building a tree. A walk holds only offsets, so it can be resumed.
+
+use std::fmt::Write;
+use std::ops::Range;
+
+use arrow::array::{Int64Builder, StringBuilder};
+use stevedore_decode::variant::scan::{skip_space, skip_string, skip_value, unescape};
+use stevedore_decode::variant::{PathStep, path_of};
+use stevedore_types::Result;
+
+use super::{ElementColumn, JsonOptions};
+use crate::functions::parse_path;
+
+pub(super) struct JsonWalk {
+    options: JsonOptions,
+    start: Vec<PathStep>,
+    /// The arrays and objects around the next element, innermost last.
+    open: Vec<Container>,
+    /// The path of the last element, if that column is produced.
+    path: String,
+    /// The text columns that are produced, in order.
+    pub(super) texts: Vec<(ElementColumn, StringBuilder)>,
+    pub(super) indexes: Int64Builder,
+}
+
+struct Container {
+    text: Range<usize>,
+    /// The offset after the opening bracket or the last comma.
+    next: usize,
+    /// The index of the next element; `None` in an object.
+    index: Option<i64>,
+    path_length: usize,
+}
+
+impl JsonWalk {
+    pub(super) fn new(options: &JsonOptions, outputs: &[ElementColumn]) -> Result<Self> {
+        let texts =
+            outputs.iter().filter(|output| !matches!(output, ElementColumn::Seq | ElementColumn::Index));
+        Ok(Self {
+            options: options.clone(),
+            start: parse_path("FLATTEN", &options.path)?,
+            open: Vec::new(),
+            path: options.path.clone(),
+            texts: texts.map(|output| (*output, StringBuilder::new())).collect(),
+            indexes: Int64Builder::new(),
+        })
+    }
+
+    /// Starts on a value. The previous one must have been read to its end.
+    pub(super) fn begin(&mut self, json: &str) {
+        self.path.truncate(self.options.path.len());
+        if let Some(value) = path_of(json, &self.start) {
+            let start = value.as_ptr().addr() - json.as_ptr().addr();
+            self.enter(json, start..start + value.len());
+        }
+    }
+
+    fn enter(&mut self, json: &str, text: Range<usize>) {
+        let index = match json.as_bytes().get(text.start) {
+            Some(b'[') if self.options.arrays => Some(0),
+            Some(b'{') if self.options.objects => None,
+            _ => return,
+        };
+        self.open.push(Container { next: text.start + 1, text, index, path_length: self.path.len() });
+    }
+
+    /// Appends the next element to the columns and returns its size, or `None` after the last.
+    pub(super) fn append_next(&mut self, json: &str) -> Option<usize> {
+        let (key, value) = loop {
+            match self.open.last_mut()?.advance(json) {
+                Some(element) => break element,
+                None => self.open.pop(),
+            };
+        };
+        let container = self.open.last_mut()?;
+        let (key, mut bytes) = (key.map(unescape), 0);
+        for (column, builder) in &mut self.texts {
+            let text = match column {
+                ElementColumn::Key => key.as_deref(),
+                ElementColumn::Path => {
+                    self.path.truncate(container.path_length);
+                    push_step(&mut self.path, key.as_deref(), container.index.unwrap_or(0));
+                    Some(self.path.as_str())
+                }
+                ElementColumn::This => json.get(container.text.clone()),
+                _ => json.get(value.clone()),
+            };
+            bytes += text.map_or(0, str::len);
+            builder.append_option(text);
+        }
+        self.indexes.append_option(container.index);
+        container.index = container.index.map(|index| index + 1);
+        if self.options.recursive {
+            self.enter(json, value);
+        }
+        Some(bytes)
+    }
+
+    pub(super) fn append_nulls(&mut self) {
+        self.texts.iter_mut().for_each(|(_, builder)| builder.append_null());
+        self.indexes.append_null();
+    }
+}
+
+impl Container {
+    /// The still escaped key and the position of the next element.
+    fn advance<'a>(&mut self, json: &'a str) -> Option<(Option<&'a str>, Range<usize>)> {
+        let bytes = json.as_bytes().get(..self.text.end)?;
+        let (mut start, mut key) = (skip_space(bytes, self.next), None);
+        if self.index.is_none() {
+            let end = skip_string(bytes, start);
+            key = Some(json.get(start + 1..end - 1)?);
+            start = skip_space(bytes, skip_space(bytes, end) + 1);
+        }
+        let end = skip_value(bytes, start);
+        self.next = skip_space(bytes, end) + 1;
+        (start < end).then_some((key, start..end))
+    }
+}
+
+/// Extends a path so that `get_path` accepts it.
+fn push_step(path: &mut String, key: Option<&str>, index: i64) {
+    match key {
+        None => _ = write!(path, "[{index}]"),
+        Some(key) if !key.is_empty() && key.chars().all(|c| c.is_alphanumeric() || c == '_') => {
+            path.extend([if path.is_empty() { "" } else { "." }, key]);
+        }
+        Some(key) => {
+            path.push_str("['");
+            path.extend(
+                key.chars().flat_map(|c| matches!(c, '\'' | '\\').then_some('\\').into_iter().chain([c])),
+            );
+            path.push_str("']");
+        }
+    }
+}

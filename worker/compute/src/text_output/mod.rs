@@ -1,0 +1,5 @@
+//! Encodes rows as the text files of an unload.
+
+pub mod compress;
+mod delimited;
+pub mod text;

@@ -1,0 +1,222 @@
+//! Merges the columns of several files, tracking a common type for each column and the files that contain it.
+
+use std::collections::{HashMap, HashSet};
+
+use stevedore_types::sql_type::SqlType;
+
+use super::column_type::ColumnType;
+
+/// The maximum number of file names listed per column. Further files are only counted.
+const MAX_NAMES: usize = 20;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct FileColumn {
+    pub(super) name: String,
+    pub(super) ty: ColumnType,
+    pub(super) nullable: bool,
+}
+
+/// A column inferred from one or more files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InferredColumn {
+    pub name: String,
+    /// A type that can represent its values in all files.
+    pub ty: SqlType,
+    /// Whether it may be NULL, or is missing in some file.
+    pub nullable: bool,
+    /// A human-readable list of the files that contain it.
+    pub filenames: String,
+}
+
+impl InferredColumn {
+    /// `having` names the files that contain the column, out of `files` in total.
+    #[doc(hidden)]
+    pub fn new<'f>(name: String, ty: SqlType, having: impl Iterator<Item = &'f str>, files: usize) -> Self {
+        let (mut names, mut count) = (Vec::new(), 0);
+        for file in having {
+            count += 1;
+            if names.len() < MAX_NAMES {
+                names.push(file);
+            }
+        }
+        Self {
+            name,
+            ty,
+            nullable: count < files,
+            filenames: format_file_names(&names.join(", "), names.len(), count),
+        }
+    }
+}
+
+/// Formats the first file names, followed by the total if the list is incomplete.
+fn format_file_names(names: &str, shown: usize, files: usize) -> String {
+    if files > shown { format!("{names}, … ({files} files)") } else { names.to_owned() }
+}
+
+#[derive(Debug)]
+struct Merged {
+    column: FileColumn,
+    files: usize,
+    names: Vec<String>,
+}
+
+/// The columns of the files so far.
+#[derive(Debug)]
+pub(super) struct Merge {
+    /// CSV and TSV columns match by position, and take their names from the first file.
+    by_place: bool,
+    /// Whether names that differ only in case are different columns.
+    case_sensitive: bool,
+    columns: Vec<Merged>,
+    /// Column index by exact name.
+    places: HashMap<String, usize>,
+    /// The index of the first column with each lowercased name.
+    folded: HashMap<String, usize>,
+    files: usize,
+}
+
+impl Merge {
+    pub(super) fn new(by_place: bool, case_sensitive: bool) -> Self {
+        Self {
+            by_place,
+            case_sensitive,
+            columns: Vec::new(),
+            places: HashMap::new(),
+            folded: HashMap::new(),
+            files: 0,
+        }
+    }
+
+    /// Returns the index for a column of a file whose names are `of_file`. As in loads, an exact match is preferred. Two
+    /// columns of one file never share an index.
+    fn column_index(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
+        if let Some(place) = self.places.get(name) {
+            return *place;
+        }
+        let next = self.columns.len();
+        let folded = name.to_lowercase();
+        let place = match self.folded.get(&folded) {
+            Some(place) if !self.case_sensitive && !used.contains(place) => {
+                let other = self.columns.get(*place).map(|merged| merged.column.name.as_str());
+                if other.is_some_and(|other| of_file.contains(other)) { next } else { *place }
+            }
+            _ => next,
+        };
+        self.folded.entry(folded).or_insert(place);
+        if place == next {
+            self.places.insert(name.to_owned(), place);
+        }
+        place
+    }
+
+    /// Adds the columns of the next file.
+    pub(super) fn add(&mut self, file: &str, columns: Vec<FileColumn>) {
+        self.files += 1;
+        let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
+        let of_file: HashSet<&str> = names.iter().map(String::as_str).collect();
+        let mut used = HashSet::new();
+        for (place, column) in columns.into_iter().enumerate() {
+            let known = if self.by_place { place } else { self.column_index(&column.name, &of_file, &used) };
+            used.insert(known);
+            match self.columns.get_mut(known) {
+                Some(merged_column) => {
+                    merged_column.column.ty.add(column.ty);
+                    merged_column.column.nullable |= column.nullable;
+                    merged_column.files += 1;
+                    if merged_column.names.len() < MAX_NAMES {
+                        merged_column.names.push(file.to_owned());
+                    }
+                }
+                None => self.columns.push(Merged { column, files: 1, names: vec![file.to_owned()] }),
+            }
+        }
+    }
+
+    /// The names in order of appearance with their types.
+    pub(super) fn types(self) -> Vec<(String, Option<SqlType>)> {
+        self.columns.into_iter().map(|merged| (merged.column.name, merged.column.ty.sql_type())).collect()
+    }
+
+    pub(super) fn finish(self) -> Vec<InferredColumn> {
+        let files = self.files;
+        self.columns
+            .into_iter()
+            .map(|merged| {
+                let filenames = format_file_names(&merged.names.join(", "), merged.names.len(), merged.files);
+                InferredColumn {
+                    name: merged.column.name,
+                    ty: merged.column.ty.sql_type().unwrap_or(SqlType::String),
+                    nullable: merged.column.nullable || merged.files < files,
+                    filenames,
+                }
+            })
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn column(name: &str, ty: Option<SqlType>, nullable: bool) -> FileColumn {
+        FileColumn { name: name.to_owned(), ty: ty.map(ColumnType::from).unwrap_or_default(), nullable }
+    }
+
+    #[test]
+    fn files_merge_by_name_and_a_missing_column_is_nullable() {
+        let mut merge = Merge::new(false, false);
+        merge.add("a", vec![column("x", Some(SqlType::Int64), false), column("y", None, false)]);
+        merge.add(
+            "b",
+            vec![column("z", Some(SqlType::Date), false), column("x", Some(SqlType::Int64), false)],
+        );
+        let columns = merge.finish();
+        let shown: Vec<_> = columns
+            .iter()
+            .map(|c| (c.name.as_str(), c.ty.to_string(), c.nullable, c.filenames.as_str()))
+            .collect();
+        let expected = [
+            ("x", "BIGINT".to_owned(), false, "a, b"),
+            ("y", "VARCHAR".to_owned(), true, "a"),
+            ("z", "DATE".to_owned(), true, "b"),
+        ];
+        assert_eq!(shown, expected);
+    }
+
+    #[test]
+    fn names_that_differ_in_case_are_one_column_unless_a_file_has_both() {
+        let names = |case_sensitive: bool, files: &[&[&str]]| {
+            let mut merge = Merge::new(false, case_sensitive);
+            for file in files {
+                merge.add("f", file.iter().map(|name| column(name, Some(SqlType::Int64), true)).collect());
+            }
+            merge.types().into_iter().map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(names(false, &[&["id"], &["ID", "x"], &["Id"]]), "id x");
+        assert_eq!(names(true, &[&["id"], &["ID", "x"]]), "id ID x");
+        assert_eq!(names(false, &[&["a", "A"], &["A", "a"]]), "a A");
+        assert_eq!(names(false, &[&["A"], &["a", "A"]]), "A a");
+        assert_eq!(names(false, &[&["ID"], &["id", "Id"]]), "ID Id");
+    }
+
+    #[test]
+    fn files_merge_by_place_where_they_load_by_place() {
+        let mut merge = Merge::new(true, false);
+        merge.add("a", vec![column("x", Some(SqlType::Int64), true)]);
+        merge.add("b", vec![column("c1", Some(SqlType::Float64), true), column("c2", None, true)]);
+        let columns = merge.finish();
+        let names: Vec<_> = columns.iter().map(|c| (c.name.as_str(), c.ty.to_string())).collect();
+        assert_eq!(names, [("x", "DOUBLE".to_owned()), ("c2", "VARCHAR".to_owned())]);
+    }
+
+    #[test]
+    fn many_files_are_counted_rather_than_named() {
+        let mut merge = Merge::new(false, false);
+        for n in 0..30 {
+            merge.add(&format!("f{n}"), vec![column("x", None, true)]);
+        }
+        let columns = merge.finish();
+        let names = columns.first().map(|column| column.filenames.clone()).unwrap_or_default();
+        assert!(names.starts_with("f0, f1, ") && names.ends_with("f19, … (30 files)"), "{names}");
+    }
+}

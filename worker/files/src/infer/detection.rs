@@ -1,0 +1,144 @@
+//! Format detection for stage files: fetches their first bytes and runs [`stevedore_decode::sniff`] on them.
+
+use futures::{StreamExt, TryStreamExt};
+use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES, detect_footer};
+use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::error::ResultExt;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
+
+use super::heads::{Examined, Extent, examine};
+use super::member_name;
+use crate::read::{WorkerResources, version_of, xlsx};
+
+/// The number of files whose first bytes are fetched concurrently.
+const FILE_CONCURRENCY: usize = 32;
+/// Files that are examined in full. Later ones are only checked against the format that is given, if one is.
+const FULLY_EXAMINED_FILES: usize = 16;
+/// The number of members examined in each of those files.
+const MAX_MEMBERS: usize = 100;
+
+/// The detected format of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FormatDetection {
+    /// The user-facing file name.
+    pub name: String,
+    pub look: SniffResult,
+}
+
+/// Detects a file's format from its first bytes. Options set in `asked` are kept.
+///
+/// # Errors
+/// Fails, naming the file, if it cannot be read or is not tabular.
+pub async fn detect_format_of(
+    task: &FileTask,
+    store: &Store,
+    asked: Option<&FileFormat>,
+    resources: &WorkerResources,
+) -> Result<FormatDetection> {
+    let detection = detect_file(task, store, asked.cloned(), resources).await?;
+    Ok(accepted(FileDetection { name: task.name.clone(), detection }, asked)?.into())
+}
+
+/// A [`FormatDetection`], with what is needed to compare the file with others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileDetection {
+    /// The user-facing file name.
+    pub name: String,
+    pub detection: Detection,
+}
+
+impl From<FileDetection> for FormatDetection {
+    fn from(file: FileDetection) -> Self {
+        Self { name: file.name, look: file.detection.look }
+    }
+}
+
+/// Like [`detect_format_of`], for many files. The results are in input order, followed by those for the further members of
+/// archives.
+pub async fn detect_all(
+    tasks: Vec<FileTask>,
+    store: Store,
+    asked: Option<FileFormat>,
+    resources: WorkerResources,
+) -> Result<Vec<FileDetection>> {
+    let detect = move |(position, task): (usize, FileTask)| {
+        let (store, asked, resources) = (store.clone(), asked.clone(), resources.clone());
+        async move {
+            let (asked, is_early) = (asked.as_ref(), position < FULLY_EXAMINED_FILES);
+            let mut found = Vec::new();
+            if asked.is_some() && !is_early {
+                found = detect_members(&task, &store, asked, Extent::Brief, &resources).await?;
+            }
+            if found.is_empty() {
+                let extent = Extent::Members(if is_early { MAX_MEMBERS } else { 1 });
+                found = detect_members(&task, &store, asked, extent, &resources).await?;
+            }
+            found.into_iter().map(|file| accepted(file, asked)).collect::<Result<Vec<_>>>()
+        }
+    };
+    let mut results = futures::stream::iter(tasks).enumerate().map(detect).buffered(FILE_CONCURRENCY);
+    let (mut files, mut further) = (Vec::new(), Vec::new());
+    while let Some(members) = results.try_next().await? {
+        let mut members = members.into_iter();
+        files.extend(members.next());
+        further.extend(members);
+    }
+    files.append(&mut further);
+    Ok(files)
+}
+
+/// Fails for text that is not a table, unless a format is `asked` for.
+fn accepted(file: FileDetection, asked: Option<&FileFormat>) -> Result<FileDetection> {
+    match &file.detection.unfit {
+        Some(unfit) if asked.is_none() => Err(unfit.error().context(format!("file '{}'", file.name))),
+        _ => Ok(file),
+    }
+}
+
+/// Detects the format of a file, or of the first member of an archive.
+pub async fn detect_file(
+    task: &FileTask,
+    store: &Store,
+    asked: Option<FileFormat>,
+    resources: &WorkerResources,
+) -> Result<Detection> {
+    let found = detect_members(task, store, asked.as_ref(), Extent::Members(1), resources).await?.pop();
+    found.map(|file| file.detection).ok_or_else(|| Error::internal("format detection returned no result"))
+}
+
+/// Returns one result for a file, or one for each of the first members of an archive.
+async fn detect_members(
+    task: &FileTask,
+    store: &Store,
+    asked: Option<&FileFormat>,
+    extent: Extent,
+    resources: &WorkerResources,
+) -> Result<Vec<FileDetection>> {
+    let named = || format!("file '{}'", task.name);
+    let file = store.open(&task.path, &version_of(task)).await.context(named)?;
+    let Examined { found, is_plain } =
+        examine(&file, &task.path, asked, extent, resources).await.context(named)?;
+    let has_tail = is_plain && extent != Extent::Brief && task.size > HEAD_BYTES as u64;
+    let (has_several, mut results) = (found.len() > 1, Vec::new());
+    for (member, mut detection) in found {
+        let kind = detection.look.format.kind;
+        if kind == FormatKind::Xlsx {
+            detection = xlsx::detect(task, store, asked.cloned(), resources).await.context(named)?;
+        } else if has_tail && kind.is_delimited() {
+            let tail = file
+                .read_range(task.size.saturating_sub(TAIL_BYTES as u64)..task.size)
+                .await
+                .context(named)?;
+            let with_footer = move || {
+                detect_footer(&mut detection.look, &tail);
+                Ok(detection)
+            };
+            detection = resources.cpu.run(with_footer).await.context(named)?;
+        }
+        let name = member_name(&task.name, member.as_deref().filter(|_| has_several));
+        results.push(FileDetection { name, detection });
+    }
+    Ok(results)
+}

@@ -1,0 +1,381 @@
+//! Infers the columns of JSON objects, in order of appearance.
+//!
+//! Numbers get the first of BIGINT, DOUBLE and DECIMAL that can represent them all, and booleans get BOOLEAN. A column is
+//! VARCHAR if its scalars are of mixed types or no type can represent one of its numbers, and VARIANT if any value is nested.
+//! On request, DATE and TIMESTAMP are inferred too, as are the types of MongoDB's Extended JSON and of XML text.
+//! Keys that differ only in case are one column, unless a record has two of them.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use stevedore_decode::json::extended::{Extended, write_scalar};
+use stevedore_decode::json::floats::with_numbers_for_floats;
+use stevedore_decode::names::name_unnamed_field;
+use stevedore_decode::parse::inference::{Numbers, time_type};
+use stevedore_decode::parse::notation::Notation;
+use stevedore_decode::variant::scan::string_of;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result as AnyResult};
+
+use super::column_type::ColumnType;
+use super::columns::FileColumn;
+
+/// The maximum number of columns in a file.
+const MAX_COLUMNS: usize = 10_000;
+
+/// The columns of the objects so far.
+#[derive(Debug)]
+pub struct Objects {
+    /// Strings that are treated as NULL.
+    null_if: Vec<String>,
+    case_sensitive: bool,
+    /// The column limit. One extra column is kept, to detect that it was exceeded.
+    most_columns: usize,
+    /// Whether to infer types that JSON itself lacks.
+    finds_times: bool,
+    notation: Notation,
+    is_xml: bool,
+    has_number_format: bool,
+    records: u64,
+    spellings: Vec<Spelling>,
+    /// Indexes of `spellings` by name.
+    places: HashMap<String, usize>,
+    /// The first spelling of each lowercased name.
+    folded: HashMap<String, usize>,
+}
+
+/// A key in its exact case.
+#[derive(Debug)]
+struct Spelling {
+    name: String,
+    ty: ColumnType,
+    /// The index of the first spelling of this key, ignoring case. The fields below are maintained only on that entry.
+    first: usize,
+    /// The last record that contained any spelling of this key, and which spelling it used.
+    last_seen: (u64, usize),
+    /// Whether any record contained two spellings of this key.
+    are_distinct: bool,
+}
+
+impl Objects {
+    pub fn new(null_if: Vec<String>, case_sensitive: bool) -> Self {
+        Self {
+            null_if,
+            case_sensitive,
+            most_columns: usize::MAX,
+            finds_times: false,
+            notation: Notation::default(),
+            is_xml: false,
+            has_number_format: false,
+            records: 0,
+            spellings: Vec::new(),
+            places: HashMap::new(),
+            folded: HashMap::new(),
+        }
+    }
+
+    /// Enables the column limit: records with too many columns are rejected.
+    pub(super) fn bounded(self) -> Self {
+        Self { most_columns: MAX_COLUMNS, ..self }
+    }
+
+    /// Sets whether DATE and TIMESTAMP are inferred from strings.
+    pub(super) fn with_times(self, finds_times: bool) -> Self {
+        Self { finds_times, ..self }
+    }
+
+    /// Reads strings with the value options of a format.
+    pub(super) fn with_format(self, format: &FileFormat) -> Self {
+        Self {
+            notation: Notation::of(format),
+            is_xml: format.kind == FormatKind::Xml,
+            has_number_format: !(format.thousands_separator.is_empty() && format.currency_symbol.is_empty()),
+            ..self
+        }
+    }
+
+    /// Adds a record.
+    ///
+    /// # Errors
+    /// The reason why the record is not a JSON object.
+    pub fn add(&mut self, record: &str) -> Result<(), String> {
+        // An XML row that cannot be converted arrives as its error message.
+        if self.is_xml
+            && let Some(message) = string_of(record)
+        {
+            return Err(message.into_owned());
+        }
+        let with_numbers;
+        let mut has_float_words = false;
+        let parsed = match serde_json::from_str(record) {
+            Ok(members) => Ok(members),
+            // Python writes NaN and Infinity unquoted. Treat them as DOUBLE values.
+            Err(error) => match with_numbers_for_floats(record) {
+                Some(record) => {
+                    (with_numbers, has_float_words) = (record, true);
+                    serde_json::from_str(&with_numbers)
+                }
+                None => Err(error),
+            },
+        };
+        let Members(members) = parsed.map_err(|e| format!("invalid JSON: {e}"))?;
+        self.records += 1;
+        for (name, value) in members {
+            if self.spellings.len() > self.most_columns {
+                break;
+            }
+            let ty = match value.get() {
+                // The placeholder for NaN and Infinity.
+                "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
+                value => self.type_of(value),
+            };
+            let place = self.spelling_index(&name);
+            self.spellings[place].ty.add(ty);
+            let first = self.spellings[place].first;
+            let first = &mut self.spellings[first];
+            let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, place));
+            first.are_distinct |= record == self.records && other != place;
+        }
+        Ok(())
+    }
+
+    fn spelling_index(&mut self, name: &str) -> usize {
+        if let Some(place) = self.places.get(name) {
+            return *place;
+        }
+        let place = self.spellings.len();
+        let first = if self.case_sensitive {
+            place
+        } else {
+            *self.folded.entry(name.to_lowercase()).or_insert(place)
+        };
+        self.places.insert(name.to_owned(), place);
+        let (name, ty) = (name.to_owned(), ColumnType::default());
+        self.spellings.push(Spelling { name, ty, first, last_seen: (0, place), are_distinct: false });
+        place
+    }
+
+    /// The type of a raw JSON value.
+    fn type_of(&self, value: &str) -> ColumnType {
+        match value.as_bytes() {
+            [b'n', ..] | [] => ColumnType::default(),
+            [b't' | b'f', ..] => SqlType::Boolean.into(),
+            [b'{', ..] if self.finds_times => extended_type(value).unwrap_or_else(|| SqlType::Variant.into()),
+            [b'{' | b'[', ..] => SqlType::Variant.into(),
+            [b'"', ..] if self.is_null(value) => ColumnType::default(),
+            [b'"', ..] if self.finds_times => self
+                .type_of_string(&string_of(value).unwrap_or_default())
+                .unwrap_or_else(|| SqlType::String.into()),
+            other => Numbers::of_json(other).map_or_else(|| SqlType::String.into(), ColumnType::from),
+        }
+    }
+
+    /// Returns `None` for VARCHAR.
+    fn type_of_string(&self, text: &str) -> Option<ColumnType> {
+        let as_field = || {
+            let is_scalar = |ty: &ColumnType| !matches!(ty.sql_type(), Some(SqlType::Array(_)));
+            super::text::type_of(text, "NaN", self.notation).filter(is_scalar)
+        };
+        if self.is_xml {
+            return if text.trim_ascii().is_empty() { Some(ColumnType::default()) } else { as_field() };
+        }
+        // JSON has numbers of its own, so a string is one only if the format says how numbers are written.
+        let number = || as_field().filter(|ty| ty.sql_type().is_some_and(|ty| ty.is_numeric()));
+        time_type(text.as_bytes(), self.notation)
+            .map(ColumnType::from)
+            .or_else(|| self.has_number_format.then(number)?)
+    }
+
+    fn is_null(&self, string: &str) -> bool {
+        !self.null_if.is_empty()
+            && serde_json::from_str::<Cow<'_, str>>(string)
+                .is_ok_and(|text| self.null_if.iter().any(|null| *null == text))
+    }
+
+    /// The columns and their types. The type is `None` if only nulls were seen.
+    pub fn types(self) -> Vec<(String, Option<SqlType>)> {
+        self.columns().into_iter().map(|column| (column.name, column.ty.sql_type())).collect()
+    }
+
+    fn columns(self) -> Vec<FileColumn> {
+        let mut columns: Vec<FileColumn> = Vec::new();
+        let mut column_of = Vec::with_capacity(self.spellings.len());
+        for (place, Spelling { name, ty, first, .. }) in self.spellings.iter().enumerate() {
+            column_of.push(columns.len());
+            if *first == place || self.spellings[*first].are_distinct {
+                columns.push(FileColumn { name: name.clone(), ty: ty.clone(), nullable: true });
+            } else {
+                columns[column_of[*first]].ty.add(ty.clone());
+            }
+        }
+        name_unnamed_field(columns.iter_mut().map(|column| &mut column.name));
+        columns
+    }
+
+    /// Returns the columns.
+    ///
+    /// # Errors
+    /// Invalid input if there are so many keys that they are data rather than column names.
+    pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
+        if self.spellings.len() > MAX_COLUMNS {
+            return Err(Error::invalid(format!(
+                "the records have more than {MAX_COLUMNS} distinct field names"
+            ))
+            .hint("load them as one VARIANT column: COPY INTO t FROM (SELECT $1 FROM …)"));
+        }
+        Ok(self.columns())
+    }
+}
+
+/// The type of an object such as `{"$numberLong": "5"}`, if a column of that type can hold its value.
+fn extended_type(object: &str) -> Option<ColumnType> {
+    let mut text = Vec::new();
+    Some(match write_scalar(object.as_bytes(), &mut text)? {
+        Extended::Timestamp => time_type(&text, Notation::default())?.into(),
+        Extended::Integer => Numbers::of_json(&text)?.into(),
+        Extended::Double => Numbers::of_json(&text).unwrap_or(Numbers::NOT_FINITE).into(),
+        Extended::Decimal => Numbers::of_decimal(&text)?.into(),
+    })
+}
+
+/// The members of an object, with unparsed values.
+struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Members<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Object;
+        impl<'de> Visitor<'de> for Object {
+            type Value = Members<'de>;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("an object")
+            }
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Members<'de>, A::Error> {
+                let mut members = Vec::new();
+                while let Some((Name(name), value)) = map.next_entry()? {
+                    members.push((name, value));
+                }
+                Ok(Members(members))
+            }
+        }
+        deserializer.deserialize_map(Object)
+    }
+}
+
+/// A key, borrowed if it has no escapes.
+struct Name<'a>(Cow<'a, str>);
+
+impl<'de> Deserialize<'de> for Name<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Text;
+        impl<'de> Visitor<'de> for Text {
+            type Value = Name<'de>;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a name")
+            }
+            fn visit_borrowed_str<E>(self, name: &'de str) -> Result<Name<'de>, E> {
+                Ok(Name(Cow::Borrowed(name)))
+            }
+            fn visit_str<E>(self, name: &str) -> Result<Name<'de>, E> {
+                Ok(Name(Cow::Owned(name.to_owned())))
+            }
+        }
+        deserializer.deserialize_str(Text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finish(objects: Objects) -> Vec<FileColumn> {
+        objects.finish().unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    #[test]
+    fn names_without_end_are_refused() -> Result<(), String> {
+        let mut objects = Objects::new(Vec::new(), false).bounded();
+        for n in 0..=MAX_COLUMNS {
+            objects.add(&format!("{{\"{n}\": 1}}"))?;
+        }
+        assert!(
+            objects
+                .finish()
+                .is_err_and(|error| error.to_string().contains("more than 10000 distinct field names"))
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn columns_of_records_merge_as_the_dialect_says() -> Result<(), String> {
+        let mut objects = Objects::new(Vec::new(), false);
+        objects.add(r#"{"v":{"k":1},"a":1,"b":"x","n":null,"s":true}"#)?;
+        objects.add(r#"{"a":1.5,"b":"y","c":2,"s":"t","v":null,"big":18446744073709551615}"#)?;
+        assert!(objects.add("[1]").is_err_and(|reason| reason.contains("an object")));
+        assert!(objects.add("{\"a\":").is_err_and(|reason| reason.contains("invalid JSON")));
+        let columns: Vec<(String, Option<String>)> =
+            finish(objects).into_iter().map(|c| (c.name, c.ty.sql_type().map(|ty| ty.to_string()))).collect();
+        let expected = [
+            ("v", Some("VARIANT")),
+            ("a", Some("DOUBLE")),
+            ("b", Some("VARCHAR")),
+            ("n", None),
+            ("s", Some("VARCHAR")),
+            ("c", Some("BIGINT")),
+            ("big", Some("DECIMAL(38, 0)")),
+        ];
+        let expected = expected.map(|(name, ty)| (name.to_owned(), ty.map(str::to_owned)));
+        assert_eq!(columns, expected);
+        Ok(())
+    }
+
+    fn types(null_if: &[&str], records: &[&str]) -> Result<String, String> {
+        let mut objects = Objects::new(null_if.iter().map(|null| (*null).to_owned()).collect(), false);
+        records.iter().try_for_each(|record| objects.add(record))?;
+        let shown = |(name, ty): (String, Option<SqlType>)| {
+            format!("{name} {}", ty.map_or("-".to_owned(), |ty| ty.to_string()))
+        };
+        Ok(objects.types().into_iter().map(shown).collect::<Vec<_>>().join(", "))
+    }
+
+    #[test]
+    fn numbers_of_any_size_have_a_type_that_holds_them() -> Result<(), String> {
+        let big = "{\"n\":18446744073709551615}";
+        assert_eq!(types(&[], &[big, "{\"n\":9007199254740993}"])?, "n DECIMAL(38, 0)");
+        assert_eq!(types(&[], &[big, "{\"n\":0.5}"])?, "n DECIMAL(38, 1)");
+        let too_long = format!("{{\"n\":-1{}}}", "0".repeat(38));
+        assert_eq!(types(&[], &["{\"n\":1}", &too_long])?, "n VARCHAR");
+        assert_eq!(types(&[], &["{\"t\":1,\"big\":1e400}"])?, "t BIGINT, big VARCHAR");
+        Ok(())
+    }
+
+    #[test]
+    fn nan_and_infinity_are_doubles() -> Result<(), String> {
+        assert_eq!(types(&[], &[r#"{"v":NaN,"w":1}"#, r#"{"v":null,"w":-Infinity}"#])?, "v DOUBLE, w DOUBLE");
+        assert_eq!(types(&[], &[r#"{"v":[NaN],"w":"NaN"}"#])?, "v VARIANT, w VARCHAR");
+        assert!(types(&[], &["{\"v\":NaN,}"]).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn strings_that_are_null_have_no_type() -> Result<(), String> {
+        let records = [r#"{"a":"NA","b":"\u004eA"}"#, r#"{"a":5,"b":"x"}"#];
+        assert_eq!(types(&["NA"], &records)?, "a BIGINT, b VARCHAR");
+        assert_eq!(types(&["NA"], &records[..1])?, "a -, b -");
+        assert_eq!(types(&[], &records)?, "a VARCHAR, b VARCHAR");
+        Ok(())
+    }
+
+    #[test]
+    fn names_that_differ_in_case_are_one_column_unless_a_record_has_both() -> Result<(), String> {
+        assert_eq!(types(&[], &[r#"{"id":1}"#, r#"{"ID":2.5,"ID":3}"#, r#"{"\u0049d":null}"#])?, "id DOUBLE");
+        assert_eq!(types(&[], &[r#"{"E":1}"#, r#"{"e":"x","E":2}"#])?, "E BIGINT, e VARCHAR");
+        let mut objects = Objects::new(Vec::new(), true);
+        objects.add(r#"{"id":1,"ID":2}"#)?;
+        assert_eq!(objects.types().len(), 2);
+        Ok(())
+    }
+}

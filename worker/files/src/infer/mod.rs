@@ -1,0 +1,351 @@
+//! Schema inference for files, and Parquet file inspection.
+//!
+//! Takes a stage scan. Returns the columns and their types, merged over all files, along with the files that contain each; or a
+//! summary of a Parquet footer. Parquet schemas come from footers. Text schemas come from the first records of each file, read
+//! as a load would read them (decompressed, in their charset). `columns` merges schemas, `text` infers the type of a text
+//! field, and `json` that of a JSON value.
+//!
+//! Never reads more of a text file than its first records need, and never infers a type that would change a value (`007` is a
+//! string). Errors name the file that cannot be read.
+
+mod column_type;
+mod columns;
+mod detection;
+mod encodings;
+mod headers;
+mod heads;
+#[doc(hidden)]
+pub mod json;
+mod postgres_arrays;
+mod sampling;
+mod text;
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray};
+pub use columns::InferredColumn;
+use columns::{FileColumn, Merge};
+#[doc(hidden)]
+pub use detection::detect_all;
+#[doc(hidden)]
+pub use detection::detect_file;
+pub use detection::{FileDetection, FormatDetection, detect_format_of};
+#[doc(hidden)]
+pub use encodings::is_utf8_beyond_ascii;
+use futures::{StreamExt, TryStreamExt};
+use sampling::text_columns;
+use stevedore_decode::spec::DecodeSpec;
+use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::case_variants::number_case_variants;
+use stevedore_types::error::ResultExt;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
+use text::Matching;
+
+pub use crate::compat::in_infer::*;
+use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
+
+/// The number of files examined concurrently.
+const FILE_CONCURRENCY: usize = 8;
+/// The maximum number of records decoded in one batch.
+const BATCH_RECORDS: usize = 1000;
+
+/// A workbook is held in memory as a whole.
+fn concurrency(format: &FileFormat) -> usize {
+    if format.kind == FormatKind::Xlsx { 1 } else { FILE_CONCURRENCY }
+}
+
+/// A summary of a Parquet file's footer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ParquetInfo {
+    /// The writer, if the file records it.
+    pub created_by: Option<String>,
+    /// The number of leaf columns.
+    pub num_columns: u64,
+    pub num_rows: u64,
+    pub num_row_groups: u64,
+    /// The footer size in bytes.
+    pub serialized_size: u64,
+    /// The stored size of the largest row group, in bytes.
+    pub max_row_groups_size_compressed: u64,
+    /// The decompressed size of the largest row group, in bytes.
+    pub max_row_groups_size_uncompressed: u64,
+}
+
+/// Infers the columns of files, merged in order of appearance. Text files are sampled up to `max_records` each. Names that
+/// differ only in case are one column, unless `case_sensitive` is set or they occur in the same file. Two such keys in one JSON
+/// record are numbered, as in a CSV header.
+///
+/// # Errors
+/// Fails, naming the file, if one cannot be read.
+pub async fn infer_columns(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    max_records: usize,
+    resources: &WorkerResources,
+) -> Result<Vec<InferredColumn>> {
+    let mut merge = Merge::new(format.is_positional(), case_sensitive);
+    let jobs: Vec<_> = files
+        .iter()
+        .cloned()
+        .map(|task| {
+            let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
+            async move {
+                let depth = Depth { records: max_records, finds_times: true };
+                let found = columns_of(&task, &store, &format, case_sensitive, depth, &resources).await;
+                Ok::<_, Error>((found.context(|| format!("file '{}'", task.name))?, task.name))
+            }
+        })
+        .collect();
+    let mut found = futures::stream::iter(jobs).buffered(concurrency(format));
+    while let Some((samples, name)) = found.try_next().await? {
+        for sample in samples {
+            merge.add(&sample.name(&name), sample.columns);
+        }
+    }
+    let mut columns = merge.finish();
+    if format.kind.is_json() && !case_sensitive {
+        number_case_variants(columns.iter_mut().map(|column| &mut column.name), &[]);
+    }
+    Ok(columns)
+}
+
+/// The sample size for text files.
+#[derive(Debug, Clone, Copy)]
+pub struct Sample {
+    pub records_per_file: usize,
+    /// The limit for all files together.
+    pub records: usize,
+}
+
+/// Returns the column names of files in order of appearance, each with a common type for all readable files, or none if only
+/// NULLs were seen. CSV and TSV columns come from the headers and are all VARCHAR. Unreadable files are skipped; the load
+/// handles their errors.
+///
+/// # Errors
+/// Fails if the store is unreachable, or if a file (which is named) has a column with no SQL type.
+pub async fn columns_in_order(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    sample: Sample,
+    resources: &WorkerResources,
+) -> Result<Vec<(String, Option<SqlType>)>> {
+    let mut merge = Merge::new(false, case_sensitive);
+    let mut headers = headers::Headers::default();
+    let mut left = sample.records;
+    let mut files = files;
+    while !files.is_empty() && left > 0 {
+        // Read only as many files concurrently as cannot exceed the record limit together. The last files of a sample are read
+        // one by one.
+        let at_once = match format.kind.is_text() {
+            true => (left / sample.records_per_file.max(1)).clamp(1, FILE_CONCURRENCY),
+            false => files.len(),
+        };
+        let (now, later) = files.split_at(at_once.min(files.len()));
+        files = later;
+        // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings.
+        let depth = Depth { records: sample.records_per_file.min(left).max(1), finds_times: false };
+        let mut found = futures::stream::iter(now.to_vec())
+            .map(|task| {
+                let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
+                async move {
+                    let found = match format.kind.is_delimited() {
+                        true => header_columns(&task, &store, &format, case_sensitive, &resources).await,
+                        false => columns_of(&task, &store, &format, case_sensitive, depth, &resources).await,
+                    };
+                    (found, task.name)
+                }
+            })
+            .buffered(concurrency(format));
+        while let Some((found, name)) = found.next().await {
+            match found {
+                Ok(samples) => {
+                    for sample in samples {
+                        let name = sample.name(&name);
+                        left = left.saturating_sub(sample.records);
+                        if format.kind.is_delimited() {
+                            headers.add(&name, sample.columns.iter().map(|column| column.name.as_str()));
+                        }
+                        merge.add(&name, sample.columns);
+                    }
+                }
+                Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
+                    tracing::debug!(file = name, %error, "cannot infer columns from a file");
+                }
+                Err(error) => return Err(error.context(format!("file '{name}'"))),
+            }
+        }
+    }
+    headers.check()?;
+    Ok(merge.types())
+}
+
+/// How closely one text file is examined.
+#[derive(Debug, Clone, Copy)]
+struct Depth {
+    records: usize,
+    /// Whether to infer dates and timestamps from JSON strings.
+    finds_times: bool,
+}
+
+/// The result of sampling one file.
+struct FileSample {
+    columns: Vec<FileColumn>,
+    /// The number of records sampled, for formats without an embedded schema.
+    records: usize,
+    /// The label of the archive member that was sampled.
+    member: Option<String>,
+}
+
+impl FileSample {
+    fn name(&self, file: &str) -> String {
+        let path = self.member.as_deref().and_then(|label| label.split_once('\'')?.1.strip_suffix('\''));
+        member_name(file, path)
+    }
+}
+
+/// Separates the name of an archive from the path of a member, as in JAR URLs.
+const MEMBER_SEPARATOR: &str = "!/";
+
+fn member_name(file: &str, member: Option<&str>) -> String {
+    member.map_or_else(|| file.to_owned(), |member| format!("{file}{MEMBER_SEPARATOR}{member}"))
+}
+
+async fn columns_of(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    depth: Depth,
+    resources: &WorkerResources,
+) -> Result<Vec<FileSample>> {
+    if format.kind.is_text() {
+        return text_columns(task, store, format, case_sensitive, depth, resources).await;
+    }
+    let columns = file_columns(task, store, format, resources).await?;
+    let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
+    Ok(vec![FileSample { columns: columns.into_iter().map(column).collect(), records: 0, member: None }])
+}
+
+/// The columns named by the header of a CSV or TSV file, or of each member of an archive; none if the file is empty.
+async fn header_columns(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    resources: &WorkerResources,
+) -> Result<Vec<FileSample>> {
+    let sample = |names: Vec<String>, member| {
+        let column = |name| FileColumn { name, ty: SqlType::String.into(), nullable: true };
+        FileSample { columns: names.into_iter().map(column).collect(), records: 0, member }
+    };
+    let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
+    if !is_archive {
+        return Ok(vec![sample(names, None)]);
+    }
+    let depth = Depth { records: BATCH_RECORDS, finds_times: false };
+    let members = text_columns(task, store, format, case_sensitive, depth, resources).await?;
+    let names = |columns: Vec<FileColumn>| columns.into_iter().map(|column| column.name).collect();
+    Ok(members.into_iter().map(|found| sample(names(found.columns), found.member)).collect())
+}
+
+/// The column names in the header of a CSV or TSV file; none if the file is empty.
+///
+/// # Errors
+/// The file or its header cannot be read.
+pub async fn header_names(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    resources: &WorkerResources,
+) -> Result<Vec<String>> {
+    Ok(first_header(task, store, format, case_sensitive, resources).await?.0)
+}
+
+/// The flag is true for an archive, whose other members may have other headers.
+async fn first_header(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    resources: &WorkerResources,
+) -> Result<(Vec<String>, bool)> {
+    let mut spec = DecodeSpec::new(format.clone(), Vec::new());
+    (spec.raw_records, spec.batch_rows) = (true, 1);
+    // Dropping the stream stops the read.
+    let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
+    while let Some(batch) = batches.try_next().await? {
+        if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
+            let columns = text::columns(&texts_of(record), &[], Matching::ByName { case_sensitive });
+            let is_archive = sampling::member_of(&batch, format).is_some();
+            return Ok((columns.into_iter().map(|column| column.name).collect(), is_archive));
+        }
+    }
+    Ok((Vec::new(), false))
+}
+
+/// The fields of a record as strings. NULL becomes the empty string.
+fn texts_of(record: ArrayRef) -> Vec<String> {
+    record.as_string::<i32>().iter().map(|text| text.unwrap_or_default().to_owned()).collect()
+}
+
+/// Summarizes the footer of a Parquet file.
+///
+/// # Errors
+/// The file cannot be read, or is not a Parquet file.
+pub async fn inspect_parquet(
+    task: &FileTask,
+    store: &Store,
+    resources: &WorkerResources,
+) -> Result<ParquetInfo> {
+    let (metadata, serialized_size) =
+        parquet_footer(task, store, resources).await.context(|| format!("file '{}'", task.name))?;
+    let file = metadata.file_metadata();
+    let largest = |size: &dyn Fn(usize) -> i64| {
+        (0..metadata.num_row_groups()).map(size).max().unwrap_or_default().unsigned_abs()
+    };
+    Ok(ParquetInfo {
+        created_by: file.created_by().map(str::to_owned),
+        num_columns: file.schema_descr().num_columns() as u64,
+        num_rows: file.num_rows().unsigned_abs(),
+        num_row_groups: metadata.num_row_groups() as u64,
+        serialized_size,
+        max_row_groups_size_compressed: largest(&|group| metadata.row_group(group).compressed_size()),
+        max_row_groups_size_uncompressed: largest(&|group| metadata.row_group(group).total_byte_size()),
+    })
+}
+
+/// The number of fields in the first record of the first CSV or TSV file that has a record. Unreadable files are skipped.
+#[doc(hidden)]
+pub async fn first_record_fields(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    resources: &WorkerResources,
+) -> Option<usize> {
+    let mut spec = DecodeSpec::new(format.clone(), Vec::new());
+    spec.raw_records = true;
+    spec.batch_rows = 1;
+    let spec = Arc::new(spec);
+    for task in files.iter().filter(|task| task.size > 0).take(FILE_CONCURRENCY) {
+        // Dropping the stream stops the read.
+        let whole = FileTask { range_start: 0, range_end: 0, lines_before: 0, ..task.clone() };
+        let mut batches = read_file(whole, store.clone(), Arc::clone(&spec), resources.clone());
+        while let Some(Ok(batch)) = batches.next().await {
+            if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
+                return Some(record.len());
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,63 @@
+//! How a table's rows are stored in data files. A layout also remembers the encodings that it has chosen, so writers that share
+//! one sample less.
+
+use std::sync::Arc;
+
+use iceberg::arrow::schema_to_arrow_schema;
+use iceberg::spec::{PartitionSpec, Schema, StructType};
+use stevedore_decode::parquet::ParquetLayout;
+use stevedore_encode::{FileLayout, PageOptions};
+use stevedore_iceberg::row_source;
+use stevedore_types::Result;
+
+use super::column::TableEncoders;
+use super::parquet_schema::{first_columns, parquet_schema};
+
+#[derive(Debug)]
+pub struct TableLayout {
+    pub(super) schema: Schema,
+    pub(super) spec: PartitionSpec,
+    pub(super) partition_type: StructType,
+    pub(super) file_layout: Arc<FileLayout>,
+    /// Whether the last column is the source column.
+    pub(super) has_sources: bool,
+    /// Set if row groups of source files can be copied. It does not list the source column.
+    pub(crate) passthrough: Option<Arc<ParquetLayout>>,
+}
+
+impl TableLayout {
+    /// The options are those of [`super::WriteTarget`]. The schema may end with the source column.
+    ///
+    /// # Errors
+    /// Unsupported for a table that cannot be written.
+    pub fn new(
+        schema: Schema,
+        spec: PartitionSpec,
+        compatible_encodings: bool,
+        recompress: bool,
+    ) -> Result<Self> {
+        let options = PageOptions { compatible: compatible_encodings, compressed: true };
+        let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
+        let parquet_schema = parquet_schema(&schema, &arrow_schema)?;
+        let has_sources = schema.field_by_id(row_source::FIELD_ID).is_some();
+        let columns = arrow_schema.fields().len() - usize::from(has_sources);
+        let copied = first_columns(&parquet_schema, columns);
+        let file_layout = FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?;
+        let file_layout = Arc::new(if has_sources { file_layout.with_counter(columns) } else { file_layout });
+        let passthrough = spec.is_unpartitioned().then(|| {
+            let encoders = TableEncoders { layout: file_layout.clone(), recompress, compatible_encodings };
+            Arc::new(ParquetLayout::new(&copied, Arc::new(encoders)))
+        });
+        let partition_type = spec.partition_type(&schema)?;
+        Ok(Self { partition_type, schema, spec, file_layout, has_sources, passthrough })
+    }
+
+    pub fn is_partitioned(&self) -> bool {
+        !self.spec.is_unpartitioned()
+    }
+
+    /// The number of column chunks in a row group.
+    pub fn leaves(&self) -> usize {
+        self.file_layout.parquet_schema().num_columns()
+    }
+}

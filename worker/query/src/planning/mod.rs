@@ -1,0 +1,261 @@
+//! The steps from a query's text to its running operators. They never yield, so they run on a dedicated thread.
+
+pub(crate) mod batch_rows;
+pub(crate) mod float_order;
+pub(crate) mod group_by_all;
+pub(crate) mod hidden_columns;
+pub(crate) mod limits;
+pub mod names;
+pub(crate) mod not_in;
+pub mod optimizer;
+pub(crate) mod recursive_cte;
+mod references;
+pub(crate) mod rewriting;
+pub(crate) mod row_parameters;
+pub(crate) mod scalar_subqueries;
+pub(crate) mod simplifier_guards;
+pub mod spelling;
+pub mod text_coercion;
+pub(crate) mod variant_coercion;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::compute::concat_batches;
+use arrow::datatypes::SchemaRef;
+use chrono::{DateTime, Utc};
+use datafusion::catalog::{
+    CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList,
+    MemorySchemaProvider, SchemaProvider,
+};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result as DfResult;
+use datafusion::execution::context::SQLOptions;
+use datafusion::execution::session_state::SessionState;
+use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::execute_stream;
+use datafusion::physical_planner::PhysicalPlanner;
+use datafusion::sql::parser::{DFParserBuilder, Statement as DfStatement};
+use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use stevedore_compute::error::from_datafusion;
+use stevedore_compute::execution::control::Control;
+use stevedore_compute::execution::interrupts::interruptible;
+use stevedore_compute::execution::{repeated_values, window_partitions};
+use stevedore_compute::functions;
+use stevedore_compute::normalize::natural_schema;
+use stevedore_proto::v1::QuerySpec;
+use stevedore_types::{Error, Result};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::flatten::{self, FlattenExec};
+use crate::planning::names::Relations;
+use crate::planning::spelling::Spelling;
+use crate::scans::extremes;
+use crate::scans::origins::Origins;
+use crate::scans::relations::{Mentions, Sources, read_ipc};
+use crate::scans::source_columns::SourceColumn;
+
+pub(crate) const CATALOG: &str = "stevedore";
+pub(crate) const SCHEMA: &str = "query";
+
+/// Returns a query's logical plan, the session that holds its relations, and its result schema.
+pub(crate) async fn analyze(
+    mut state: SessionState,
+    spec: QuerySpec,
+    edit: fn(&mut Statement),
+    sources: Arc<Sources>,
+    origins: Arc<Origins>,
+) -> Result<(SessionState, LogicalPlan, SchemaRef)> {
+    let start = started_on(&spec);
+    state.execution_props_mut().query_execution_start_time = Some(start);
+    state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
+    let mut statement = parse(&spec.sql)?;
+    edit(&mut statement);
+    let mentions = Arc::new(Mentions {
+        names: names::mentioned(&statement),
+        star: names::has_star(&statement),
+        source_columns: SourceColumn::mentioned_in(&spec.sql),
+    });
+    let mut relations = Relations::new();
+    let mut hidden = HashMap::new();
+    let mut spelling = Spelling::default();
+    let schema = MemorySchemaProvider::new();
+    let mut is_small = !spec.relations.is_empty();
+    for relation in spec.relations {
+        // Stores belong to the I/O runtime.
+        let (shared, settings) =
+            ((Arc::clone(&sources), Arc::clone(&mentions), Arc::clone(&origins)), spec.settings.clone());
+        let task = sources.io.spawn(async move {
+            let (sources, mentions, origins) = shared;
+            sources.provide(relation, &mentions, &settings, &origins).await
+        });
+        let provided = AbortOnDropHandle::new(task)
+            .await
+            .map_err(|e| Error::internal(format!("reading a relation failed: {e}")))??;
+        is_small &= provided.is_small;
+        spelling.add(&provided.name, provided.spelling);
+        hidden.insert(provided.name.clone(), provided.hidden);
+        relations.insert(provided.name.clone(), provided.columns);
+        schema.register_table(provided.name, provided.provider).map_err(|e| from_datafusion(&e))?;
+    }
+    let mut state = with_tables(state, schema)?;
+    names::resolve(&mut statement, &relations);
+    spelling.aliases(&statement);
+    group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
+    recursive_cte::name_columns(&mut statement)?;
+    if !mentions.source_columns.is_empty() {
+        hidden_columns::bind(&mut statement, &relations, &hidden)?;
+    }
+    flatten::syntax::lower(&mut statement, false);
+    let rows = parameters(&spec.parameters)?;
+    let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
+    let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
+    SQLOptions::new()
+        .with_allow_ddl(false)
+        .with_allow_dml(false)
+        .with_allow_statements(false)
+        .verify_plan(&plan)
+        .map_err(|e| from_datafusion(&e))?;
+    if is_batch || is_small && reads_once(&plan) {
+        // This keeps the rows in order, and one thread is just as fast.
+        state.config_mut().options_mut().execution.target_partitions = 1;
+    }
+    if extremes::are_wanted(&plan) && reads_once(&plan) {
+        state.config_mut().set_extension(Arc::new(extremes::Wanted));
+    }
+    let schema = natural_schema(&spelling.output(plan.schema()));
+    Ok((state, plan, schema))
+}
+
+/// Whether a plan derives its rows from a single relation, so that its work is proportional to the size of that relation.
+fn reads_once(plan: &LogicalPlan) -> bool {
+    let mut scans = 0;
+    let visited = plan.apply_with_subqueries(|node| {
+        match node {
+            LogicalPlan::TableScan(_) => scans += 1,
+            LogicalPlan::Unnest(_) | LogicalPlan::RecursiveQuery(_) => scans += 2,
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    visited.is_ok() && scans == 1
+}
+
+/// Starts executing a logical plan. No operator may hold more than `memory_bytes`.
+pub(crate) async fn run(
+    state: &SessionState,
+    plan: &LogicalPlan,
+    control: &Arc<Control>,
+    memory_bytes: usize,
+) -> DfResult<SendableRecordBatchStream> {
+    let plan = state.optimize(&flatten::paths::evaluate_early(plan.clone())?)?;
+    let most = repeated_values::rows_beside_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
+    let physical = FlattenExec::planner().create_physical_plan(&plan, state).await?;
+    let (physical, rows) = batch_rows::fit(physical, most).await?;
+    let physical = physical.transform_up(|operator| {
+        let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
+        let operator = match makes_batches && most < batch_rows::DEFAULT_ROWS {
+            true => repeated_values::with_batch_rows(operator, most),
+            false => repeated_values::with_split_inputs(operator, memory_bytes)?,
+        };
+        interruptible(window_partitions::by_partition(operator, memory_bytes), control).map(Transformed::yes)
+    })?;
+    let config = state.config().clone().with_batch_size(rows);
+    // Omit the session's functions, which would be copied. A physical plan already holds the ones that it calls.
+    let (scalars, aggregates, windows) = Default::default();
+    let (id, runtime) = (state.session_id().to_owned(), Arc::clone(state.runtime_env()));
+    execute_stream(
+        physical.data,
+        Arc::new(TaskContext::new(None, id, config, scalars, aggregates, windows, runtime)),
+    )
+}
+
+/// The time that `now()` and similar functions return in a query.
+fn started_on(spec: &QuerySpec) -> DateTime<Utc> {
+    let given = DateTime::from_timestamp_millis(spec.started_on_ms);
+    given.filter(|_| spec.started_on_ms != 0).unwrap_or_else(Utc::now)
+}
+
+/// Returns the session with these relations registered.
+pub fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Result<SessionState> {
+    let catalog = MemoryCatalogProvider::new();
+    catalog.register_schema(SCHEMA, Arc::new(schema)).map_err(|e| from_datafusion(&e))?;
+    let catalogs = MemoryCatalogProviderList::new();
+    catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
+    state.register_catalog_list(Arc::new(catalogs));
+    Ok(state)
+}
+
+/// Parses one SELECT, or EXPLAIN of one.
+///
+/// # Errors
+/// Returns invalid input for a malformed query, not supported for any other statement, and resource exhausted beyond the
+/// [`limits`].
+pub fn parse(sql: &str) -> Result<Statement> {
+    let statement = parse_query(sql)?;
+    limits::check(&statement)?;
+    Ok(statement)
+}
+
+fn parse_query(sql: &str) -> Result<Statement> {
+    let error = |e| from_datafusion(&e);
+    let mut statements =
+        DFParserBuilder::new(sql).build().map_err(error)?.parse_statements().map_err(error)?;
+    let (Some(statement), true) = (statements.pop_front(), statements.is_empty()) else {
+        return Err(Error::invalid("a query must be one statement"));
+    };
+    match statement {
+        DfStatement::Statement(statement)
+            if matches!(*statement, Statement::Query(_) | Statement::Explain { .. }) =>
+        {
+            Ok(*statement)
+        }
+        // DataFusion's parser has its own statement type for EXPLAIN.
+        DfStatement::Explain(explain) if explain.format.is_none() => match *explain.statement {
+            DfStatement::Statement(query) if matches!(*query, Statement::Query(_)) => {
+                Ok(Statement::Explain {
+                    describe_alias: DescribeAlias::Explain,
+                    analyze: explain.analyze,
+                    verbose: explain.verbose,
+                    query_plan: false,
+                    estimate: false,
+                    statement: query,
+                    format: None,
+                    options: None,
+                })
+            }
+            _ => Err(Error::not_supported("EXPLAIN of anything but a query")),
+        },
+        DfStatement::Explain(_) => Err(Error::not_supported_yet("EXPLAIN with a format")),
+        other => {
+            let text = other.to_string();
+            let first = text.split_whitespace().next().unwrap_or("").to_ascii_uppercase();
+            Err(Error::not_supported(format!("{first} as a query: workers only run SELECT")))
+        }
+    }
+}
+
+async fn logical_plan(
+    state: &SessionState,
+    statement: Statement,
+    parameters: Option<RecordBatch>,
+) -> datafusion::error::Result<LogicalPlan> {
+    let plan = state.statement_to_plan(DfStatement::Statement(Box::new(statement))).await?;
+    let plan = match parameters {
+        // The query is only being described. The values arrive when it is executed.
+        None if plan.get_parameter_names().is_ok_and(|names| !names.is_empty()) => return Ok(plan),
+        None => plan,
+        Some(rows) => row_parameters::bound(plan, rows)?,
+    };
+    state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})
+}
+
+/// The values of `$1`, `$2`, …, with one row for each execution of the statement.
+fn parameters(messages: &[Vec<u8>]) -> Result<Option<RecordBatch>> {
+    let Some(bytes) = messages.first() else { return Ok(None) };
+    let (schema, batches) = read_ipc(bytes).map_err(|e| e.context("the parameters of the query"))?;
+    let rows = concat_batches(&schema, &batches)?;
+    Ok(Some(rows).filter(|rows| rows.num_rows() > 0))
+}

@@ -1,0 +1,40 @@
+//! The relations of a query: Iceberg tables, streams and staged files.
+
+pub(crate) mod compared_scan;
+mod converted;
+pub(crate) mod deletes;
+mod deletion_vectors;
+pub(crate) mod extremes;
+pub(crate) mod field_ids;
+#[doc(hidden)]
+pub mod file_columns;
+#[doc(hidden)]
+pub mod hive_partitions;
+pub(crate) mod literals;
+pub(crate) mod manifests;
+#[doc(hidden)]
+pub mod numbered_scan;
+#[doc(hidden)]
+pub mod origins;
+#[doc(hidden)]
+pub mod plain_scan;
+pub(crate) mod pruning;
+pub(crate) mod readers;
+pub(crate) mod relations;
+#[doc(hidden)]
+pub mod row_filter;
+#[doc(hidden)]
+pub mod row_set;
+pub(crate) mod scan;
+pub(crate) mod schema_scan;
+#[doc(hidden)]
+pub mod source_columns;
+mod source_filter;
+#[doc(hidden)]
+pub mod stage_files;
+pub mod stage_scan;
+pub(crate) mod stored_fields;
+pub(crate) mod stream_scan;
+#[doc(hidden)]
+pub mod table_files;
+pub mod table_scan;

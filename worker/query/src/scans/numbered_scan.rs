@@ -1,0 +1,577 @@
+//! Scans a table with row identifiers, for DELETE, UPDATE, MERGE INTO, streams and the `source$…` columns.
+//!
+//! Takes files of a table: a snapshot, a share of one, or the changed files. Returns a relation with extra columns. Two give
+//! the index of each row's file and the row's position in that file. The others identify the row across rewrites
+//! (`stevedore_iceberg::row_lineage`). They come from the file's lineage columns or, where those have no value, from the file
+//! itself.
+//!
+//! The same scan of the same files always produces the same numbers, whichever files the filters prune. Each file is read from
+//! start to end by one stream, and no filter is pushed into it unless only sources are requested.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder,
+};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::kernels::cmp::neq;
+use arrow::compute::kernels::zip::zip;
+use arrow::compute::{and, filter_record_batch};
+use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::execution::TaskContext;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::EquivalenceProperties;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
+};
+use futures::{StreamExt, TryStreamExt};
+use stevedore_compute::error::to_datafusion;
+use stevedore_files::write::is_written_by_worker;
+use stevedore_iceberg::row_lineage;
+
+use super::deletes;
+use super::origins::{Origins, unique_part};
+use super::scan::{Scan, ScanResult, scan_of};
+use super::source_columns::{CONCURRENT_FOOTERS, FileSources, SourceColumn, read_segments};
+use super::source_filter::SourceFilter;
+use super::table_files::ParquetFiles;
+use super::table_scan::{FileScan, FileTotals, IcebergTable, Selection};
+use crate::planning::optimizer::has_full_scans;
+
+/// An extra column that follows the table's columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Number {
+    /// The index of the row's file.
+    File,
+    /// The row's position in that file.
+    Row,
+    /// The value of that file's source column.
+    StoredSource,
+    /// The file that the row was first written to, as its number in [`Origins`].
+    Origin,
+    /// The row's position in its origin file.
+    OriginRow,
+    /// The sequence number at which the row was inserted.
+    Added,
+    /// The sequence number at which the row last changed.
+    Updated,
+    /// The origin and position as a string.
+    RowId,
+    Source(SourceColumn),
+}
+
+impl Number {
+    /// The columns that every numbered table has, in order.
+    pub const ALL: [Self; 7] = [
+        Self::File,
+        Self::Row,
+        Self::StoredSource,
+        Self::Origin,
+        Self::OriginRow,
+        Self::Added,
+        Self::Updated,
+    ];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::File => "__target_file",
+            Self::Row => "__target_row",
+            Self::Origin => "__target_origin",
+            Self::OriginRow => "__target_origin_row",
+            Self::Added => "__target_added",
+            Self::Updated => "__target_updated",
+            Self::RowId => "__target_row_id",
+            Self::StoredSource => "__target_source",
+            Self::Source(column) => column.name(),
+        }
+    }
+
+    /// The source columns whose names a table does not use.
+    pub(super) fn hidden(table: &IcebergTable, columns: &[SourceColumn]) -> Vec<Self> {
+        let is_free = |column: &SourceColumn| table.schema().column_with_name(column.name()).is_none();
+        columns.iter().copied().filter(is_free).map(Self::Source).collect()
+    }
+
+    fn field(self) -> Field {
+        match self {
+            Self::Source(column) => column.field(),
+            Self::RowId => Field::new(self.name(), DataType::Utf8, false),
+            _ => Field::new(self.name(), DataType::Int64, self == Self::StoredSource),
+        }
+    }
+
+    fn needs_lineage(self) -> bool {
+        match self {
+            Self::File | Self::Row | Self::StoredSource => false,
+            Self::Source(column) => column.is_from_lineage(),
+            _ => true,
+        }
+    }
+
+    fn needs_footer(self) -> bool {
+        matches!(self, Self::Source(column) if !column.is_from_lineage())
+    }
+}
+
+/// A table with numbered rows.
+#[derive(Debug)]
+pub(crate) struct NumberedTable {
+    table: IcebergTable,
+    numbers: Vec<Number>,
+    schema: SchemaRef,
+    /// The indexes of the files to read. Empty means all.
+    only: Vec<u32>,
+    sources: SourceFilter,
+    origins: Arc<Origins>,
+}
+
+impl NumberedTable {
+    /// Appends columns to a table.
+    pub(crate) fn new(table: IcebergTable, numbers: Vec<Number>, origins: Arc<Origins>) -> Self {
+        let mut fields: Vec<Arc<Field>> = table.schema().fields().iter().cloned().collect();
+        fields.extend(numbers.iter().map(|number| Arc::new(number.field())));
+        let schema = Arc::new(Schema::new(fields));
+        Self { schema, table, numbers, only: Vec::new(), sources: SourceFilter::default(), origins }
+    }
+
+    /// Returns only the rows that are in some data files and came from some sources.
+    pub(super) fn restricted(self, only: Vec<u32>, sources: SourceFilter) -> Self {
+        Self { only, sources, ..self }
+    }
+
+    fn source_filter(&self, filters: &[Expr]) -> SourceFilter {
+        let mut sources = self.sources.clone();
+        for number in &self.numbers {
+            if let Number::Source(column) = number {
+                sources.restrict(*column, filters);
+            }
+        }
+        sources
+    }
+
+    /// Returns the filters that reference only table columns, which are the ones that manifests have statistics for.
+    fn of_table(&self, filters: &[Expr]) -> Vec<Expr> {
+        let table = self.table.schema();
+        let known =
+            |filter: &&Expr| filter.column_refs().iter().all(|column| table.index_of(column.name()).is_ok());
+        filters.iter().filter(known).cloned().collect()
+    }
+}
+
+impl Scan for NumberedTable {
+    async fn plan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> ScanResult {
+        let width = self.schema.fields().len() - self.numbers.len();
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let (sources, filters) = (self.source_filter(filters), self.of_table(filters));
+        if self.only.is_empty() && !sources.selects_segments() && wanted.iter().all(|index| *index < width) {
+            // The query uses no row identifiers.
+            return self.table.scan(state, Some(&wanted), &filters, limit).await;
+        }
+        let mut read: Vec<usize> = wanted.iter().copied().filter(|index| *index < width).collect();
+        let of_table = read.len();
+        let mut place = 0..;
+        let output: Vec<Output> = wanted
+            .iter()
+            .map(|index| match index.checked_sub(width).and_then(|number| self.numbers.get(number)) {
+                Some(number) => Output::Number(*number),
+                None => Output::Read(place.next().unwrap_or(0)),
+            })
+            .collect();
+        let any = |test: fn(Number) -> bool| {
+            output.iter().any(|output| matches!(output, Output::Number(number) if test(*number)))
+        };
+        let lineage = any(Number::needs_lineage);
+        if lineage {
+            read.extend(self.table.lineage_columns());
+        }
+        let (reads_footers, stored_source) =
+            (sources.selects_segments() || any(Number::needs_footer), read.len());
+        if reads_footers || any(|number| number == Number::StoredSource) {
+            read.push(self.table.source_column());
+        }
+        let only_sources = !any(|number| !matches!(number, Number::Source(_)));
+        let selection = Selection {
+            filters: &filters,
+            only: &self.only,
+            sources: (!has_full_scans(state)).then_some(&sources),
+            skips_rows: only_sources,
+        };
+        let (mut files, passed) =
+            self.table.scan_each(state, &read, selection).await.map_err(to_datafusion)?;
+        if only_sources {
+            // Like a scan without these columns, return the rows of a small table in commit order.
+            files.sort_by_key(|file| file.sequence);
+        }
+        let numbering = Numbering {
+            output,
+            lineage: lineage.then_some(of_table),
+            stored_source,
+            footers: reads_footers.then(|| self.table.parquet_files()),
+            sources,
+            schema: Arc::new(self.schema.project(&wanted)?),
+            origins: Arc::clone(&self.origins),
+        };
+        let threads = state.config().target_partitions().clamp(1, files.len().max(1));
+        let mut partitions: Vec<Vec<FileScan>> = (0..threads).map(|_| Vec::new()).collect();
+        for (turn, file) in files.into_iter().enumerate() {
+            if let Some(partition) = partitions.get_mut(turn % threads) {
+                partition.push(file);
+            }
+        }
+        Ok(Arc::new(NumberedScanExec::new(partitions, passed, numbering)))
+    }
+}
+
+impl TableProvider for NumberedTable {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    scan_of!();
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+}
+
+/// A column of the output.
+#[derive(Debug, Clone, Copy)]
+enum Output {
+    /// A column that was read.
+    Read(usize),
+    Number(Number),
+}
+
+/// Describes how to add the identifier columns to a file's batches.
+#[derive(Debug)]
+struct Numbering {
+    output: Vec<Output>,
+    /// The index of the first lineage column in the input, if those columns were read.
+    lineage: Option<usize>,
+    /// The index of the source column in the input, if it is needed.
+    stored_source: usize,
+    /// Set if the segments in the files' footers are needed.
+    footers: Option<ParquetFiles>,
+    sources: SourceFilter,
+    schema: SchemaRef,
+    origins: Arc<Origins>,
+}
+
+/// Reads files sequentially and numbers their rows. It has no children, so that no optimizer splits or filters its input.
+#[derive(Debug)]
+struct NumberedScanExec {
+    partitions: Vec<Vec<FileScan>>,
+    /// The files that were pruned because no row can match the filters.
+    passed: FileTotals,
+    numbering: Arc<Numbering>,
+    properties: Arc<PlanProperties>,
+}
+
+impl NumberedScanExec {
+    fn new(partitions: Vec<Vec<FileScan>>, passed: FileTotals, numbering: Numbering) -> Self {
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(Arc::clone(&numbering.schema)),
+            Partitioning::UnknownPartitioning(partitions.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        Self { partitions, passed, numbering: Arc::new(numbering), properties }
+    }
+}
+
+impl DisplayAs for NumberedScanExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let read = self.partitions.iter().flatten().fold(FileTotals::default(), |mut read, file| {
+            read.count(file.rows, file.bytes);
+            read
+        });
+        write!(f, "NumberedScanExec: files=[{read}], pruned=[{}]", self.passed)
+    }
+}
+
+impl ExecutionPlan for NumberedScanExec {
+    fn name(&self) -> &str {
+        "NumberedScanExec"
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        match children.is_empty() {
+            true => Ok(self),
+            false => Err(DataFusionError::Internal("NumberedScanExec takes no input".into())),
+        }
+    }
+
+    /// Reports rows and bytes, so that a join keeps the smaller side in memory.
+    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
+        let Numbering { output, schema, .. } = self.numbering.as_ref();
+        let numbers = output.iter().filter(|output| matches!(output, Output::Number(_))).count() as u64;
+        let read = |file: &FileScan| {
+            let known = file.plan.partition_statistics(None).ok();
+            known.and_then(|known| known.total_byte_size.get_value().copied()).unwrap_or(0) as u64
+        };
+        let count = |files: &Vec<FileScan>| {
+            let rows = files.iter().map(|file| file.rows).sum::<u64>();
+            (rows, rows * numbers * 8 + files.iter().map(read).sum::<u64>())
+        };
+        let (rows, bytes) = match partition {
+            Some(partition) => self.partitions.get(partition).map_or((0, 0), count),
+            None => self.partitions.iter().map(count).fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1)),
+        };
+        let inexact = |n: u64| Precision::Inexact(usize::try_from(n).unwrap_or(usize::MAX));
+        let unknown = Statistics::new_unknown(schema);
+        Ok(Statistics { num_rows: inexact(rows), total_byte_size: inexact(bytes), ..unknown })
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        let files = self.partitions.get(partition).cloned().unwrap_or_default();
+        let numbering = Arc::clone(&self.numbering);
+        let files = futures::stream::iter(files).map(move |file| Arc::clone(&numbering).open(file));
+        let files = files.buffered(CONCURRENT_FOOTERS).try_filter_map(futures::future::ok);
+        let numbering = Arc::clone(&self.numbering);
+        let streams = files.map(move |file| {
+            let (mut file, numbering) = (file?, Arc::clone(&numbering));
+            let rows = file.scan.plan.execute(0, Arc::clone(&context))?;
+            Ok::<_, DataFusionError>(rows.map(move |batch| numbering.number(&batch?, &mut file)))
+        });
+        let schema = Arc::clone(&self.numbering.schema);
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, streams.try_flatten())))
+    }
+}
+
+/// The positions of a file's live rows, in order.
+struct Positions {
+    /// The deleted positions, ascending.
+    gone: Arc<Vec<u64>>,
+    passed: usize,
+    next: u64,
+}
+
+impl Positions {
+    fn take(&mut self, rows: usize) -> Int64Array {
+        let next = |_| {
+            while self.gone.get(self.passed).is_some_and(|gone| *gone <= self.next) {
+                self.next = self.next.max(self.gone[self.passed] + 1);
+                self.passed += 1;
+            }
+            self.next += 1;
+            self.next as i64 - 1
+        };
+        Int64Array::from_iter_values((0..rows).map(next))
+    }
+}
+
+/// The lineage of the rows in a batch.
+struct Lineage {
+    origins: Int64Array,
+    rows: Int64Array,
+    added: Int64Array,
+    updated: Int64Array,
+}
+
+/// A file that is being read.
+struct OpenFile {
+    scan: FileScan,
+    positions: Positions,
+    sources: Option<FileSources>,
+}
+
+impl Numbering {
+    /// Returns `None` if the file's footer shows that it has no wanted rows.
+    async fn open(self: Arc<Self>, scan: FileScan) -> DfResult<Option<OpenFile>> {
+        let mut sources = None;
+        if let Some(files) = self.footers.clone() {
+            let segments =
+                read_segments(files, scan.location.clone(), scan.bytes).await.map_err(to_datafusion)?;
+            let sources = sources.insert(FileSources::new(segments, |segment| self.sources.matches(segment)));
+            if self.sources.selects_segments() && !sources.has_wanted_rows() {
+                return Ok(None);
+            }
+        }
+        let positions = Positions { gone: Arc::clone(&scan.gone), passed: 0, next: 0 };
+        Ok(Some(OpenFile { scan, positions, sources }))
+    }
+
+    fn number(&self, batch: &RecordBatch, file: &mut OpenFile) -> DfResult<RecordBatch> {
+        let OpenFile { scan: file, positions, sources } = file;
+        let sources =
+            sources.as_ref().map(|sources| sources.of_rows(batch.column(self.stored_source).as_primitive()));
+        let sources = sources
+            .transpose()
+            .map_err(|e| to_datafusion(e.context(format!("reading '{}'", file.location))))?;
+        let rows = batch.num_rows();
+        let positions = positions.take(rows);
+        let lineage = match self.lineage {
+            Some(first) => Some(self.lineage(batch, first, file, &positions)?),
+            None => None,
+        };
+        let missing = || DataFusionError::Internal("the lineage or sources of rows were not read".into());
+        let column = |output: &Output| -> DfResult<ArrayRef> {
+            let number = match output {
+                Output::Read(index) => return Ok(Arc::clone(batch.column(*index))),
+                Output::Number(number) => number,
+            };
+            let lineage = || lineage.as_ref().ok_or_else(missing);
+            let sources = || sources.as_ref().ok_or_else(missing);
+            Ok(match number {
+                Number::File => Arc::new(Int64Array::from_value(i64::from(file.place), rows)),
+                Number::Row => Arc::new(positions.clone()),
+                Number::Origin => Arc::new(lineage()?.origins.clone()),
+                Number::OriginRow => Arc::new(lineage()?.rows.clone()),
+                Number::Added => Arc::new(lineage()?.added.clone()),
+                Number::Updated => Arc::new(lineage()?.updated.clone()),
+                Number::RowId => self.row_ids(lineage()?),
+                Number::StoredSource => Arc::clone(batch.column(self.stored_source)),
+                Number::Source(SourceColumn::File) => sources()?.names()?,
+                Number::Source(SourceColumn::Row) => sources()?.records(),
+                Number::Source(SourceColumn::Job) => sources()?.jobs()?,
+                Number::Source(SourceColumn::FileIndex) => sources()?.file_indexes()?,
+                Number::Source(SourceColumn::Updated) => {
+                    Arc::new(neq(&lineage()?.added, &lineage()?.updated)?)
+                }
+                Number::Source(SourceColumn::Foreign) => Arc::new(self.are_foreign(lineage()?)),
+            })
+        };
+        let columns = self.output.iter().map(column).collect::<DfResult<Vec<_>>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let numbered = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?;
+        let wanted = sources
+            .filter(|_| self.sources.selects_segments())
+            .map(|sources| sources.wanted())
+            .transpose()?;
+        let live = || deletes::remaining(batch, &file.keys).map_err(to_datafusion);
+        let keep = match (wanted, file.keys.is_empty()) {
+            (None, true) => return Ok(numbered),
+            (None, false) => live()?,
+            (Some(wanted), true) => wanted.as_boolean().clone(),
+            (Some(wanted), false) => and(wanted.as_boolean(), &live()?)?,
+        };
+        Ok(filter_record_batch(&numbered, &keep)?)
+    }
+
+    /// Whether another engine first wrote each row.
+    fn are_foreign(&self, lineage: &Lineage) -> BooleanArray {
+        let (mut last, mut is_foreign) = (None, false);
+        let of_row = |row| {
+            let origin = lineage.origins.value(row);
+            if last.replace(origin) != Some(origin) {
+                is_foreign = self.origins.name(origin).is_some_and(|name| !is_written_by_worker(&name));
+            }
+            is_foreign
+        };
+        BooleanBuffer::collect_bool(lineage.origins.len(), of_row).into()
+    }
+
+    fn lineage(
+        &self,
+        batch: &RecordBatch,
+        first: usize,
+        file: &FileScan,
+        positions: &Int64Array,
+    ) -> DfResult<Lineage> {
+        let rows = batch.num_rows();
+        let or_else = |index: usize, otherwise: &Int64Array| -> DfResult<Int64Array> {
+            let column = batch.column(first + index);
+            Ok(match column.null_count() {
+                0 => column.as_primitive::<Int64Type>().clone(),
+                nulls if nulls == rows => otherwise.clone(),
+                _ => zip(&arrow::compute::is_not_null(column)?, column, otherwise)?
+                    .as_primitive::<Int64Type>()
+                    .clone(),
+            })
+        };
+        let own = self.origins.number(row_lineage::origin_name(&file.table_location, &file.location));
+        let names = batch.column(first).as_string::<i32>();
+        let origins = if names.null_count() == rows {
+            Int64Array::from_value(own, rows)
+        } else {
+            // Rows from the same origin are usually adjacent.
+            let mut last: Option<(&str, i64)> = None;
+            let mut numbers = Vec::with_capacity(rows);
+            for name in names {
+                numbers.push(match (name, last) {
+                    (None, _) => own,
+                    (Some(name), Some((known, number))) if name == known => number,
+                    (Some(name), _) => {
+                        let number = self.origins.number(name);
+                        last = Some((name, number));
+                        number
+                    }
+                });
+            }
+            Int64Array::from(numbers)
+        };
+        let sequence = Int64Array::from_value(file.sequence, rows);
+        Ok(Lineage {
+            origins,
+            rows: or_else(1, positions)?,
+            added: or_else(2, &sequence)?,
+            updated: or_else(3, &sequence)?,
+        })
+    }
+
+    fn row_ids(&self, lineage: &Lineage) -> ArrayRef {
+        use std::fmt::Write;
+        let mut ids = StringBuilder::with_capacity(lineage.rows.len(), lineage.rows.len() * 40);
+        let mut last: Option<(i64, Arc<str>)> = None;
+        for (origin, row) in lineage.origins.values().iter().zip(lineage.rows.values()) {
+            if last.as_ref().is_none_or(|(known, _)| known != origin) {
+                last = self.origins.name(*origin).map(|name| (*origin, name));
+            }
+            let name = last.as_ref().map_or("", |(_, name)| unique_part(name));
+            // Writing to a string builder cannot fail.
+            let _ = write!(ids, "{name}:{row:x}");
+            ids.append_value("");
+        }
+        Arc::new(ids.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_step_over_the_rows_that_are_gone() {
+        let mut positions = Positions { gone: Arc::new(vec![0, 1, 4, 5, 8]), passed: 0, next: 0 };
+        assert_eq!(positions.take(3).values(), &[2, 3, 6]);
+        assert_eq!(positions.take(2).values(), &[7, 9]);
+    }
+}

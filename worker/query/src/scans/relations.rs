@@ -1,0 +1,195 @@
+//! Builds table providers for the relations of a query.
+//!
+//! Takes the spec's definition of each generated name. Returns a provider for each, and its columns for name resolution. The
+//! columns of a stage relation depend on the names that the statement mentions.
+
+use std::collections::BTreeSet;
+use std::io::Cursor;
+use std::sync::Arc;
+
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::ipc::reader::StreamReader;
+use datafusion::catalog::TableProvider;
+use datafusion::datasource::MemTable;
+use iceberg::io::FileIO;
+use stevedore_compute::error::from_datafusion;
+use stevedore_files::storage_access::storage_spec;
+use stevedore_proto::v1::{Relation, StorageAccess, TableScan, relation};
+use stevedore_storage::{Stores, file_io};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
+
+use super::manifests::MetadataReader;
+use super::numbered_scan::{Number, NumberedTable};
+use super::origins::Origins;
+use super::source_columns::SourceColumn;
+use super::source_filter::SourceFilter;
+use super::stage_scan::{StageReader, StageTable};
+use super::table_scan::IcebergTable;
+use super::{schema_scan, stream_scan};
+use crate::planning::hidden_columns::Names;
+use crate::planning::names::RelationColumns;
+use crate::planning::spelling::planned_names;
+
+/// Stage files up to this total stored size are read in order.
+const SMALL_FILES: u64 = 1 << 20;
+
+/// The resources for building relations.
+pub(crate) struct Sources {
+    pub(crate) stores: Arc<Stores>,
+    pub(crate) cache: Arc<MetadataReader>,
+    pub(crate) stages: Arc<dyn StageReader>,
+    pub(crate) io: Handle,
+}
+
+/// The names that a statement mentions.
+pub(crate) struct Mentions {
+    /// Every identifier that may be a column.
+    pub(crate) names: BTreeSet<String>,
+    /// Whether there is a `*` in a select list.
+    pub(crate) star: bool,
+    pub(crate) source_columns: Vec<SourceColumn>,
+}
+
+/// A relation, ready to be planned.
+pub(crate) struct Provided {
+    pub(crate) name: String,
+    pub(crate) provider: Arc<dyn TableProvider>,
+    pub(crate) columns: RelationColumns,
+    /// The `source$…` columns that were appended to a table or stream.
+    pub(crate) hidden: Names,
+    /// Planned names and their spellings.
+    pub(crate) spelling: Vec<(String, String)>,
+    /// Whether the relation is small enough to be read in order at no extra cost.
+    pub(crate) is_small: bool,
+}
+
+impl Sources {
+    /// Builds the provider of a relation. Runs on the I/O runtime.
+    pub(crate) async fn provide(
+        &self,
+        relation: Relation,
+        mentions: &Mentions,
+        settings: &std::collections::HashMap<String, String>,
+        origins: &Arc<Origins>,
+    ) -> Result<Provided> {
+        let (name, mut hidden) = (relation.name, Names::new());
+        match relation.relation {
+            Some(relation::Relation::Table(scan)) => {
+                let table = self.table(&scan).await?;
+                let (spelling, is_small) = (table.spelling(), table.is_small());
+                let mut numbers = Number::hidden(&table, &mentions.source_columns);
+                hidden.extend(numbers.iter().map(|number| number.name()));
+                if scan.numbered {
+                    numbers.splice(..0, Number::ALL);
+                }
+                let provider: Arc<dyn TableProvider> = if numbers.is_empty() && scan.loads.is_empty() {
+                    Arc::new(table)
+                } else {
+                    let table = NumberedTable::new(table, numbers, Arc::clone(origins));
+                    Arc::new(table.restricted(scan.files, SourceFilter::of_loads(scan.loads)?))
+                };
+                Ok(Provided {
+                    columns: all_columns(&provider.schema()),
+                    provider,
+                    name,
+                    hidden,
+                    spelling,
+                    is_small,
+                })
+            }
+            Some(relation::Relation::Rows(bytes)) => {
+                let (schema, batches) = read_ipc(&bytes).context(|| format!("the rows of {name}"))?;
+                let planned = planned_names(schema.fields().iter().map(|field| field.name().as_str()));
+                let fields: Vec<Field> = schema
+                    .fields()
+                    .iter()
+                    .zip(&planned)
+                    .map(|(field, name)| field.as_ref().clone().with_name(name))
+                    .collect();
+                let spelt = schema.fields().iter().map(|field| field.name().clone());
+                let spelling = planned.iter().cloned().zip(spelt).collect();
+                let schema = Arc::new(Schema::new(fields));
+                let batches = batches
+                    .into_iter()
+                    .map(|batch| {
+                        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+                        let columns = batch.columns().to_vec();
+                        RecordBatch::try_new_with_options(Arc::clone(&schema), columns, &options)
+                    })
+                    .collect::<std::result::Result<Vec<_>, _>>()?;
+                let table = MemTable::try_new(schema, vec![batches]).map_err(|e| from_datafusion(&e))?;
+                let provider: Arc<dyn TableProvider> = Arc::new(table);
+                let columns = all_columns(&provider.schema());
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: true })
+            }
+            Some(relation::Relation::Stage(scan)) => {
+                let is_small = scan.files.iter().map(|file| file.size).sum::<u64>() <= SMALL_FILES;
+                let cast = stevedore_compute::functions::cast_options(settings)?;
+                let (table, columns) =
+                    StageTable::open(scan, cast, mentions, Arc::clone(&self.stages), self.io.clone()).await?;
+                let spelling = table.spelling();
+                Ok(Provided { columns, provider: Arc::new(table), name, hidden, spelling, is_small })
+            }
+            Some(relation::Relation::Schema(scan)) => {
+                let provider = schema_scan::provider(scan, Arc::clone(&self.stages), self.io.clone())?;
+                let columns = all_columns(&provider.schema());
+                let spelling = columns.columns.iter().map(|name| (name.clone(), name.clone())).collect();
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: true })
+            }
+            Some(relation::Relation::Stream(scan)) => {
+                let file_io = self.file_io(scan.warehouse.as_ref())?;
+                let (provider, spelling) = stream_scan::provider(
+                    &scan,
+                    file_io,
+                    &self.cache,
+                    &self.io,
+                    origins,
+                    &mentions.source_columns,
+                )
+                .await?;
+                let columns = all_columns(&provider.schema());
+                let is_hidden = |name: &&str| spelling.iter().all(|(planned, _)| planned != name);
+                hidden.extend(mentions.source_columns.iter().map(|column| column.name()).filter(is_hidden));
+                Ok(Provided { columns, provider, name, hidden, spelling, is_small: false })
+            }
+            None => Err(Error::internal(format!("relation {name} of the query is of an unknown kind"))),
+        }
+    }
+
+    fn file_io(&self, access: Option<&StorageAccess>) -> Result<FileIO> {
+        let access = access.ok_or_else(|| Error::internal("a table scan does not specify a warehouse"))?;
+        Ok(file_io(&self.stores.get(&storage_spec(access)?)?))
+    }
+
+    pub(crate) async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
+        let file_io = self.file_io(scan.warehouse.as_ref())?;
+        let cache = Arc::clone(&self.cache);
+        let mut table = IcebergTable::open(file_io, scan, cache, self.io.clone()).await?;
+        if scan.empty {
+            table.forget_snapshot();
+        }
+        // File numbers are indexes into the file order of a share.
+        if scan.parts > 1 || scan.numbered {
+            table.take_part(scan.part as usize, scan.parts.max(1) as usize);
+        }
+        Ok(table)
+    }
+}
+
+fn all_columns(schema: &SchemaRef) -> RelationColumns {
+    RelationColumns {
+        columns: schema.fields().iter().map(|field| field.name().clone()).collect(),
+        ..RelationColumns::default()
+    }
+}
+
+/// Reads an Arrow IPC stream.
+pub(crate) fn read_ipc(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
+    let reader = StreamReader::try_new(Cursor::new(bytes), None)?;
+    let schema = reader.schema();
+    let batches = reader.collect::<std::result::Result<Vec<_>, _>>()?;
+    Ok((schema, batches))
+}

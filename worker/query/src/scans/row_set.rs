@@ -1,0 +1,73 @@
+//! Sets of row positions in a file. They take at most one bit per row, and almost nothing for consecutive rows.
+
+use std::ops::Range;
+
+use roaring::RoaringTreemap;
+
+/// The number of positions per bitmap container, and the size of a full container in bytes.
+const BLOCK: u64 = 1 << 16;
+const BLOCK_BYTES: u64 = BLOCK / 8;
+/// The size of a container excluding its positions, including its entry in the bitmap.
+const BLOCK_OVERHEAD: u64 = 64;
+/// The size of a position in a sparse container, whose vector may have twice the needed capacity.
+const POSITION_BYTES: u64 = 4;
+
+/// A set of row positions.
+#[derive(Debug, Default)]
+pub struct RowSet {
+    rows: RoaringTreemap,
+    count: u64,
+    /// One past the last position.
+    end: u64,
+}
+
+impl RowSet {
+    /// Returns false if the row was already in the set.
+    pub fn insert(&mut self, row: u64) -> bool {
+        let new = self.rows.insert(row);
+        self.count += u64::from(new);
+        self.end = self.end.max(row + 1);
+        new
+    }
+
+    /// Adds consecutive rows.
+    pub(crate) fn insert_range(&mut self, rows: Range<u64>) {
+        self.end = self.end.max(rows.end);
+        self.count += self.rows.insert_range(rows);
+    }
+
+    pub fn contains(&self, row: u64) -> bool {
+        self.rows.contains(row)
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// An upper bound on its memory use.
+    pub fn bytes(&self) -> u64 {
+        let blocks = self.end.div_ceil(BLOCK).min(self.count);
+        blocks * BLOCK_OVERHEAD + (self.count * POSITION_BYTES).min(blocks * BLOCK_BYTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_are_counted_once_and_take_a_bit_at_most() {
+        let mut rows = RowSet::default();
+        assert!(rows.insert(7) && !rows.insert(7));
+        rows.insert_range(5..10);
+        assert_eq!((rows.count(), rows.contains(9), rows.contains(10)), (5, true, false));
+        assert!(rows.bytes() < 100, "{}", rows.bytes());
+        let mut all = RowSet::default();
+        (0..1_000_000).for_each(|row| assert!(all.insert(row)));
+        assert!((125_000..140_000).contains(&all.bytes()), "{}", all.bytes());
+        // A few rows of a huge file do not cost a bit for each row that is absent.
+        let mut few = RowSet::default();
+        (0..1_000).for_each(|row| assert!(few.insert(row * 1_000_000_000)));
+        assert!(few.bytes() < 100_000, "{}", few.bytes());
+    }
+}

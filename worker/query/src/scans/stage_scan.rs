@@ -1,0 +1,691 @@
+//! Exposes stage files as relations, for previews and for INSERT … SELECT from a stage.
+//!
+//! Takes a stage scan and the names that the statement mentions. Returns a plan that reads one group of files per core and
+//! decodes only the columns that the query uses.
+//!
+//! CSV and TSV have the columns `$1` … `$n` (as many as are mentioned) and, under PARSE_HEADER, the columns in the header.
+//! Other formats have the columns of their files, and `$1` for the whole row. `metadata$…` columns exist only if they are
+//! mentioned. Hive partition columns exist if they are mentioned, and are also included in `*`.
+//!
+//! Parquet, ORC, Avro and Arrow use the columns of the first file, and a file whose values would change under those types fails
+//! the query. If MISSING_FIELD_AS is set, they use the merged columns of all files instead. A value that does not fit a type
+//! inferred from a sample also fails the query.
+//!
+//! A LIMIT stops reading by dropping the stream. A WHERE on per-file values prunes files before they are read, and any WHERE on
+//! Parquet files is pushed down to the decoder. The first bad row fails the query with its file and line.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use async_trait::async_trait;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::execution::TaskContext;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::EquivalenceProperties;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
+};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use stevedore_compute::error::{MAX_POSITION, to_datafusion};
+use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_decode::parquet::RowFilter;
+use stevedore_decode::sniff::keep_log_fields;
+use stevedore_decode::spec::{
+    CastOptions, ColumnSource, DecodeSpec, DecodedBatch, ExpectedColumns, OutputColumn,
+};
+use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
+use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::location::hive_partitions::HivePartitionValue;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
+
+use super::file_columns::{FileColumn, Metadata, wanted_files};
+use super::hive_partitions;
+use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
+use super::relations::Mentions;
+use super::row_filter::row_filter;
+use super::scan::{Scan, ScanResult, scan_of};
+use crate::planning::names::RelationColumns;
+use crate::planning::spelling::planned_names;
+use crate::planning::text_coercion::of_text_file;
+
+/// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
+const MAX_DISPLAYED: usize = 10_000;
+/// The whole-row column of formats that have named columns.
+#[doc(hidden)]
+pub const WHOLE_ROW: &str = "$1";
+
+/// The source file of a batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StageFile {
+    /// The path relative to the stage, as users see it.
+    pub name: String,
+    /// Milliseconds since 1970.
+    pub last_modified_ms: i64,
+    /// The Hive partition values in its path.
+    pub folders: Vec<HivePartitionValue>,
+}
+
+impl StageFile {
+    pub fn new(scan: &StageScan, task: &FileTask) -> Self {
+        Self {
+            name: task.name.clone(),
+            last_modified_ms: task.last_modified_ms,
+            folders: hive_partitions::path_values(scan, task),
+        }
+    }
+}
+
+/// Some rows of a stage file.
+#[derive(Debug, Clone)]
+pub struct StageBatch {
+    pub file: Arc<StageFile>,
+    /// The decoded rows and the rejects.
+    pub rows: DecodedBatch,
+}
+
+/// The rows of stage files, in file order.
+pub type Batches = BoxStream<'static, Result<StageBatch>>;
+
+/// Reads stage files. This is the interface through which queries use the `read` module.
+#[async_trait]
+pub trait StageReader: Send + Sync + 'static {
+    /// Returns the named columns of the files. CSV and TSV use their headers, and JSON uses a sample. Other formats use the
+    /// first file, or all files if MISSING_FIELD_AS is not ERROR.
+    ///
+    /// # Errors
+    /// Fails if no file can be read, or if the schemas are incompatible.
+    async fn infer(&self, scan: &StageScan) -> Result<Vec<(String, SqlType)>>;
+
+    /// Returns the merged columns of the files. For text files, uses the first `max_records` records of each.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read.
+    async fn describe(&self, scan: &StageScan, max_records: usize) -> Result<Vec<InferredColumn>>;
+
+    /// Detects the format from the first bytes of the first `files` files, as far as the scan's format leaves it unspecified.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or is not tabular.
+    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>>;
+
+    /// Like [`StageReader::look`], but also returns the first record of each file if the reader reports it.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or is not tabular.
+    async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
+        let detection =
+            |file: FormatDetection| FileDetection { name: file.name, detection: file.look.into() };
+        Ok(self.look(scan, files).await?.into_iter().map(detection).collect())
+    }
+
+    /// Returns information from the footers of Parquet files.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or is not a Parquet file.
+    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetInfo>>;
+
+    /// Streams the rows of the files in order. For Parquet files, the filter is applied where possible. Dropping the stream
+    /// stops the reads.
+    fn read(&self, scan: StageScan, spec: DecodeSpec, filter: Option<Arc<dyn RowFilter>>) -> Batches;
+}
+
+/// The format of a stage scan.
+///
+/// # Errors
+/// Returns an internal error if the message has no valid format.
+pub(crate) fn file_format(scan: &StageScan) -> Result<FileFormat> {
+    serde_json::from_str(&scan.file_format)
+        .map_err(|e| Error::internal(format!("the file format of a stage cannot be read: {e}")))
+}
+
+/// Returns the scan with a format. If it has none, the format is detected from the first file.
+///
+/// # Errors
+/// Fails like [`StageReader::look`].
+pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> Result<StageScan> {
+    let mut scan = scan.clone();
+    if scan.file_format.is_empty() {
+        // Self-describing formats are recognized by file name, which saves a request.
+        let first = scan.files.iter().find(|file| file.size > 0);
+        let by_name =
+            first.and_then(|file| FormatKind::of_path(&file.path)).filter(|kind| kind.says_columns());
+        let format = match by_name {
+            Some(kind) => Some(FileFormat::defaults(kind)),
+            None => reader.look(&scan, 1).await?.pop().map(|file| file.look.format),
+        };
+        // If there are no files, any format works.
+        let mut format = format.unwrap_or_else(|| FileFormat::defaults(FormatKind::Parquet));
+        // A query is written for the top-level objects and the plain fields, unless its format says otherwise.
+        format.record_path.clear();
+        keep_log_fields(&mut format);
+        scan.file_format = serde_json::to_string(&format)
+            .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))?;
+    }
+    Ok(scan)
+}
+
+/// Whether this is a generated name for an unnamed column, such as `c1`.
+fn is_made_up(name: &str) -> bool {
+    let digits = name.strip_prefix(['c', 'C']);
+    digits.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The n of `$n`.
+#[doc(hidden)]
+pub fn position(name: &str) -> Option<usize> {
+    let digits = name.strip_prefix('$')?;
+    digits.parse().ok().filter(|n| (1..=MAX_POSITION).contains(n))
+}
+
+/// The source of a column's values.
+#[derive(Debug, Clone)]
+enum StageColumnSource {
+    Decoded(Box<OutputColumn>),
+    File(FileColumn),
+}
+
+/// A stage, or some files of it.
+pub struct StageTable {
+    scan: StageScan,
+    format: FileFormat,
+    cast: CastOptions,
+    /// The expected columns that each file is checked against.
+    expected: Option<Arc<ExpectedColumns>>,
+    schema: SchemaRef,
+    sources: Vec<StageColumnSource>,
+    reader: Arc<dyn StageReader>,
+    scan_start_us: i64,
+    io: Handle,
+}
+
+impl fmt::Debug for StageTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StageTable({} files, {})", self.scan.files.len(), self.format.kind)
+    }
+}
+
+impl StageTable {
+    /// Finds the columns of the files.
+    pub(crate) async fn open(
+        scan: StageScan,
+        cast: CastOptions,
+        mentions: &Mentions,
+        reader: Arc<dyn StageReader>,
+        io: Handle,
+    ) -> Result<(Self, RelationColumns)> {
+        let scan = with_format(&scan, reader.as_ref()).await?;
+        let format = file_format(&scan)?;
+        let mut columns = RelationColumns::default();
+        let mut fields = Vec::new();
+        let mut sources = Vec::new();
+        let mut expected = None;
+        let mut add = |name: String, ty: SqlType, source: StageColumnSource, hidden: bool| {
+            if hidden {
+                columns.hidden.insert(name.clone());
+            }
+            columns.columns.push(name.clone());
+            let field = ty.to_field(&name, true);
+            let is_text = format.kind.is_delimited() && matches!(source, StageColumnSource::Decoded(_));
+            fields.push(if is_text { of_text_file(field) } else { field });
+            sources.push(source);
+        };
+        let decoded = |name: &str, ty: Option<SqlType>, source: ColumnSource| {
+            StageColumnSource::Decoded(Box::new(OutputColumn {
+                name: name.to_owned(),
+                ty,
+                source,
+                nullable: true,
+                has_default: false,
+            }))
+        };
+        if format.kind.is_delimited() {
+            let last = mentions.names.iter().filter_map(|name| position(name)).max().unwrap_or(0);
+            for n in 1..=last {
+                let name = format!("${n}");
+                let source = decoded(&name, Some(SqlType::String), ColumnSource::Position(n - 1));
+                add(name, SqlType::String, source, format.parse_header || mentions.star);
+            }
+        }
+        if format.is_positional() {
+            // `c1`, `c2`, …, as `infer_schema` names them.
+            if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
+                for (place, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
+                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(place));
+                    add(name, ty, source, false);
+                }
+            }
+        } else {
+            let is_named = |name: &String| match format.kind.is_delimited() {
+                true => position(name).is_none() && Metadata::of_name(name).is_none(),
+                false => name != WHOLE_ROW && Metadata::of_name(name).is_none(),
+            };
+            let named = mentions.star || mentions.names.iter().any(is_named);
+            if named && !scan.files.is_empty() {
+                let found = reader.infer(&scan).await?;
+                if mentions.star && found.len() > MAX_DISPLAYED {
+                    let files: Vec<&str> = scan.files.iter().take(1).map(|file| file.name.as_str()).collect();
+                    return Err(Error::exhausted(format!(
+                        "file '{}' has {} columns; * can expand to at most {MAX_DISPLAYED}",
+                        files.concat(),
+                        found.len()
+                    ))
+                    .hint("list the columns, or select $1 for the whole row"));
+                }
+                // If columns are not merged, those of the first file apply to all files.
+                let first = scan.files.iter().find(|file| file.size > 0);
+                if let Some(first) = first
+                    && !format.kind.is_json()
+                    && format.missing_field_as == MissingFieldAs::Error
+                {
+                    let names = || found.iter().map(|(name, _)| name.clone()).collect();
+                    let all = mentions.star.then(names);
+                    expected = Some(Arc::new(ExpectedColumns::Shared { of: first.name.clone(), all }));
+                }
+                let planned = planned_names(found.iter().map(|(name, _)| name.as_str()));
+                for ((name, ty), planned) in found.into_iter().zip(planned) {
+                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Name(name.clone()));
+                    add(planned, ty, source, false);
+                }
+            }
+            if mentions.names.contains(WHOLE_ROW) && !format.kind.is_delimited() {
+                let source = decoded(WHOLE_ROW, Some(SqlType::Variant), ColumnSource::WholeRow);
+                add(WHOLE_ROW.to_owned(), SqlType::Variant, source, true);
+            }
+        }
+        for (name, metadata) in Metadata::ALL {
+            if mentions.names.iter().any(|mentioned| mentioned.eq_ignore_ascii_case(name)) {
+                let source = StageColumnSource::File(FileColumn::Metadata(metadata));
+                add(name.to_owned(), metadata.sql_type(), source, true);
+            }
+        }
+        let is_mentioned =
+            |name: &str| mentions.star || mentions.names.iter().any(|other| is_same_name(other, name));
+        for (name, ty) in hive_partitions::columns_of(&scan) {
+            let planned = name.to_lowercase();
+            // Columns in the files take precedence.
+            if is_mentioned(&name) && !columns.columns.contains(&planned) {
+                fields.push(ty.to_field(&planned, true));
+                columns.columns.push(planned);
+                sources
+                    .push(StageColumnSource::File(FileColumn::Folder(HivePartitionColumn::new(&name, ty))));
+            }
+        }
+        // A preview shows rows that lack a field, unless the format declares them to be errors.
+        let mut format = format;
+        let says = |option: &str| format.explicit.iter().any(|set| set == option);
+        if format.kind.is_json() && !says("MISSING_FIELD_AS") {
+            format.missing_field_as = MissingFieldAs::Null;
+        }
+        let table = Self {
+            scan,
+            format,
+            cast,
+            expected,
+            schema: Arc::new(Schema::new(fields)),
+            sources,
+            reader,
+            scan_start_us: chrono::Utc::now().timestamp_micros(),
+            io,
+        };
+        Ok((table, columns))
+    }
+
+    /// The planned column names and their spellings in the files.
+    pub(crate) fn spelling(&self) -> Vec<(String, String)> {
+        let spelt = self.sources.iter().zip(self.schema.fields()).map(|(source, field)| match source {
+            StageColumnSource::Decoded(column) => column.name.clone(),
+            StageColumnSource::File(FileColumn::Metadata(_)) => field.name().clone(),
+            StageColumnSource::File(FileColumn::Folder(column)) => column.folder.clone(),
+        });
+        self.schema.fields().iter().map(|field| field.name().clone()).zip(spelt).collect()
+    }
+}
+
+impl Scan for StageTable {
+    async fn plan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> ScanResult {
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let schema = Arc::new(self.schema.project(&wanted)?);
+        let files = self.wanted_files(state, filters);
+        if files.is_empty() {
+            return Ok(Arc::new(EmptyExec::new(schema)));
+        }
+        let sources: Vec<StageColumnSource> =
+            wanted.iter().filter_map(|index| self.sources.get(*index)).cloned().collect();
+        let filter = self.filter(state, filters, &sources, &schema);
+        let columns = sources
+            .iter()
+            .filter_map(|source| match source {
+                StageColumnSource::Decoded(column) => Some(column.as_ref().clone()),
+                StageColumnSource::File(_) => None,
+            })
+            .collect();
+        let mut spec = DecodeSpec::new(self.format.clone(), columns);
+        spec.case_sensitive = self.scan.case_sensitive;
+        spec.cast = self.cast.clone();
+        spec.expected.clone_from(&self.expected);
+        spec.sampled = self.format.kind.is_json();
+        if let Some(limit) = limit {
+            spec.batch_rows = spec.batch_rows.min(limit.max(1));
+        }
+        // For a small LIMIT, one reader is better than one per core.
+        let partitions = if limit.is_some() { 1 } else { state.config().target_partitions() };
+        let groups = spread(&self.scan, &files, partitions);
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(Arc::clone(&schema)),
+            Partitioning::UnknownPartitioning(groups.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        let progress = ScanProgress::of(state);
+        files.iter().for_each(|file| progress.plan(file.size));
+        Ok(Arc::new(StageExec {
+            groups,
+            progress,
+            begun: Mutex::default(),
+            spec,
+            filter,
+            sources,
+            cast: self.cast.clone(),
+            schema,
+            reader: Arc::clone(&self.reader),
+            scan_start_us: self.scan_start_us,
+            io: self.io.clone(),
+            properties: Arc::new(properties),
+        }))
+    }
+}
+
+impl TableProvider for StageTable {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    scan_of!();
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
+        let is_of_file = |name: &str| {
+            let source = self.schema.index_of(name).ok().and_then(|index| self.sources.get(index));
+            matches!(source, Some(StageColumnSource::File(_)))
+        };
+        let pushdown = |filter: &&Expr| match self.format.kind {
+            FormatKind::Parquet => TableProviderFilterPushDown::Inexact,
+            _ if filter.column_refs().iter().all(|column| is_of_file(&column.name)) => {
+                TableProviderFilterPushDown::Inexact
+            }
+            _ => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(pushdown).collect())
+    }
+}
+
+impl StageTable {
+    /// The files that may have rows that match all filters.
+    fn wanted_files(&self, state: &dyn Session, filters: &[Expr]) -> Vec<FileTask> {
+        let columns: Vec<(usize, &FileColumn)> = (0..)
+            .zip(&self.sources)
+            .filter_map(|(place, source)| match source {
+                StageColumnSource::File(column) => Some((place, column)),
+                StageColumnSource::Decoded(_) => None,
+            })
+            .collect();
+        let judged = || {
+            let condition = conjunction(filters.iter().cloned()).filter(|_| !columns.is_empty())?;
+            let schema = DFSchema::try_from(Arc::clone(&self.schema)).ok()?;
+            let condition = state.create_physical_expr(condition, &schema).ok()?;
+            let tasks = self.scan.files.iter();
+            let files: Vec<Arc<StageFile>> =
+                tasks.map(|task| Arc::new(StageFile::new(&self.scan, task))).collect();
+            wanted_files(&condition, &self.schema, &columns, &files, &self.cast)
+        };
+        let files = self.scan.files.iter();
+        match judged() {
+            Some(wanted) => {
+                files.zip(wanted).filter(|(_, wanted)| *wanted).map(|(file, _)| file.clone()).collect()
+            }
+            None => files.cloned().collect(),
+        }
+    }
+
+    /// The part of the filters that the decoder can apply. All filters are evaluated again above the scan.
+    fn filter(
+        &self,
+        state: &dyn Session,
+        filters: &[Expr],
+        sources: &[StageColumnSource],
+        schema: &SchemaRef,
+    ) -> Option<Arc<dyn RowFilter>> {
+        let condition =
+            conjunction(filters.iter().cloned()).filter(|_| self.format.kind == FormatKind::Parquet)?;
+        let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
+        let condition = state.create_physical_expr(condition, &columns).ok()?;
+        let mut decoded = 0..;
+        let decoded: Vec<Option<usize>> = sources
+            .iter()
+            .map(|source| match source {
+                StageColumnSource::Decoded(_) => decoded.next(),
+                StageColumnSource::File(_) => None,
+            })
+            .collect();
+        row_filter(&condition, schema, &decoded)
+    }
+}
+
+/// Splits the files into consecutive groups of similar size, so that a single partition preserves file order.
+fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageScan> {
+    let total: u64 = files.iter().map(|file| file.size + 1).sum();
+    let share = total.div_ceil(partitions.max(1) as u64).max(1);
+    let mut groups: Vec<StageScan> = Vec::new();
+    let mut used = share;
+    for file in files {
+        if used >= share {
+            groups.push(StageScan {
+                files: Vec::new(),
+                storage: scan.storage.clone(),
+                file_format: scan.file_format.clone(),
+                ..*scan
+            });
+            used = 0;
+        }
+        if let Some(group) = groups.last_mut() {
+            group.files.push(file.clone());
+        }
+        used += file.size + 1;
+    }
+    groups
+}
+
+pub(crate) struct StageExec {
+    groups: Vec<StageScan>,
+    progress: Arc<ScanProgress>,
+    /// The stream of the first partition, if its first rows have already been read.
+    begun: Mutex<Option<Batches>>,
+    spec: DecodeSpec,
+    filter: Option<Arc<dyn RowFilter>>,
+    sources: Vec<StageColumnSource>,
+    cast: CastOptions,
+    schema: SchemaRef,
+    reader: Arc<dyn StageReader>,
+    scan_start_us: i64,
+    io: Handle,
+    properties: Arc<PlanProperties>,
+}
+
+impl StageExec {
+    /// Estimates the bytes per row from the first rows. They are kept for [`ExecutionPlan::execute`].
+    pub(crate) async fn row_bytes(&self) -> usize {
+        let Some(scan) = self.groups.first() else { return 0 };
+        let mut batches = self.read(scan.clone()).fuse();
+        let first = batches.next().await;
+        let taken = first.as_ref().and_then(|batch| batch.as_ref().ok()).map_or(0, |batch| {
+            // Do not count buffer space beyond the batch's values.
+            let columns = batch.rows.batch.columns().iter();
+            let bytes =
+                columns.filter_map(|column| column.to_data().get_slice_memory_size().ok()).sum::<usize>();
+            bytes / batch.rows.batch.num_rows().max(1)
+        });
+        *self.begun.lock() = Some(stream::iter(first).chain(batches).boxed());
+        taken
+    }
+
+    /// Reads start on the I/O runtime, which owns their stores.
+    fn read(&self, scan: StageScan) -> Batches {
+        let _entered = self.io.enter();
+        let cursor = |file: &FileTask| (file.name.clone(), self.progress.begin(0..file.size));
+        let mut cursors = scan.files.iter().map(cursor).collect::<Vec<_>>().into_iter().peekable();
+        let count = move |batch: &StageBatch| {
+            // The preceding files are done.
+            while cursors.next_if(|(name, _)| *name != batch.file.name).is_some() {}
+            if let Some((_, cursor)) = cursors.peek_mut() {
+                cursor.advance_by(batch.rows.input_bytes);
+            }
+        };
+        self.reader.read(scan, self.spec.clone(), self.filter.clone()).inspect_ok(count).boxed()
+    }
+}
+
+impl fmt::Debug for StageExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StageExec({} groups of files)", self.groups.len())
+    }
+}
+
+impl DisplayAs for StageExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let files: usize = self.groups.iter().map(|group| group.files.len()).sum();
+        let columns: Vec<&str> = self.schema.fields().iter().map(|field| field.name().as_str()).collect();
+        write!(
+            f,
+            "StageExec: format={}, files={files}, columns=[{}]{}",
+            self.spec.format.kind,
+            columns.join(", "),
+            if self.filter.is_some() { ", filtered" } else { "" }
+        )
+    }
+}
+
+impl ExecutionPlan for StageExec {
+    fn name(&self) -> &str {
+        "StageExec"
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        let scan =
+            self.groups.get(partition).cloned().ok_or_else(|| {
+                DataFusionError::Internal(format!("a stage scan has no partition {partition}"))
+            })?;
+        let (sources, schema, cast) = (self.sources.clone(), Arc::clone(&self.schema), self.cast.clone());
+        let (start, format) = (self.scan_start_us, self.spec.format.clone());
+        let begun = if partition == 0 { self.begun.lock().take() } else { None };
+        let stream = begun.unwrap_or_else(|| self.read(scan));
+        let stream = stream.map(move |batch| {
+            batch
+                .and_then(|batch| assemble(&batch, &sources, &schema, start, &cast, &format))
+                .map_err(to_datafusion)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), stream)))
+    }
+}
+
+/// Whether errors give the number of their record, because many records may share a line.
+#[doc(hidden)]
+pub fn names_elements(format: &FileFormat) -> bool {
+    matches!(format.kind, FormatKind::Json | FormatKind::Xml) || !format.record_path.is_empty()
+}
+
+fn assemble(
+    batch: &StageBatch,
+    sources: &[StageColumnSource],
+    schema: &SchemaRef,
+    scan_start_us: i64,
+    cast: &CastOptions,
+    format: &FileFormat,
+) -> Result<RecordBatch> {
+    if let Some(error) = batch.rows.errors.first() {
+        let mut error = error.clone();
+        error.locate(batch.rows.member().as_ref(), names_elements(format));
+        return Err(Error::bad_data(format!(
+            "file '{}', {} {}: {}",
+            batch.file.name,
+            format.kind.unit(),
+            error.line,
+            error.message
+        )));
+    }
+    let mut decoded = batch.rows.batch.columns().iter();
+    let columns = sources
+        .iter()
+        .zip(schema.fields())
+        .map(|(source, field)| match source {
+            StageColumnSource::File(column) => {
+                let rows = &batch.rows.row_numbers;
+                match column.values(&batch.file, rows, scan_start_us, cast)? {
+                    HivePartitionValues::Said(values) => Ok(values),
+                    HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
+                    HivePartitionValues::Unfit(why) => {
+                        Err(Error::bad_data(why).context(format!("file '{}'", batch.file.name)))
+                    }
+                }
+            }
+            StageColumnSource::Decoded(_) => {
+                let column = decoded.next().ok_or_else(|| Error::internal("a decoder omitted a column"))?;
+                if column.data_type() == field.data_type() || *field.data_type() == DataType::Null {
+                    return Ok(Arc::clone(column));
+                }
+                stevedore_compute::storage_types::convert(column, field.data_type())
+            }
+        })
+        .collect::<Result<Vec<ArrayRef>>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.rows.row_numbers.len()));
+    RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
+        .map_err(|e| Error::internal(format!("a stage file's batch does not match its schema: {e}")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,844 @@
+//! Exposes Iceberg tables as relations.
+//!
+//! Takes a metadata location and a snapshot. Returns a plan on the snapshot's Parquet files, pruned by partition and statistics
+//! and spread over the cores. The plan matches columns by field id, converts storage types to SQL types and skips deleted rows.
+//! DataFusion prunes row groups and pages.
+//!
+//! Without deletes and filters the row count is exact, so `count(*)` reads no file. A plan with one partition returns rows in
+//! commit order. Never decodes on the I/O threads or does I/O on the CPU threads: the readers pass their requests to the I/O
+//! runtime.
+
+use std::any::Any;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, BooleanArray, UInt64Array};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::stats::Precision;
+use datafusion::common::{Column, ColumnStatistics, DFSchema, ScalarValue, Statistics};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::object_store::ObjectStoreUrl;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::union::UnionExec;
+use iceberg::io::FileIO;
+use iceberg::spec::{
+    DataFile, DataFileFormat, NestedField, NestedFieldRef, PrimitiveType, SnapshotRef, TableMetadata,
+    Transform, Type,
+};
+use stevedore_compute::canonical::canonical_array;
+use stevedore_compute::error::{from_datafusion, to_datafusion};
+use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_iceberg::name_mapping::names_by_id;
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_iceberg::table_metadata::History;
+use stevedore_iceberg::{row_lineage, row_source};
+use stevedore_proto::v1::TableScan;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
+
+use super::converted::{self, TypeChange};
+use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
+use super::field_ids::{Constants, FieldIdAdapterFactory};
+use super::manifests::{MetadataReader, SnapshotFiles};
+use super::scan::{Scan, ScanResult, scan_of};
+use super::source_filter::SourceFilter;
+use super::stored_fields::Names;
+use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
+use super::{extremes, literals, pruning};
+use crate::planning::spelling::planned_names;
+
+/// The object store URL registered with DataFusion. Our readers never use that store.
+pub(crate) const STORE_URL: &str = "stevedore://files";
+/// A table within these limits is read in order, on one thread.
+const SMALL_ROWS: u64 = 50_000;
+const SMALL_BYTES: u64 = 4 << 20;
+/// The assumed ratio of decoded to stored size for variable-length values, based on how well documents compress.
+const PACKED: u64 = 8;
+
+/// A snapshot of a table, or some files of it.
+#[derive(Debug, Clone)]
+pub struct IcebergTable {
+    files: ParquetFiles,
+    metadata: Arc<TableMetadata>,
+    contents: Contents,
+    columns: TableSchema,
+    schema: SchemaRef,
+    /// The table's columns, then the row lineage columns and the source column. No file has exactly this schema, so DataFusion
+    /// resolves every column.
+    stored: SchemaRef,
+    /// The table's fields for the columns of `stored`.
+    fields: Vec<NestedFieldRef>,
+    names: Arc<Names>,
+    type_changes: Arc<HashMap<i32, Vec<TypeChange>>>,
+    cache: Arc<MetadataReader>,
+    /// The share of the data files to read, and the number of shares.
+    part: Option<(usize, usize)>,
+}
+
+/// The files to read.
+#[derive(Debug, Clone)]
+enum Contents {
+    Nothing,
+    Snapshot(SnapshotRef),
+    Files(Arc<SnapshotFiles>),
+}
+
+impl IcebergTable {
+    /// Reads the metadata of a table. A `snapshot_id` of 0 means the current snapshot. Any other snapshot has the columns that
+    /// the table had at the time.
+    ///
+    /// # Errors
+    /// Fails if the metadata cannot be read, the snapshot no longer exists, or a column has an unsupported type.
+    pub(crate) async fn open(
+        file_io: FileIO,
+        scan: &TableScan,
+        cache: Arc<MetadataReader>,
+        io: Handle,
+    ) -> Result<Self> {
+        let snapshot_id = scan.snapshot_id;
+        let history = if snapshot_id == 0 { History::Current } else { History::Whole };
+        let metadata = match scan.metadata_json.as_str() {
+            "" => cache.table(&file_io, &scan.metadata_location, history).await?,
+            json => serde_json::from_str(json)
+                .map(Arc::new)
+                .map_err(|e| Error::internal(format!("the metadata of a table scan is invalid: {e}")))?,
+        };
+        let snapshot = match snapshot_id {
+            0 => metadata.current_snapshot().cloned(),
+            id => Some(metadata.snapshot_by_id(id).cloned().ok_or_else(|| {
+                Error::not_found(format!("snapshot {id} of the table does not exist"))
+                    .hint("it may have been expired")
+            })?),
+        };
+        let table_schema = match &snapshot {
+            Some(snapshot) if snapshot_id != 0 => snapshot
+                .schema(&metadata)
+                .map_err(|e| Error::internal(format!("the schema of snapshot {snapshot_id}: {e}")))?,
+            _ => Arc::clone(metadata.current_schema()),
+        };
+        let columns = TableSchema::from_iceberg(&table_schema, metadata.properties())?;
+        let planned = planned_names(columns.columns.iter().map(|column| column.name.as_str()));
+        let fields: Vec<Field> = columns
+            .columns
+            .iter()
+            .zip(&planned)
+            .map(|(column, name)| column.ty.to_field(name, column.nullable))
+            .collect();
+        let schema = Arc::new(Schema::new(fields));
+        let reserved = row_lineage::COLUMNS.into_iter().chain([(
+            row_source::COLUMN,
+            row_source::FIELD_ID,
+            PrimitiveType::Long,
+        )]);
+        let extra = reserved.clone().map(|(name, _, ty)| {
+            let data_type = if ty == PrimitiveType::String { DataType::Utf8 } else { DataType::Int64 };
+            Arc::new(Field::new(hidden(name), data_type, true))
+        });
+        let stored = schema.fields().iter().cloned().chain(extra).collect::<Vec<_>>();
+        let extra = reserved.map(|(name, id, ty)| NestedField::optional(id, name, Type::Primitive(ty)));
+        let fields = table_schema.as_struct().fields().iter().cloned().chain(extra.map(Arc::new)).collect();
+        let mut type_changes = HashMap::new();
+        for column in &columns.columns {
+            let changes = converted::type_changes(&metadata, column)?;
+            type_changes.extend((!changes.is_empty()).then_some((column.id, changes)));
+        }
+        let names = match names_by_id(metadata.properties()) {
+            Ok(Some(names)) => Names::Mapped(names),
+            Ok(None) => Names::Own,
+            Err(error) => Names::Damaged(error),
+        };
+        Ok(Self {
+            files: ParquetFiles { file_io, io },
+            metadata,
+            contents: snapshot.map_or(Contents::Nothing, Contents::Snapshot),
+            columns,
+            schema,
+            stored: Arc::new(Schema::new(stored)),
+            fields,
+            names: Arc::new(names),
+            type_changes: Arc::new(type_changes),
+            cache,
+            part: None,
+        })
+    }
+
+    /// The planned column names and their spellings in the table.
+    pub(crate) fn spelling(&self) -> Vec<(String, String)> {
+        let planned = self.schema.fields().iter().map(|field| field.name().clone());
+        planned.zip(self.columns.columns.iter().map(|column| column.name.clone())).collect()
+    }
+
+    /// Whether the table is so small that more threads would not be faster.
+    #[doc(hidden)]
+    pub fn is_small(&self) -> bool {
+        let snapshot = match &self.contents {
+            Contents::Nothing => return true,
+            Contents::Files(_) => return false,
+            Contents::Snapshot(snapshot) => snapshot,
+        };
+        let summary = &snapshot.summary().additional_properties;
+        let within = |key: &str, most: u64| {
+            summary.get(key).and_then(|total| total.parse::<u64>().ok()).is_some_and(|total| total <= most)
+        };
+        within("total-records", SMALL_ROWS) && within("total-files-size", SMALL_BYTES)
+    }
+
+    /// The version of the table that is read.
+    #[doc(hidden)]
+    pub fn metadata(&self) -> Arc<TableMetadata> {
+        Arc::clone(&self.metadata)
+    }
+
+    /// Makes the table read as empty.
+    pub(crate) fn forget_snapshot(&mut self) {
+        self.contents = Contents::Nothing;
+    }
+
+    /// Returns the table with only these files.
+    #[doc(hidden)]
+    pub fn with_files(&self, files: SnapshotFiles) -> Self {
+        Self { contents: Contents::Files(Arc::new(files)), ..self.clone() }
+    }
+
+    /// The indexes of the row lineage columns, for `scan_each`.
+    pub(crate) fn lineage_columns(&self) -> std::ops::Range<usize> {
+        self.schema.fields().len()..self.source_column()
+    }
+
+    /// The index of the source column, for `scan_each`.
+    pub(crate) fn source_column(&self) -> usize {
+        self.stored.fields().len() - 1
+    }
+
+    #[doc(hidden)]
+    pub fn parquet_files(&self) -> ParquetFiles {
+        self.files.clone()
+    }
+
+    /// Restricts the scan to one share of the data files. Every file is in exactly one share, whichever worker reads it.
+    pub(crate) fn take_part(&mut self, part: usize, parts: usize) {
+        self.part = Some((part, parts));
+    }
+
+    /// The files of this share. The largest files are assigned first, so that the shares have similar sizes.
+    fn share(&self, mut files: Vec<TableFile>) -> Vec<TableFile> {
+        let Some((part, parts)) = self.part else { return files };
+        files.sort_by(|a, b| {
+            let (a, b) = (a.entry.data_file(), b.entry.data_file());
+            b.file_size_in_bytes().cmp(&a.file_size_in_bytes()).then_with(|| a.file_path().cmp(b.file_path()))
+        });
+        files.into_iter().skip(part).step_by(parts.max(1)).collect()
+    }
+
+    /// The files that the filters may match.
+    pub(crate) fn prune(
+        &self,
+        state: &dyn Session,
+        filters: &[Expr],
+        files: Vec<TableFile>,
+    ) -> Vec<TableFile> {
+        let keep = self.may_match(state, filters, &files);
+        files.into_iter().zip(keep).filter_map(|(file, keep)| keep.then_some(file)).collect()
+    }
+
+    /// Whether the filters may match rows of each file.
+    fn may_match(&self, state: &dyn Session, filters: &[Expr], files: &[TableFile]) -> Vec<bool> {
+        let all = || vec![true; files.len()];
+        let Some(condition) = self.condition(state, filters) else { return all() };
+        let predicate = pruning::predicate(condition, Arc::clone(&self.schema));
+        match predicate.and_then(|predicate| predicate.prune(&Bounds { table: self, files })) {
+            Ok(keep) => keep,
+            Err(error) => {
+                tracing::debug!(%error, "cannot prune files with these filters");
+                all()
+            }
+        }
+    }
+
+    /// The filters as one condition for pruning; `None` if there are none or they cannot be planned.
+    fn condition(&self, state: &dyn Session, filters: &[Expr]) -> Option<Arc<dyn PhysicalExpr>> {
+        let filter = conjunction(filters.iter().cloned())?;
+        state.create_physical_expr(filter, &DFSchema::try_from(Arc::clone(&self.schema)).ok()?).ok()
+    }
+
+    /// Whether all files are read, rather than one share.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.part.is_none()
+    }
+
+    pub(crate) fn columns(&self) -> &[stevedore_types::schema::Column] {
+        &self.columns.columns
+    }
+
+    #[doc(hidden)]
+    pub fn open_file(&self, file: &DataFile) -> Result<TableFileReader> {
+        self.files.open(file.file_path(), file.file_size_in_bytes())
+    }
+
+    #[doc(hidden)]
+    pub async fn live_files(&self) -> Result<SnapshotFiles> {
+        let snapshot = match &self.contents {
+            Contents::Nothing => return Ok(SnapshotFiles::default()),
+            Contents::Files(files) => return Ok(files.as_ref().clone()),
+            Contents::Snapshot(snapshot) => Arc::clone(snapshot),
+        };
+        let (cache, files) = (Arc::clone(&self.cache), self.files.clone());
+        let metadata = Arc::clone(&self.metadata);
+        self.files.on_io(async move { cache.files(&files.file_io, &metadata, &snapshot).await }).await
+    }
+
+    /// The data files of this share, in the order by which `scan_each` indexes them.
+    #[doc(hidden)]
+    pub async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
+        let all = self.live_files().await?;
+        let facts = |file: TableFile| {
+            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
+            let data_file = file.entry.data_file();
+            DataFileInfo {
+                location: data_file.file_path().to_owned(),
+                rows: data_file.record_count(),
+                bytes: data_file.file_size_in_bytes(),
+                has_deletes: applicable != Applicable::default(),
+            }
+        };
+        Ok(self.share(all.data).into_iter().map(facts).collect())
+    }
+
+    /// Returns a single-partition plan for each file of this share that the filters may match. Each plan returns rows in file
+    /// order. `wanted` holds column indexes, which may include row lineage columns.
+    pub(crate) async fn scan_each(
+        &self,
+        state: &dyn Session,
+        wanted: &[usize],
+        Selection { filters, only, sources, skips_rows }: Selection<'_>,
+    ) -> Result<(Vec<FileScan>, FileTotals)> {
+        let all = self.live_files().await?;
+        let files = self.share(all.data);
+        let keep = self.may_match(state, filters, &files);
+        let condition = if skips_rows { self.condition(state, filters) } else { None };
+        let pushdown = Pushdown { condition, limit: None };
+        let (mut scans, mut passed) = (Vec::new(), FileTotals::default());
+        for ((place, file), keep) in (0u32..).zip(files).zip(keep) {
+            if !only.is_empty() && only.binary_search(&place).is_err() {
+                continue;
+            }
+            if !keep || sources.is_some_and(|sources| !sources.may_match(file.entry.data_file())) {
+                let file = file.entry.data_file();
+                passed.count(file.record_count(), file.file_size_in_bytes());
+                continue;
+            }
+            check_format(&file)?;
+            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
+            let equality: Vec<&TableFile> =
+                applicable.equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
+            let group = vec![(file.clone(), applicable)];
+            let scan =
+                self.scan_group(state, wanted, pushdown.clone(), group, &all.deletes, &equality).await?;
+            let GroupScan { plan, mut gone, keys } = scan;
+            let data_file = file.entry.data_file();
+            scans.push(FileScan {
+                place,
+                location: data_file.file_path().to_owned(),
+                table_location: self.metadata.location().into(),
+                sequence: file.sequence,
+                rows: data_file.record_count(),
+                bytes: data_file.file_size_in_bytes(),
+                plan,
+                gone: Arc::new(gone.remove(data_file.file_path()).unwrap_or_default()),
+                keys: Arc::new(keys),
+            });
+        }
+        Ok((scans, passed))
+    }
+
+    fn scan_config(
+        &self,
+        groups: Vec<FileGroup>,
+        readers: ReaderFactory,
+        projection: Option<Vec<usize>>,
+        Pushdown { condition, limit }: Pushdown,
+        statistics: Statistics,
+        constants: Constants,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let mut statistics = statistics;
+        statistics.column_statistics.resize_with(self.stored.fields().len(), ColumnStatistics::new_unknown);
+        let mut source = ParquetSource::new(Arc::clone(&self.stored))
+            .with_metadata_size_hint(FOOTER_BYTES)
+            .with_parquet_file_reader_factory(Arc::new(readers));
+        if let Some(condition) = condition {
+            source = source.with_predicate(pruning::guarded(condition)?);
+        }
+        let planned = self.stored.fields().iter().map(|field| field.name().clone());
+        let columns = planned.zip(self.fields.iter().cloned()).collect();
+        let adapter = FieldIdAdapterFactory {
+            columns,
+            names: Arc::clone(&self.names),
+            type_changes: Arc::clone(&self.type_changes),
+            constants,
+        };
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
+            .with_file_groups(groups)
+            .with_statistics(statistics)
+            .with_projection_indices(projection)?
+            .with_limit(limit)
+            .with_expr_adapter(Some(Arc::new(adapter)))
+            .build();
+        Ok(DataSourceExec::from_data_source(config))
+    }
+
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let all = self.live_files().await?;
+        let total = all.data.len();
+        let mut data = self.prune(state, filters, self.share(all.data));
+        if state.config().target_partitions() == 1 {
+            data.sort_by_key(|file| file.sequence);
+        }
+        tracing::debug!(files = total, read = data.len(), "planned a table scan");
+
+        // Group files by the equality deletes that apply to them. Usually there is one group, with no deletes.
+        let mut groups: BTreeMap<Vec<usize>, Vec<(TableFile, Applicable)>> = BTreeMap::new();
+        for file in data {
+            check_format(&file)?;
+            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
+            groups.entry(applicable.equality.clone()).or_default().push((file, applicable));
+        }
+        let pushdown = Pushdown { condition: self.condition(state, filters), limit };
+        let mut plans = Vec::new();
+        for (equality, files) in groups {
+            let equality: Vec<&TableFile> = equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
+            let scan =
+                self.scan_group(state, &wanted, pushdown.clone(), files, &all.deletes, &equality).await?;
+            plans.push(scan.without_deleted(wanted.len()).map_err(|e| from_datafusion(&e))?);
+        }
+        if plans.is_empty() {
+            return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&wanted)?))));
+        }
+        UnionExec::try_new(plans).map_err(|e| from_datafusion(&e))
+    }
+
+    /// Scans files that share the same equality deletes. Reads the requested columns, then the key columns.
+    async fn scan_group(
+        &self,
+        state: &dyn Session,
+        wanted: &[usize],
+        pushdown: Pushdown,
+        files: Vec<(TableFile, Applicable)>,
+        all_deletes: &[TableFile],
+        equality: &[&TableFile],
+    ) -> Result<GroupScan> {
+        let positional: HashSet<usize> =
+            files.iter().flat_map(|(_, applicable)| applicable.position.iter().copied()).collect();
+        let positional: Vec<&TableFile> = positional.iter().filter_map(|i| all_deletes.get(*i)).collect();
+        let gone = deletes::positions(&self.files, &positional).await?;
+
+        let mut partitioned = Vec::with_capacity(files.len());
+        let mut locations = Vec::with_capacity(files.len());
+        let mut constants = Constants::new();
+        let mut rows = 0usize;
+        for (index, (file, _)) in files.iter().enumerate() {
+            let data_file = file.entry.data_file();
+            let mut part = PartitionedFile::new(index.to_string(), data_file.file_size_in_bytes());
+            let mut live = usize::try_from(data_file.record_count()).unwrap_or(usize::MAX);
+            if let Some(deleted) = gone.get(data_file.file_path()).filter(|deleted| !deleted.is_empty()) {
+                let plan = deletes::access_plan(&self.files, file, deleted).await?;
+                part = part.with_extensions(Arc::new(plan));
+                live = live.saturating_sub(deleted.len());
+            }
+            let of_partition = self.partition_constants(file)?;
+            if !of_partition.is_empty() {
+                constants.insert(index, of_partition);
+            }
+            rows = rows.saturating_add(live);
+            locations.push(data_file.file_path().to_owned());
+            partitioned.push(part);
+        }
+        let untouched = gone.is_empty() && equality.is_empty();
+        let statistics = Statistics {
+            num_rows: if equality.is_empty() { Precision::Exact(rows) } else { Precision::Inexact(rows) },
+            total_byte_size: Precision::Inexact(self.decoded_bytes(wanted, &files, rows)),
+            column_statistics: self.column_statistics(state, wanted, &files, untouched),
+        };
+        let progress = ScanProgress::of(state);
+        partitioned.iter().for_each(|file| progress.plan(file.object_meta.size));
+        let readers = ReaderFactory {
+            files: self.files.clone(),
+            locations,
+            names_files: !constants.is_empty(),
+            progress,
+        };
+        let groups = spread(partitioned, state.config().target_partitions());
+        let error = |e: DataFusionError| from_datafusion(&e);
+        if equality.is_empty() {
+            let plan = self
+                .scan_config(groups, readers, Some(wanted.to_vec()), pushdown, statistics, constants)
+                .map_err(error)?;
+            return Ok(GroupScan { plan, gone, keys: Vec::new() });
+        }
+        let by_id: BTreeMap<i32, (String, DataType)> = self
+            .columns
+            .columns
+            .iter()
+            .zip(self.schema.fields())
+            .map(|(column, field)| (column.id, (field.name().clone(), field.data_type().clone())))
+            .collect();
+        let keys = deletes::key_sets(&self.files, equality, &by_id).await?;
+        let mut read = wanted.to_vec();
+        for name in keys.iter().flat_map(|set| &set.columns) {
+            let index = self.schema.index_of(name)?;
+            if !read.contains(&index) {
+                read.push(index);
+            }
+        }
+        let pushdown = Pushdown { limit: None, ..pushdown };
+        let plan =
+            self.scan_config(groups, readers, Some(read), pushdown, statistics, constants).map_err(error)?;
+        Ok(GroupScan { plan, gone, keys })
+    }
+
+    /// Estimates the decoded size in bytes of some columns of the files from their stored size.
+    fn decoded_bytes(&self, wanted: &[usize], files: &[(TableFile, Applicable)], rows: usize) -> usize {
+        // Not every engine records column sizes.
+        let share = |file: &DataFile| file.file_size_in_bytes() / self.columns.columns.len().max(1) as u64;
+        let stored = |ids: &[i32], file: &DataFile| -> u64 {
+            let sizes = file.column_sizes();
+            if sizes.is_empty() { share(file) } else { ids.iter().filter_map(|id| sizes.get(id)).sum() }
+        };
+        let of_column = |index: &usize| {
+            let field = self.stored.field(*index);
+            let fixed = rows.saturating_mul(field.data_type().primitive_width().unwrap_or(0));
+            let Some(column) = self.columns.columns.get(*index).filter(|_| fixed == 0) else { return fixed };
+            let mut leaves = Vec::new();
+            if let Some(field) = self.metadata.current_schema().field_by_id(column.id) {
+                leaf_ids(field, &mut leaves);
+            }
+            let stored: u64 = files.iter().map(|(file, _)| stored(&leaves, file.entry.data_file())).sum();
+            usize::try_from(stored.saturating_mul(PACKED)).unwrap_or(usize::MAX)
+        };
+        wanted.iter().map(of_column).fold(0, usize::saturating_add)
+    }
+
+    fn column_statistics(
+        &self,
+        state: &dyn Session,
+        wanted: &[usize],
+        files: &[(TableFile, Applicable)],
+        exact: bool,
+    ) -> Vec<ColumnStatistics> {
+        let is_wanted = exact && state.config().get_extension::<extremes::Wanted>().is_some();
+        self.columns
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(index, column)| {
+                if !is_wanted || !wanted.contains(&index) {
+                    return ColumnStatistics::new_unknown();
+                }
+                let nulls: Option<u64> = files
+                    .iter()
+                    .map(|(file, _)| file.entry.data_file().null_value_counts().get(&column.id).copied())
+                    .sum();
+                let null_count = nulls
+                    .and_then(|nulls| usize::try_from(nulls).ok())
+                    .map_or(Precision::Absent, Precision::Exact);
+                let files = files.iter().map(|(file, _)| file.entry.data_file());
+                let extremes = extremes::of(files, column.id, self.schema.field(index).data_type());
+                let (min_value, max_value) = extremes
+                    .map(|(min, max)| (Precision::Exact(min), Precision::Exact(max)))
+                    .unwrap_or_default();
+                ColumnStatistics { null_count, min_value, max_value, ..ColumnStatistics::new_unknown() }
+            })
+            .collect()
+    }
+}
+
+/// Collects the ids of the Parquet leaf columns that store a field.
+fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
+    match field.field_type.as_ref() {
+        Type::Primitive(_) | Type::Variant(_) => ids.push(field.id),
+        Type::Struct(fields) => fields.fields().iter().for_each(|field| leaf_ids(field, ids)),
+        Type::List(list) => leaf_ids(&list.element_field, ids),
+        Type::Map(map) => {
+            leaf_ids(&map.key_field, ids);
+            leaf_ids(&map.value_field, ids);
+        }
+    }
+}
+
+/// A data file of a table.
+#[derive(Debug, Clone)]
+#[doc(hidden)]
+pub struct DataFileInfo {
+    pub location: String,
+    /// The row count, including rows that delete files have removed.
+    pub rows: u64,
+    pub bytes: u64,
+    /// Whether any rows may have been deleted.
+    pub has_deletes: bool,
+}
+
+/// Totals for some files of a table, for display.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct FileTotals {
+    files: u64,
+    rows: u64,
+    bytes: u64,
+}
+
+impl FileTotals {
+    pub(crate) fn count(&mut self, rows: u64, bytes: u64) {
+        self.files += 1;
+        self.rows = self.rows.saturating_add(rows);
+        self.bytes = self.bytes.saturating_add(bytes);
+    }
+}
+
+impl std::fmt::Display for FileTotals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} files, {} rows, {} bytes", self.files, self.rows, self.bytes)
+    }
+}
+
+/// What [`IcebergTable::scan_each`] has to read.
+pub(crate) struct Selection<'a> {
+    pub(crate) filters: &'a [Expr],
+    /// Ascending file indexes. Empty means all files.
+    pub(crate) only: &'a [u32],
+    pub(crate) sources: Option<&'a SourceFilter>,
+    /// Whether the filters also prune row groups and pages, so that the positions of rows are unknown.
+    pub(crate) skips_rows: bool,
+}
+
+/// The scan of one data file.
+#[derive(Debug, Clone)]
+pub(crate) struct FileScan {
+    /// The file's index in the share.
+    pub(crate) place: u32,
+    pub(crate) location: String,
+    pub(crate) table_location: Arc<str>,
+    /// Its data sequence number.
+    pub(crate) sequence: i64,
+    /// Its row count and size in bytes.
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+    /// Returns the requested columns, then the key columns, for the rows that position deletes have not removed.
+    pub(crate) plan: Arc<dyn ExecutionPlan>,
+    /// The deleted positions, ascending.
+    pub(crate) gone: Arc<Vec<u64>>,
+    /// The keys of the equality deletes, which remove further rows.
+    pub(crate) keys: Arc<Vec<KeySet>>,
+}
+
+/// The pushed-down hints that let a scan read less.
+#[derive(Debug, Clone)]
+struct Pushdown {
+    /// Prunes row groups and pages. Rows that do not match may still be returned.
+    condition: Option<Arc<dyn PhysicalExpr>>,
+    limit: Option<usize>,
+}
+
+/// A scan of some files, to which equality deletes have not been applied yet.
+struct GroupScan {
+    plan: Arc<dyn ExecutionPlan>,
+    /// The positions that the scan skips, by file.
+    gone: HashMap<String, Vec<u64>>,
+    keys: Vec<KeySet>,
+}
+
+impl GroupScan {
+    /// Returns the live rows. `width` is the number of requested columns.
+    fn without_deleted(self, width: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
+        if self.keys.is_empty() {
+            return Ok(self.plan);
+        }
+        Ok(Arc::new(EqualityDeleteExec::try_new(self.plan, Arc::new(self.keys), width)?))
+    }
+}
+
+/// A column name that users cannot write.
+fn hidden(name: &str) -> String {
+    format!("\u{0}{name}")
+}
+
+fn check_format(file: &TableFile) -> Result<()> {
+    let data_file = file.entry.data_file();
+    if data_file.file_format() == DataFileFormat::Parquet {
+        return Ok(());
+    }
+    let (path, format) = (data_file.file_path(), data_file.file_format());
+    Err(Error::not_supported(format!("the data file '{path}' in format {format}")))
+}
+
+/// Spreads files over at most `partitions` groups of similar size. A single group keeps the given order. DataFusion splits
+/// large files further at row group boundaries.
+fn spread(mut files: Vec<PartitionedFile>, partitions: usize) -> Vec<FileGroup> {
+    if partitions <= 1 {
+        return vec![FileGroup::new(files)];
+    }
+    files.sort_by_key(|file| std::cmp::Reverse(file.object_meta.size));
+    let count = partitions.clamp(1, files.len().max(1));
+    let mut groups: Vec<(u64, Vec<PartitionedFile>)> = vec![(0, Vec::new()); count];
+    for file in files {
+        if let Some(smallest) = groups.iter_mut().min_by_key(|(size, _)| *size) {
+            smallest.0 += file.object_meta.size;
+            smallest.1.push(file);
+        }
+    }
+    groups.into_iter().map(|(_, files)| FileGroup::new(files)).collect()
+}
+
+impl Scan for IcebergTable {
+    async fn plan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> ScanResult {
+        self.plan_scan(state, projection, filters, limit).await.map_err(to_datafusion)
+    }
+}
+
+impl TableProvider for IcebergTable {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    scan_of!();
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+}
+
+/// File statistics from the manifests, for pruning. Iceberg's bounds are valid but need not be tight.
+struct Bounds<'a> {
+    table: &'a IcebergTable,
+    files: &'a [TableFile],
+}
+
+impl Bounds<'_> {
+    fn column(&self, column: &Column) -> Option<(i32, &DataType)> {
+        let index = self.table.schema.index_of(column.name()).ok()?;
+        Some((self.table.columns.columns.get(index)?.id, self.table.schema.field(index).data_type()))
+    }
+
+    fn bounds(&self, column: &Column, upper: bool) -> Option<ArrayRef> {
+        let (id, data_type) = self.column(column)?;
+        let null = ScalarValue::try_from(data_type).ok()?;
+        let values = self.files.iter().map(|file| {
+            let data_file = file.entry.data_file();
+            let bounds = if upper { data_file.upper_bounds() } else { data_file.lower_bounds() };
+            // Bounds exclude NaN, and NaN is greater than every number.
+            let may_hold_nan = data_type.is_floating()
+                && data_file.nan_value_counts().get(&id).is_none_or(|count| *count > 0);
+            bounds
+                .get(&id)
+                .filter(|_| !may_hold_nan)
+                .and_then(literals::bound)
+                .or_else(|| self.table.partition_value(file, id).ok().flatten())
+                .and_then(|value| value.cast_to(data_type).ok())
+                .unwrap_or_else(|| null.clone())
+        });
+        let bounds = ScalarValue::iter_to_array(values).ok()?;
+        Some(canonical_array(&bounds).ok()?.unwrap_or(bounds))
+    }
+}
+
+impl PruningStatistics for Bounds<'_> {
+    fn min_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.bounds(column, false)
+    }
+
+    fn max_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.bounds(column, true)
+    }
+
+    fn num_containers(&self) -> usize {
+        self.files.len()
+    }
+
+    fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
+        let (id, _) = self.column(column)?;
+        let counts =
+            self.files.iter().map(|file| file.entry.data_file().null_value_counts().get(&id).copied());
+        Some(Arc::new(counts.collect::<UInt64Array>()))
+    }
+
+    fn row_counts(&self, _: &Column) -> Option<ArrayRef> {
+        let counts = self.files.iter().map(|file| Some(file.entry.data_file().record_count()));
+        Some(Arc::new(counts.collect::<UInt64Array>()))
+    }
+
+    fn contained(&self, _: &Column, _: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        None
+    }
+}
+
+impl IcebergTable {
+    /// The value of a column in a file of an identity partition. Returns `None` if the column is not an identity partition or
+    /// the value is NULL.
+    fn partition_value(&self, file: &TableFile, field_id: i32) -> Result<Option<ScalarValue>> {
+        let value = || {
+            let spec = self.metadata.partition_spec_by_id(file.spec_id)?;
+            let index = spec
+                .fields()
+                .iter()
+                .position(|field| field.source_id == field_id && field.transform == Transform::Identity)?;
+            let place = self.columns.columns.iter().position(|column| column.id == field_id)?;
+            let ty = self.fields.get(place)?.field_type.as_primitive_type()?;
+            let value = file.entry.data_file().partition().fields().get(index)?.as_ref()?;
+            Some((ty, value.as_primitive_literal()?, self.schema.field(place).data_type()))
+        };
+        match value() {
+            Some((ty, value, to)) => literals::column_value(ty, &value, to),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns, by field id, the values of columns that a file may omit because its partition determines them. Hive table
+    /// files, which other engines add, omit them. Columns that appear in the file's metrics are excluded.
+    fn partition_constants(&self, file: &TableFile) -> Result<HashMap<i32, ScalarValue>> {
+        let mut constants = HashMap::new();
+        let Some(spec) = self.metadata.partition_spec_by_id(file.spec_id) else { return Ok(constants) };
+        let data_file = file.entry.data_file();
+        for partition in spec.fields().iter().filter(|field| field.transform == Transform::Identity) {
+            let id = partition.source_id;
+            let is_there = data_file.value_counts().contains_key(&id)
+                || data_file.column_sizes().contains_key(&id)
+                || data_file.null_value_counts().contains_key(&id);
+            if !is_there && let Some(value) = self.partition_value(file, id)? {
+                constants.insert(id, value);
+            }
+        }
+        Ok(constants)
+    }
+}
+
+#[cfg(test)]
+mod tests;
