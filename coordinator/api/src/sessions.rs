@@ -13,7 +13,7 @@ use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::{
     DEFAULT_USER, IDEMPOTENCY_KEY, SessionChange, StatementHandle, TransactionRef, change_values,
 };
-use stevedore_sql::variables::Variables;
+use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::{ActiveRoles, Identity};
 use stevedore_types::clock::{Clock, UnixMillis};
 use stevedore_types::{Error, Result};

@@ -2,7 +2,7 @@
 //!
 //! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
-use stevedore_sql::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
+use stevedore_parser::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
 
 use crate::columns::pipes::{FILES_QUEUED, PIPES};
 use crate::columns::statements::{
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     fn class(sql: &str) -> (String, bool, Joins) {
-        let statement = stevedore_sql::parse(sql).unwrap();
+        let statement = stevedore_parser::parse(sql).unwrap();
         let Class { answer, is_job, joins } = Class::of(&statement);
         let answer = match answer {
             ResultKind::Rows(columns) => format!("rows of {}", columns[0].0),

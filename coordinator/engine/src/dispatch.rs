@@ -1,6 +1,6 @@
 //! Dispatches a statement to the method that runs it. There is no default: a new statement does not compile without one.
 
-use stevedore_sql::ast::Statement;
+use stevedore_parser::ast::Statement;
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::TaskCommand;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use iceberg::spec::TableMetadataRef;
 use stevedore_jobs::scheduler::external_commits::blocked;
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::external_catalogs::{self, CatalogCommand, ExternalName, Link};

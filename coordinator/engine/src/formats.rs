@@ -1,6 +1,8 @@
 //! Resolves the format for reading and writing files, and a stage's COPY options.
 
-use stevedore_sql::ast::{CopyOptions, CreatePipe, FileFormatRef, PipeStatement, RelationTarget, Statement};
+use stevedore_parser::ast::{
+    CopyOptions, CreatePipe, FileFormatRef, PipeStatement, RelationTarget, Statement,
+};
 use stevedore_state::catalog::{self, Stage, StageFormat};
 use stevedore_state::view::ReadView;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs, OptionValue};

@@ -45,7 +45,7 @@ pub struct SubmittedJob {
 }
 
 pub(crate) fn recorded_text(sql: &str) -> String {
-    let mut text = stevedore_sql::mask_for_job(sql);
+    let mut text = stevedore_parser::mask_for_job(sql);
     if text.len() > MAX_STATEMENT {
         let cut = (0..=MAX_STATEMENT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(cut);
@@ -55,7 +55,7 @@ pub(crate) fn recorded_text(sql: &str) -> String {
 }
 
 pub(crate) fn recorded_session(handle: &StatementHandle) -> LoadSession {
-    let expanded = stevedore_sql::variables::inline(&handle.sql, &handle.variables);
+    let expanded = stevedore_parser::variables::inline(&handle.sql, &handle.variables);
     LoadSession {
         database: handle.database.clone(),
         user: handle.user.clone(),

@@ -40,8 +40,8 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use stevedore_cluster::security::audit::Entry;
+use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
-use stevedore_sql::ast::Statement;
 use stevedore_state::accounts::Identity;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
@@ -213,7 +213,7 @@ impl Engine {
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| pointed(error, handle));
         tracing::info!(
-            sql = %stevedore_sql::mask_for_record(&handle.sql),
+            sql = %stevedore_parser::mask_for_record(&handle.sql),
             user = handle.user,
             elapsed_ms = started.elapsed().as_millis() as u64,
             error = result.as_ref().err().map(tracing::field::display),
@@ -252,7 +252,8 @@ impl Engine {
 
 /// Adds the position of a name in the statement to an error about that name.
 fn pointed(error: Error, handle: &StatementHandle) -> Error {
-    let place = error.subject().and_then(|name| stevedore_sql::script::position_of_name(&handle.sql, name));
+    let place =
+        error.subject().and_then(|name| stevedore_parser::script::position_of_name(&handle.sql, name));
     let error = with_quoting_hint(error, &handle.sql);
     match place {
         Some(place) => error.at(place.line, place.column),
@@ -263,7 +264,8 @@ fn pointed(error: Error, handle: &StatementHandle) -> Error {
 /// An unknown column in `name = "Ada"` was probably meant to be a string.
 fn with_quoting_hint(error: Error, sql: &str) -> Error {
     let name = error.subject().filter(|_| error.kind() == stevedore_types::ErrorKind::NotFound);
-    let Some(spelled) = name.and_then(|name| stevedore_sql::script::double_quoted_operand(sql, name)) else {
+    let Some(spelled) = name.and_then(|name| stevedore_parser::script::double_quoted_operand(sql, name))
+    else {
         return error;
     };
     let more = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();

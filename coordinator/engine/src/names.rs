@@ -1,7 +1,7 @@
 //! Resolves the names in a statement to objects, as its transaction sees them.
 
-use stevedore_sql::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
-use stevedore_sql::connection::StorageType;
+use stevedore_parser::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
+use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::{Grantee, Identity};
 use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
@@ -222,7 +222,7 @@ pub(crate) fn location_of(text: &str, connection: Option<String>) -> Result<Loca
             "a stage has its own connection; connection is allowed only with a 'scheme://…' location",
         ));
     }
-    if let Some((name, path)) = stevedore_sql::quote::split_quoted_stage(text) {
+    if let Some((name, path)) = stevedore_parser::quote::split_quoted_stage(text) {
         return Ok(LocationRef::Stage { name, path: path.to_owned() });
     }
     let (name, path) = stage.split_once('/').unwrap_or((stage, ""));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::Statement;
-use stevedore_sql::session::Session;
+use stevedore_parser::ast::Statement;
+use stevedore_parser::session::Session;
 use stevedore_state::accounts::Identity;
 use stevedore_state::external_catalogs;
 use stevedore_state::worker_groups::require_worker_group;
@@ -62,7 +62,7 @@ impl Engine {
         }
         let mut statement = self.authorized(&mut handle, statement, entry).await?;
         let state = self.replica.local();
-        stevedore_sql::view::expand(&mut statement, &|name| self.query_of_view(&state, &handle, name))?;
+        stevedore_parser::view::expand(&mut statement, &|name| self.query_of_view(&state, &handle, name))?;
         Ok((statement, handle))
     }
 
@@ -76,7 +76,7 @@ impl Engine {
             }
             None => handle.facts(),
         };
-        stevedore_sql::parse_in_catalog(&handle.sql, &handle.variables, &facts, catalog)
+        stevedore_parser::parse_in_catalog(&handle.sql, &handle.variables, &facts, catalog)
     }
 
     /// Checks that a session may use this setting and value.

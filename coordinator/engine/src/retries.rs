@@ -5,7 +5,7 @@
 //! have now, such as a table that no longer exists.
 
 use stevedore_cluster::config::DAY_MS;
-use stevedore_sql::ast::{PipeStatement, Statement};
+use stevedore_parser::ast::{PipeStatement, Statement};
 use stevedore_state::result::CommandResult;
 use stevedore_state::{jobs, statements};
 use stevedore_types::ids::JobId;
@@ -26,7 +26,7 @@ fn is_final(error: &Error) -> bool {
 
 /// The statement as it is written, if it is of a kind that has a recorded result.
 fn recorded_statement(handle: &StatementHandle) -> Option<Statement> {
-    let statement = match stevedore_sql::parse_in(&handle.sql, &handle.variables, &handle.facts()).ok()? {
+    let statement = match stevedore_parser::parse_in(&handle.sql, &handle.variables, &handle.facts()).ok()? {
         Statement::WithSettings { statement, .. } => *statement,
         statement => statement,
     };

@@ -3,7 +3,7 @@
 use arrow::array::RecordBatch;
 use futures::StreamExt;
 use stevedore_cluster::replica::Replica;
-use stevedore_sql::ScanFilter;
+use stevedore_parser::ScanFilter;
 use stevedore_types::Result;
 
 use crate::core::Execution;

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::Statement;
+use stevedore_parser::ast::Statement;
 use stevedore_state::accounts::Principal;
 use stevedore_state::jobs;
 use stevedore_types::ids::JobId;
@@ -20,7 +20,7 @@ fn digest(handle: &StatementHandle) -> String {
         hash.update((text.len() as u64).to_be_bytes());
         hash.update(text.as_bytes());
     };
-    field(&stevedore_sql::mask_secrets(&handle.sql));
+    field(&stevedore_parser::mask_secrets(&handle.sql));
     field(&handle.database);
     for (name, value) in handle.settings.iter().chain(&handle.variables) {
         field(name);
@@ -67,7 +67,7 @@ impl Engine {
         key: Option<String>,
         entry: &mut Entry,
     ) -> Result<SubmittedJob> {
-        stevedore_sql::check_length(&handle.sql)?;
+        stevedore_parser::check_length(&handle.sql)?;
         let rights = self.rights(&handle.who).await?;
         let view = rights.view().clone();
         let request = digest(handle);

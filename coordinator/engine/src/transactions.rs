@@ -10,7 +10,7 @@ use futures::StreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::scheduler::transaction_commits::{commit, rolled_back};
 use stevedore_jobs::scheduler::transactions::propose;
-use stevedore_sql::ast::{Statement, TransactionControl};
+use stevedore_parser::ast::{Statement, TransactionControl};
 use stevedore_state::accounts::Identity;
 use stevedore_state::jobs;
 use stevedore_state::result::TransactionOutcome;

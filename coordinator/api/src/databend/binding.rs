@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use stevedore_sql::MAX_STATEMENT_BYTES;
-use stevedore_sql::ast::{CopySource, LocationRef, Statement};
-use stevedore_sql::placeholders::{Placeholder, open_ended, placeholders};
-use stevedore_sql::variables::text_literal;
+use stevedore_parser::MAX_STATEMENT_BYTES;
+use stevedore_parser::ast::{CopySource, LocationRef, Statement};
+use stevedore_parser::placeholders::{Placeholder, open_ended, placeholders};
+use stevedore_parser::variables::text_literal;
 use stevedore_types::{Error, Result};
 
 /// The directory of the user stage where drivers put a file for one load.
@@ -156,7 +156,7 @@ fn purging(sql: &str) -> Option<String> {
     if !sql.contains(LOAD_FOLDER) {
         return None;
     }
-    let Ok(Statement::CopyIntoTable(copy)) = stevedore_sql::parse(sql) else { return None };
+    let Ok(Statement::CopyIntoTable(copy)) = stevedore_parser::parse(sql) else { return None };
     let CopySource::Location(LocationRef::UserStage { path }) = &copy.source else { return None };
     // Drivers use a timestamp as the file name.
     let is_of_driver = path.strip_prefix(LOAD_FOLDER)?.parse::<u64>().is_ok();

@@ -10,7 +10,7 @@ use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stevedore_engine::{CATALOG, Engine, TransactionRef, WAREHOUSE};
-use stevedore_sql::variables::Variables;
+use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_state::transactions::{self, TransactionPhase};
 use stevedore_state::view::ReadView;

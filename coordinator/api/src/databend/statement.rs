@@ -10,7 +10,7 @@ use arrow::datatypes::SchemaRef;
 use futures::FutureExt;
 use serde_json::Value;
 use stevedore_engine::{DATABEND, Engine, Execution, IDEMPOTENCY_KEY, IDENTIFY_AS, StatementHandle};
-use stevedore_sql::ast::{self, TransactionControl};
+use stevedore_parser::ast::{self, TransactionControl};
 use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
@@ -104,7 +104,7 @@ impl Statement {
     }
 
     fn parsed(&self) -> Result<ast::Statement> {
-        stevedore_sql::parse_with(&self.handle.sql, &self.handle.variables)
+        stevedore_parser::parse_with(&self.handle.sql, &self.handle.variables)
     }
 
     async fn describe_if_slow(&self) -> Infallible {

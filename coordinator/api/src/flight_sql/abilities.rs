@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use arrow_flight::sql::metadata::SqlInfoDataBuilder;
 use arrow_flight::sql::{SqlInfo, SqlInfo as I};
-use stevedore_sql::MAX_STATEMENT_BYTES;
+use stevedore_parser::MAX_STATEMENT_BYTES;
 
 const FLAGS: [(SqlInfo, bool); 19] = [
     (I::SqlSupportsColumnAliasing, true),

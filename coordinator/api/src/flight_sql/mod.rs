@@ -32,7 +32,7 @@ use stevedore_engine::{
     Description, Engine, Execution, IDEMPOTENCY_KEY, SessionChange, StatementHandle, StatementKind,
     TransactionRef,
 };
-use stevedore_sql::ast;
+use stevedore_parser::ast;
 use stevedore_state::accounts::{Identity, Principal};
 use stevedore_status::status_of;
 use stevedore_types::ids::TransactionId;
@@ -175,7 +175,7 @@ fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -
         words.any(|word| word.eq_ignore_ascii_case("BEGIN") || word.eq_ignore_ascii_case("START"));
     if !may_begin
         || !matches!(
-            stevedore_sql::parse(&handle.sql),
+            stevedore_parser::parse(&handle.sql),
             Ok(ast::Statement::Transaction(ast::TransactionControl::Begin))
         )
     {

@@ -1,6 +1,6 @@
 //! Which statements an external catalog supports.
 
-use stevedore_sql::ast::Statement;
+use stevedore_parser::ast::Statement;
 use stevedore_state::external_catalogs;
 use stevedore_state::view::ReadView;
 use stevedore_types::privilege::Privilege;

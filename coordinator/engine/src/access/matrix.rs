@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use stevedore_sql::ast::Statement;
+use stevedore_parser::ast::Statement;
 use stevedore_state::MemoryState;
 use stevedore_state::accounts::{
     ACCOUNT_ADMIN, AccountCommand, Grantee, Identity, Kind, Object, PasswordHash, Principal, Rights, Seen,
@@ -496,7 +496,7 @@ impl World {
         let who = Identity { principal: Principal::User("ada".into()), ..Identity::default() };
         let rights = Rights::of(Arc::new(self.state.clone()), &who).unwrap();
         let handle = StatementHandle::new(sql.into(), String::new(), "ada".into(), "default".into());
-        let statement = stevedore_sql::parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        let statement = stevedore_parser::parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
         let check =
             Check { rights: &rights, seen: Seen::by(&rights), handle: &handle, allows_ambient: false };
         match check.needs(&needs_to_run(&statement, &handle).unwrap()) {
@@ -564,7 +564,7 @@ fn table() -> String {
 #[test]
 fn every_statement_has_an_example() {
     let parsed =
-        EXAMPLES.iter().map(|sql| stevedore_sql::parse(sql).unwrap_or_else(|e| panic!("{sql}: {e}")));
+        EXAMPLES.iter().map(|sql| stevedore_parser::parse(sql).unwrap_or_else(|e| panic!("{sql}: {e}")));
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");

@@ -15,7 +15,7 @@ mod views;
 use std::sync::Arc;
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{GivenName, GrantedOn, ObjectRef, PipeStatement, Statement};
+use stevedore_parser::ast::{GivenName, GrantedOn, ObjectRef, PipeStatement, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
 use stevedore_state::event_sources::{Channel, event_source};
 use stevedore_state::pipes::require_pipe;

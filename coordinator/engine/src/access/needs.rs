@@ -1,13 +1,13 @@
 //! The requirements of each statement: which privilege on which object. They are defined only here, and there is no default: a
 //! new statement does not compile until it is added.
 
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
     CreateMode, FunctionArg, GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef,
     PipeOption, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart, TableFunction,
     TaskOptions,
 };
-use stevedore_sql::connection::StorageType;
+use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::Grantee;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::privilege::Privilege;
@@ -480,12 +480,12 @@ impl Needs {
         match function.name.as_str() {
             "copy_history" | "system.snapshots" | "stream_status" => {
                 // The function itself rejects an invalid name.
-                if let Some(Ok(name)) = text("table_name").or(first).map(stevedore_sql::parse_table_name) {
+                if let Some(Ok(name)) = text("table_name").or(first).map(stevedore_parser::parse_table_name) {
                     self.relation(Privilege::Select, &name);
                 }
             }
             "system$pipe_status" => {
-                if let Some(Ok(pipe)) = first.map(stevedore_sql::parse_table_name) {
+                if let Some(Ok(pipe)) = first.map(stevedore_parser::parse_table_name) {
                     self.0.push(Need::Sight(On::Pipe(pipe.name)));
                 }
             }

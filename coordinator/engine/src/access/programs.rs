@@ -4,7 +4,7 @@
 //! An administrator's token can still manage other users, because the command line has no other credential after `stevedore
 //! login`.
 
-use stevedore_sql::ast::{CreateMode, Statement};
+use stevedore_parser::ast::{CreateMode, Statement};
 use stevedore_state::accounts::{Identity, Principal};
 use stevedore_types::{Error, Result};
 
@@ -47,7 +47,7 @@ mod tests {
         let ada = Principal::User("ada".into());
         let by = |principal: &Principal, by_token, sql: &str| {
             let who = Identity { principal: principal.clone(), by_token, ..Identity::default() };
-            check(&who, "ada", &stevedore_sql::parse(sql).unwrap()).map_err(|error| error.to_string())
+            check(&who, "ada", &stevedore_parser::parse(sql).unwrap()).map_err(|error| error.to_string())
         };
         let task = Principal::Owner(Grantee::User("ada".into()));
         for sql in [

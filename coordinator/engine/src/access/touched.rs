@@ -2,7 +2,7 @@
 //! have no privileges of their own.
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{CatalogStatement, GivenName, Granted, Grantee, PipeStatement, Statement};
+use stevedore_parser::ast::{CatalogStatement, GivenName, Granted, Grantee, PipeStatement, Statement};
 use stevedore_state::catalog::views;
 use stevedore_state::streams;
 use stevedore_state::view::ReadView;

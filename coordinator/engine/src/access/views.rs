@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use stevedore_sql::ast::{ObjectRef, RelationTarget};
-use stevedore_sql::view::{ViewQuery, not_in_a_view};
+use stevedore_parser::ast::{ObjectRef, RelationTarget};
+use stevedore_parser::view::{ViewQuery, not_in_a_view};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal, Rights};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;

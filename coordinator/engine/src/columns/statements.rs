@@ -1,6 +1,6 @@
 //! The result columns of statements.
 
-use stevedore_sql::ast::{Change, GrantsFilter, MergeAction, Mutation, Unload};
+use stevedore_parser::ast::{Change, GrantsFilter, MergeAction, Mutation, Unload};
 
 use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::results::Columns;

@@ -15,7 +15,7 @@ pub(crate) fn is_virtual_database(name: &str) -> bool {
 }
 
 /// The name of the cluster's own catalog, in Flight SQL and `table_catalog`.
-pub const CATALOG: &str = stevedore_sql::ast::OWN_CATALOG;
+pub const CATALOG: &str = stevedore_parser::ast::OWN_CATALOG;
 /// The table type that is reported for the tables of these databases.
 pub const SYSTEM_VIEW: &str = "SYSTEM VIEW";
 const DATABASES: Columns =

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_sql::ast::GrantsFilter;
+use stevedore_parser::ast::GrantsFilter;
 use stevedore_state::accounts::{
     self, BUILT_IN_ROLES, Grantee, Kind, Object, Rights, missing_grantee, role_exists, with_their_roles,
 };

@@ -1,8 +1,8 @@
 //! SHOW CREATE STAGE and SHOW CREATE TASK: statements that would create the object again. Secrets are masked.
 
-use stevedore_sql::connection::masked_params;
-use stevedore_sql::mask_signatures;
-use stevedore_sql::variables::text_literal;
+use stevedore_parser::connection::masked_params;
+use stevedore_parser::mask_signatures;
+use stevedore_parser::variables::text_literal;
 use stevedore_state::catalog::{self, Stage, StageFormat, StageKind, StageSource, quoted_name};
 use stevedore_state::tasks::{self, Schedule, Task};
 use stevedore_state::view::ReadView;

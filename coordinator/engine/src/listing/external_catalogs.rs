@@ -1,7 +1,7 @@
 //! SHOW CATALOGS, SHOW CREATE CATALOG, and the databases and tables of an external catalog.
 
-use stevedore_sql::ast::CATALOG;
-use stevedore_sql::connection::masked_params;
+use stevedore_parser::ast::CATALOG;
+use stevedore_parser::connection::masked_params;
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::external_catalogs::{self, ExternalCatalog};

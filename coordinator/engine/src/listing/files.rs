@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{ListFiles, LocationRef};
+use stevedore_parser::ast::{ListFiles, LocationRef};
 use stevedore_state::accounts::Identity;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;

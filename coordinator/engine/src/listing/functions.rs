@@ -13,7 +13,7 @@ use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(super) async fn function_rows(&self, handle: &StatementHandle) -> Result<Vec<Vec<Value>>> {
-        let own = stevedore_sql::own_functions().into_iter();
+        let own = stevedore_parser::own_functions().into_iter();
         let mut all: BTreeMap<String, bool> =
             own.map(|(name, is_aggregate)| (name.to_owned(), is_aggregate)).collect();
         let spec = QuerySpec {

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use stevedore_cluster::replica::Replica;
-use stevedore_sql::ScanFilter;
+use stevedore_parser::ScanFilter;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::external_catalogs;

@@ -1,6 +1,6 @@
 //! Connections, stages, file formats, settings and variables as rows.
 
-use stevedore_sql::connection::{display_value, masked_params};
+use stevedore_parser::connection::{display_value, masked_params};
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{
     self, Connection, NamedFileFormat, Stage, StageFormat, StageKind, StageSource,

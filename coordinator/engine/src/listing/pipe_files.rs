@@ -5,7 +5,7 @@ use std::collections::{HashSet, VecDeque};
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use stevedore_cluster::replica::Replica;
-use stevedore_sql::ScanFilter;
+use stevedore_parser::ScanFilter;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_state::view::ReadView;

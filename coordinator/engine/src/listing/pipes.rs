@@ -1,7 +1,7 @@
 //! SHOW PIPES, DESC PIPE, `system.pipes` and SYSTEM$PIPE_STATUS.
 
 use arrow::array::RecordBatch;
-use stevedore_sql::ast::duration_text;
+use stevedore_parser::ast::duration_text;
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Seen};
 use stevedore_state::pipes::{self, Pipe, require_pipe};
 use stevedore_types::Result;

@@ -1,6 +1,6 @@
 //! SHOW and DESC of databases, tables and their columns.
 
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::Seen;
 use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::Result;

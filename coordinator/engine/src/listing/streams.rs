@@ -1,7 +1,7 @@
 //! Streams as rows, and `stream_status('s')`.
 
 use arrow::array::RecordBatch;
-use stevedore_sql::ast::{FunctionArg, ObjectRef, TableFunction};
+use stevedore_parser::ast::{FunctionArg, ObjectRef, TableFunction};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams};
 use stevedore_types::Result;
@@ -70,7 +70,7 @@ impl Engine {
     ) -> Result<Vec<RecordBatch>> {
         let name =
             function.arguments.first().and_then(|(_, name)| FunctionArg::text(name)).unwrap_or_default();
-        let stream = stevedore_sql::parse_table_name(name)?;
+        let stream = stevedore_parser::parse_table_name(name)?;
         let (database, stream) = self.require_stream(view, handle, &stream)?;
         let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
         let has_data = standing.lag().rows > 0;

@@ -2,8 +2,8 @@
 
 use arrow::datatypes::Schema;
 use iceberg::spec::{TableMetadata, Transform};
-use stevedore_sql::ast::{self, PartitionTransform};
-use stevedore_sql::variables::text_literal;
+use stevedore_parser::ast::{self, PartitionTransform};
+use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::streams;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
-use stevedore_sql::ast::{FunctionArg, GivenName, TableFunction};
-use stevedore_sql::mask_signatures;
+use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
+use stevedore_parser::mask_signatures;
 use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;

@@ -1,6 +1,6 @@
 //! Views as rows, and the CREATE VIEW statement that reproduces a view.
 
-use stevedore_sql::variables::text_literal;
+use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::{self, Object};
 use stevedore_state::catalog::views::{self, View, ViewColumn, ViewDefinition};
 use stevedore_state::catalog::{self, quoted_name};

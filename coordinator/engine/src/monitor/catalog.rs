@@ -2,7 +2,7 @@
 
 use arrow::array::RecordBatch;
 use futures::FutureExt;
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::Identity;
 use stevedore_types::Result;
 

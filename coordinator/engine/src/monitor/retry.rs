@@ -1,10 +1,10 @@
 //! The statement that retries a load. It must mean what the original meant, and must not load a file twice.
 
 use stevedore_jobs::planner::plan::JobPlan;
-use stevedore_sql::ast::{self, CopyInto, LocationRef};
-use stevedore_sql::quote::identifier;
-use stevedore_sql::session::Session;
-use stevedore_sql::variables::Variables;
+use stevedore_parser::ast::{self, CopyInto, LocationRef};
+use stevedore_parser::quote::identifier;
+use stevedore_parser::session::Session;
+use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec, LoadSession};
@@ -100,7 +100,7 @@ fn retry_copy(rights: &Rights, job: &Job, spec: &JobSpec, session: LoadSession) 
 /// Of the session functions, only `current_user()` gets its real value.
 fn parse_copy(sql: &str, user: &str) -> Option<Box<CopyInto>> {
     let session = Session { user, database: "", catalog: "", version: None };
-    let statement = match stevedore_sql::parse_in(sql, &Variables::new(), &session).ok()? {
+    let statement = match stevedore_parser::parse_in(sql, &Variables::new(), &session).ok()? {
         ast::Statement::WithSettings { statement, .. } => *statement,
         statement => statement,
     };

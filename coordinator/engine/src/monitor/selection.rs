@@ -1,6 +1,6 @@
 //! The files that a COPY would select in a stage, and the defaults that the stage gives it.
 
-use stevedore_sql::ast::CopyOptions;
+use stevedore_parser::ast::CopyOptions;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog;
 use stevedore_types::Result;

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt;
 use stevedore_jobs::planner::plan::{RelationTarget, SchemaQuestion};
-use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
+use stevedore_parser::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
 use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -41,18 +41,18 @@ impl Engine {
             return rows_target(&rows);
         }
         if function.name == "system$pipe_status" {
-            let pipe = stevedore_sql::parse_table_name(&first().unwrap_or_default())?;
+            let pipe = stevedore_parser::parse_table_name(&first().unwrap_or_default())?;
             return rows_target(&[self.pipe_status(handle, &pipe.name).await?]);
         }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let table = self.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
             let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
             return self.plan_scan(handle, relation, reader, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.resolve_table(view, handle, &stevedore_sql::parse_table_name(&name)?).await?;
+            let table = self.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
             let metadata = self.metadata_of(&table).await?;
             let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
             return rows_target(&rows);
@@ -118,7 +118,7 @@ fn format_of(view: &dyn ReadView, text: &str) -> Result<FileFormatRef> {
     if !text.contains('=') || catalog::file_format(view, &name)?.is_some() {
         return Ok(FileFormatRef::Named(name));
     }
-    match stevedore_sql::parse(&format!("CREATE FILE FORMAT f {text}")) {
+    match stevedore_parser::parse(&format!("CREATE FILE FORMAT f {text}")) {
         Ok(Statement::CreateFileFormat { format, .. }) => Ok(FileFormatRef::Inline(format)),
         Ok(_) => Err(Error::internal("the options of a file format were parsed as another statement")),
         // The error's position does not refer to the user's statement.

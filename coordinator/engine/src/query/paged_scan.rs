@@ -5,7 +5,7 @@ use arrow::array::RecordBatch;
 use arrow::compute::{cast, concat_batches};
 use futures::TryStreamExt;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
-use stevedore_sql::ScanFilter;
+use stevedore_parser::ScanFilter;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::relations::rows_target;

@@ -8,10 +8,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_jobs::planner::relations;
-use stevedore_proto::v1;
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AnalyzedQuery, ObjectRef, RelationRef, RelationTarget as SqlTarget, StreamOptions, TimeTravel,
 };
+use stevedore_proto::v1;
 use stevedore_state::accounts::Seen;
 use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;

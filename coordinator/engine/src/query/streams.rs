@@ -6,7 +6,7 @@ use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
-use stevedore_sql::ast::StreamOptions;
+use stevedore_parser::ast::StreamOptions;
 use stevedore_state::command::Command;
 use stevedore_state::streams::{Stream, StreamCommand, StreamMove};
 use stevedore_state::transactions::TransactionCommand;

@@ -8,7 +8,7 @@ mod namespaces;
 mod tables;
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::statements;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_sql::ast::{CreateMode, Statement};
+use stevedore_parser::ast::{CreateMode, Statement};
 use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Database};
 use stevedore_state::command::Command;

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use iceberg::TableCreation;
 use iceberg::spec::TableMetadataRef;
-use stevedore_sql::ast::Statement;
+use stevedore_parser::ast::Statement;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Table};

@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use stevedore_sql::ast::{CATALOG, OWN_CATALOG};
-use stevedore_sql::session::Session;
+use stevedore_parser::ast::{CATALOG, OWN_CATALOG};
+use stevedore_parser::session::Session;
 
 /// The setting that chooses the forms.
 pub const IDENTIFY_AS: &str = "identify_as";

@@ -3,7 +3,7 @@
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use stevedore_sql::variables::{Variables, text_literal};
+use stevedore_parser::variables::{Variables, text_literal};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_cluster::security::sign_in::passwords;
-use stevedore_sql::ast::{AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified};
+use stevedore_parser::ast::{AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified};
 use stevedore_state::accounts::{
     self, AccountCommand, Grantee, Kind, Object, PasswordHash, Principal, Rights, UserChange,
     missing_grantee, role_exists,

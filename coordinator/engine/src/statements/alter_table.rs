@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 use iceberg::spec::TableMetadataRef;
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChangeKind};
 use stevedore_state::statements::StatementKey;

@@ -1,6 +1,6 @@
 //! Databases and file formats: CREATE and DROP.
 
-use stevedore_sql::ast::CreateMode;
+use stevedore_parser::ast::CreateMode;
 use stevedore_state::command::Command;
 use stevedore_state::external_catalogs;
 use stevedore_types::file_format::{FileFormat, FormatKind};

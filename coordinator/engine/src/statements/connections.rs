@@ -1,8 +1,8 @@
 //! CREATE and ALTER CONNECTION.
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{AlterConnection, CreateMode};
-use stevedore_sql::connection::ConnectionOptions;
+use stevedore_parser::ast::{AlterConnection, CreateMode};
+use stevedore_parser::connection::ConnectionOptions;
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::connection_owner;

@@ -6,7 +6,7 @@ use iceberg::spec::Transform;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::{JobPlan, NewTablePlan};
-use stevedore_sql::ast::{CreateMode, CreateTable, PartitionTransform};
+use stevedore_parser::ast::{CreateMode, CreateTable, PartitionTransform};
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};

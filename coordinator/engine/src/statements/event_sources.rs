@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use stevedore_parser::ast::{CreateMode, EventChannelOptions, EventSourceOptions};
 use stevedore_pipes::events::open_queue;
-use stevedore_sql::ast::{CreateMode, EventChannelOptions, EventSourceOptions};
 use stevedore_state::catalog::require_connection;
 use stevedore_state::command::Command;
 use stevedore_state::event_sources::{Channel, EventSource, EventSourceCommand, event_source};

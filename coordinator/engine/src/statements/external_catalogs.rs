@@ -1,7 +1,7 @@
 //! CREATE, DROP and USE CATALOG, and the statements that settle the commits and the ledger of an external table.
 
-use stevedore_sql::ast::{CatalogStatement, CreateMode, ObjectRef};
-use stevedore_sql::catalog_options::CatalogOptions;
+use stevedore_parser::ast::{CatalogStatement, CreateMode, ObjectRef};
+use stevedore_parser::catalog_options::CatalogOptions;
 use stevedore_state::command::Command;
 use stevedore_state::external_catalogs::{self, CatalogCommand, CommitStep, Settlement, secret_owner};
 use stevedore_state::jobs;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_sql::ast::{CreateMode, CreateTable};
+use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_tables::committer::options::{AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties};

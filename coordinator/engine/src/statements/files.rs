@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::PresignFile;
+use stevedore_parser::ast::PresignFile;
 use stevedore_state::accounts;
 use stevedore_storage::Presigned;
 use stevedore_tables::stores::{ResolvedSource, SourcePlan};

@@ -2,7 +2,7 @@
 
 use arrow::datatypes::DataType;
 use stevedore_jobs::planner::plan::{JobPlan, QueryPlan};
-use stevedore_sql::ast::{Insert, InsertSource, Statement};
+use stevedore_parser::ast::{Insert, InsertSource, Statement};
 use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
@@ -106,7 +106,7 @@ impl Engine {
     /// # Errors
     /// If its text is invalid.
     pub fn takes_rows(&self, handle: &StatementHandle) -> Result<bool> {
-        let statement = stevedore_sql::parse_with(&handle.sql, &handle.variables)?;
+        let statement = stevedore_parser::parse_with(&handle.sql, &handle.variables)?;
         Ok(match statement {
             Statement::Insert(insert) => !insert.overwrite && insert.source.query().relations.is_empty(),
             _ => false,

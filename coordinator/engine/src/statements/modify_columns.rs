@@ -2,7 +2,7 @@
 
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, JobPlan};
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_tables::committer::{assign_ids, check_no_branches, converted_columns};

@@ -1,6 +1,6 @@
 //! Notification integrations: the webhooks that are notified of failed tasks and pipes.
 
-use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
+use stevedore_parser::ast::{CreateMode, NotificationOptions, WebhookOptions};
 use stevedore_state::command::Command;
 use stevedore_state::event_sources::event_source;
 use stevedore_state::sealing::SecretLocation;

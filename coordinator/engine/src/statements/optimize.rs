@@ -5,7 +5,7 @@
 
 use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode};
 use stevedore_jobs::maintenance::{compaction, history};
-use stevedore_sql::ast::{ObjectRef, OptimizeWhat};
+use stevedore_parser::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
 use stevedore_tables::context::Context;
 use stevedore_types::{ErrorKind, Result};

@@ -1,7 +1,7 @@
 //! Statements on pipes, and requests that queue files in them.
 
+use stevedore_parser::ast::{CreatePipe, GivenName, PipeFiles, PipeOption, PipeStatement};
 use stevedore_pipes::intake;
-use stevedore_sql::ast::{CreatePipe, GivenName, PipeFiles, PipeOption, PipeStatement};
 use stevedore_state::accounts::{Identity, Principal, Seen};
 use stevedore_state::command::Command;
 use stevedore_state::pipes::{self, Pipe, PipeCommand, PipeDefinition, Scope, require_pipe};
@@ -111,7 +111,7 @@ impl Engine {
         warehouse: Option<&str>,
     ) -> Result<Execution> {
         self.replica.require_level(2, "CREATE PIPE")?;
-        if stevedore_sql::has_secret(&create.text) {
+        if stevedore_parser::has_secret(&create.text) {
             return Err(Error::invalid(
                 "a pipe's COPY may not contain a secret, because other users can see it",
             )

@@ -1,7 +1,7 @@
 //! CREATE TABLE … FROM ICEBERG: adds an existing Iceberg table to the catalog, without copying its files.
 
 use stevedore_cluster::proposal::Proposal;
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};

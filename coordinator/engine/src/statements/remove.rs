@@ -6,7 +6,7 @@
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::pause_point::pause_point;
-use stevedore_sql::ast::ListFiles;
+use stevedore_parser::ast::ListFiles;
 use stevedore_storage::Store;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::{ErrorKind, Result};

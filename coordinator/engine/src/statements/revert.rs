@@ -6,7 +6,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::removal_plan::Targets;
 use stevedore_jobs::planner::plan::{FileToRevert, JobPlan, LoadsToRevert, RevertPlan};
-use stevedore_sql::ast::{Revert, RevertTarget};
+use stevedore_parser::ast::{Revert, RevertTarget};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, JobKind, JobSpec, RemovedLoad};
 use stevedore_tables::file_versions::local_store;

@@ -1,7 +1,7 @@
 //! Statements that change the session: USE, SET, UNSET and SET VARIABLE.
 
 use futures::StreamExt;
-use stevedore_sql::ast::AnalyzedQuery;
+use stevedore_parser::ast::AnalyzedQuery;
 use stevedore_state::external_catalogs;
 use stevedore_types::{Error, Result};
 

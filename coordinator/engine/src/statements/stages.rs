@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
 };
-use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_parser::connection::{ConnectionOptions, StorageType};
 use stevedore_state::catalog::{self, StageFormat, StageKind, StageSource};
 use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;

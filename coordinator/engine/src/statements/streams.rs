@@ -1,7 +1,7 @@
 //! CREATE STREAM, DROP STREAM and CONSUME STREAM.
 
 use stevedore_jobs::planner::plan::RelationPlan;
-use stevedore_sql::ast::{CreateStream, ObjectRef, StreamOptions, StreamStart, TimeTravel};
+use stevedore_parser::ast::{CreateStream, ObjectRef, StreamOptions, StreamStart, TimeTravel};
 use stevedore_state::catalog::quoted_name;
 use stevedore_state::command::Command;
 use stevedore_state::streams::{self, NewStream, StreamCommand};

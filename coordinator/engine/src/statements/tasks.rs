@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_jobs::schedule::Ticks;
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
 use stevedore_state::command::Command;
@@ -51,7 +51,7 @@ fn check_setting(name: &str, value: &str) -> Result<()> {
 
 /// Rejects secrets, because every user who may see a task can read its text.
 fn check_no_secret(text: &str) -> Result<()> {
-    if !stevedore_sql::has_secret(text) {
+    if !stevedore_parser::has_secret(text) {
         return Ok(());
     }
     Err(Error::invalid(
@@ -62,8 +62,8 @@ fn check_no_secret(text: &str) -> Result<()> {
 
 fn check_body(body: &str) -> Result<()> {
     check_no_secret(body)?;
-    for sql in stevedore_sql::task::statements(body)? {
-        check_fits_task(&stevedore_sql::task::parse(&sql)?)?;
+    for sql in stevedore_parser::task::statements(body)? {
+        check_fits_task(&stevedore_parser::task::parse(&sql)?)?;
     }
     Ok(())
 }

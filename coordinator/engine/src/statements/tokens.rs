@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use stevedore_cluster::security::sign_in::access_tokens;
-use stevedore_sql::ast::CreateToken;
+use stevedore_parser::ast::CreateToken;
 use stevedore_state::accounts::{self, AccountCommand, NewToken};
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use iceberg::spec::TableMetadata;
 use stevedore_jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
 use stevedore_jobs::scheduler::unload::unloaded_files;
-use stevedore_sql::ast::{LocationRef, Unload};
+use stevedore_parser::ast::{LocationRef, Unload};
 use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_storage::ListOptions;
 use stevedore_tables::stores::{LocationPlan, ResolvedSource};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::row_counts::{RowCounter, RowCounts};
 use stevedore_jobs::planner::screening::{Screened, Screening};
-use stevedore_sql::ast::{ListFiles, ObjectRef, RelationRef, RelationTarget};
+use stevedore_parser::ast::{ListFiles, ObjectRef, RelationRef, RelationTarget};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{ClaimRule, LoadOptions};
 use stevedore_state::ledger::{

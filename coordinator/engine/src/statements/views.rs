@@ -1,8 +1,8 @@
 //! CREATE, RENAME and DROP of views. A worker plans the query before the view is added to the catalog.
 
 use arrow::datatypes::Schema;
-use stevedore_sql::ast::{CreateView, ObjectRef};
-use stevedore_sql::view::select_all;
+use stevedore_parser::ast::{CreateView, ObjectRef};
+use stevedore_parser::view::select_all;
 use stevedore_state::MAX_COMMAND_BYTES;
 use stevedore_state::catalog::views::{ViewChange, ViewColumn, ViewCommand, ViewDefinition};
 use stevedore_state::command::Command;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use stevedore_cluster::supervisor::blocking;
-use stevedore_sql::ast::{OnUpdated, RevertOptions};
+use stevedore_parser::ast::{OnUpdated, RevertOptions};
 use stevedore_state::accounts::{Object, Requester};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{RemovedLoad, RewrittenTable};

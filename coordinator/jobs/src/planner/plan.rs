@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use stevedore_sql::ast::RevertOptions;
+use stevedore_parser::ast::RevertOptions;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
 use stevedore_state::view::ReadView;

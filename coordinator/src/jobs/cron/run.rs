@@ -15,7 +15,7 @@ use stevedore_engine::{
     first_database,
 };
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
-use stevedore_sql::ast::{CatalogStatement, Statement, TransactionControl};
+use stevedore_parser::ast::{CatalogStatement, Statement, TransactionControl};
 use stevedore_state::accounts::{self, Grantee, Identity, Object};
 use stevedore_state::command::Command;
 use stevedore_state::external_catalogs;
@@ -79,7 +79,7 @@ fn past_change(engine: &Engine, session: &StatementHandle, sql: &str) -> Result<
 fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<TransactionRef>> {
     let mut begun_by = None;
     for (step, sql) in finished.iter().enumerate() {
-        match stevedore_sql::task::parse(sql)? {
+        match stevedore_parser::task::parse(sql)? {
             Statement::Transaction(TransactionControl::Begin) => begun_by = begun_by.or(Some(step)),
             Statement::Transaction(_) => begun_by = None,
             _ => {}
@@ -255,7 +255,7 @@ impl<'a> Attempt<'a> {
         mut session: StatementHandle,
     ) -> Result<(RunEnd, Option<Uuid>), Failed> {
         let without_query = |error: Error| (error, None);
-        let statements = match stevedore_sql::task::statements(&run.definition.body) {
+        let statements = match stevedore_parser::task::statements(&run.definition.body) {
             Ok(statements) => statements,
             Err(error) => return Ok((RunEnd::Failed(error), None)),
         };
@@ -307,7 +307,7 @@ impl<'a> Attempt<'a> {
 
     /// Runs a statement to completion, and discards its rows.
     async fn execute(&self, handle: &StatementHandle) -> Result<Option<SessionChange>> {
-        check_fits_task(&stevedore_sql::task::parse(&handle.sql)?)?;
+        check_fits_task(&stevedore_parser::task::parse(&handle.sql)?)?;
         let mut execution = self.engine.execute(handle).await?;
         while let Some(batch) = execution.batches.next().await {
             batch?;
@@ -317,7 +317,7 @@ impl<'a> Attempt<'a> {
 
     /// Evaluates a condition. NULL counts as false.
     async fn holds(&self, session: &StatementHandle, condition: &str) -> Result<bool> {
-        let sql = stevedore_sql::task::condition_query(condition);
+        let sql = stevedore_parser::task::condition_query(condition);
         let handle = StatementHandle { id: Uuid::now_v7(), sql, ..session.clone() };
         let mut execution = self.engine.execute(&handle).await?;
         let mut holds = None;

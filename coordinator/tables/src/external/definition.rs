@@ -6,7 +6,7 @@ use std::sync::Arc;
 use iceberg::spec::TableMetadata;
 use iceberg::{TableRequirement, TableUpdate};
 use serde_json::json;
-use stevedore_sql::catalog_options::DEFAULT_LOCATION;
+use stevedore_parser::catalog_options::DEFAULT_LOCATION;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;

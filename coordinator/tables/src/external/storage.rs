@@ -1,10 +1,10 @@
 //! Chooses the endpoint and the credentials for the files of an external table.
 
-use stevedore_sql::catalog_options::{
+use stevedore_parser::catalog_options::{
     ACCESS_DELEGATION, AUTH_TYPE, CatalogOptions, S3_ACCESS_KEY_ID, S3_ENDPOINT, S3_PATH_STYLE, S3_REGION,
     S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN, SIGNING_NAME, SIGNING_REGION,
 };
-use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_parser::connection::{ConnectionOptions, StorageType};
 use stevedore_storage::renewable::{ACCESS_TOKEN, ISSUED_ON_MS, RENEWAL_ID};
 use stevedore_storage::{RequestSigner, StoragePolicy, StorageSpec};
 use stevedore_types::connection_options::USE_MACHINE_IDENTITY;
@@ -132,7 +132,7 @@ pub(super) fn signer(
     if spec.root.storage_type() == StorageType::Gcs {
         // The token goes to the catalog, so the rules for a store's endpoint apply to its address.
         let mut at_catalog = spec.clone();
-        let address = options.get(stevedore_sql::catalog_options::ADDRESS).unwrap_or_default();
+        let address = options.get(stevedore_parser::catalog_options::ADDRESS).unwrap_or_default();
         let origin =
             url::Url::parse(address).map(|url| url.origin().ascii_serialization()).unwrap_or_default();
         at_catalog.params.insert("endpoint_url".to_owned(), origin);

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request};
 use serde::Deserialize;
-use stevedore_sql::catalog_options::{CREDENTIAL, CatalogOptions, TOKEN, TOKEN_ENDPOINT, TOKEN_PARAMETERS};
+use stevedore_parser::catalog_options::{
+    CREDENTIAL, CatalogOptions, TOKEN, TOKEN_ENDPOINT, TOKEN_PARAMETERS,
+};
 use stevedore_storage::RequestSigner;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Mutex;

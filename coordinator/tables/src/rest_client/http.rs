@@ -7,7 +7,7 @@ use http::header::RETRY_AFTER;
 use http::{HeaderMap, Request, StatusCode};
 use parking_lot::Mutex;
 use serde_json::Value;
-use stevedore_sql::catalog_options::CatalogOptions;
+use stevedore_parser::catalog_options::CatalogOptions;
 use stevedore_storage::egress::{EgressPolicy, root_cause};
 use stevedore_storage::parse_retry_after;
 use stevedore_types::secret::{MASK, Secret};

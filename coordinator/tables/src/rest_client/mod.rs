@@ -21,8 +21,10 @@ pub(crate) use loaded_table::{LoadedTable, Properties};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stevedore_sql::catalog_options::{ACCESS_DELEGATION, ADDRESS, CatalogOptions, HEADER_PREFIX, WAREHOUSE};
-use stevedore_sql::connection::ConnectionOptions;
+use stevedore_parser::catalog_options::{
+    ACCESS_DELEGATION, ADDRESS, CatalogOptions, HEADER_PREFIX, WAREHOUSE,
+};
+use stevedore_parser::connection::ConnectionOptions;
 use stevedore_state::external_catalogs::{CatalogId, ExternalName};
 use stevedore_storage::RequestSigner;
 use stevedore_storage::egress::EgressPolicy;

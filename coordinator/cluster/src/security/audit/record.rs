@@ -146,7 +146,7 @@ pub(super) fn display_text(sql: &str) -> String {
         let (begin, _) = read.split_at(end);
         read = begin.rfind(char::is_whitespace).and_then(|end| begin.get(..end)).unwrap_or_default();
     }
-    let masked = stevedore_sql::mask_for_record(read);
+    let masked = stevedore_parser::mask_for_record(read);
     let shown = cut(&masked, MAX_TEXT);
     if read.len() < sql.trim().len() && !shown.ends_with('…') { format!("{shown}…") } else { shown }
 }
@@ -251,7 +251,7 @@ mod tests {
             // In a URL a slash would end the password.
             let secret = if form.contains("{}@") { secret.replace('/', "%2F") } else { secret };
             let sql = form.replace("{}", &secret);
-            prop_assert!(stevedore_sql::parse(&sql).is_ok(), "{:?}", stevedore_sql::parse(&sql));
+            prop_assert!(stevedore_parser::parse(&sql).is_ok(), "{:?}", stevedore_parser::parse(&sql));
             prop_assert!(!display_text(&sql).contains(&secret), "{}", display_text(&sql));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use regex::bytes::{Regex, RegexBuilder};
 use stevedore_jobs::loads::addresses::{root_url, unique_url, url, without_query};
-use stevedore_sql::ast::LocationRef;
+use stevedore_parser::ast::LocationRef;
 use stevedore_state::accounts::{Object, Rights, Seen};
 use stevedore_state::catalog::{self, StageKind};
 use stevedore_tables::file_versions::display_name;

@@ -4,7 +4,7 @@ use futures::{StreamExt, stream};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::evolution::columns_of_files;
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
-use stevedore_sql::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
+use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
 use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
 use stevedore_tables::committer::{Evolution, assign_ids};

@@ -1,7 +1,7 @@
 //! Schema evolution for statements: whether a COPY adds columns, and which ones, before it runs.
 
 use stevedore_jobs::planner::plan::EvolutionPlan;
-use stevedore_sql::ast::{CopyInto, CopyOptions, CopySource};
+use stevedore_parser::ast::{CopyInto, CopyOptions, CopySource};
 use stevedore_state::catalog::Table;
 use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_types::file_format::FileFormat;

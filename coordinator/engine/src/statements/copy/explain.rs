@@ -18,7 +18,7 @@ use stevedore_jobs::planner::slices::{PackFile, pack};
 use stevedore_jobs::planner::slots;
 use stevedore_jobs::planner::splitting::{can_split_under, split_rule};
 use stevedore_jobs::planner::spread::{Spread, fitted};
-use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem, duration_text};
+use stevedore_parser::ast::{ColumnRef, CopyInto, CopySource, TransformItem, duration_text};
 use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::VersionStatus;
 use stevedore_state::result::ClaimOutcome;

@@ -1,7 +1,9 @@
 //! Binds ON_CHANGE, REJECTS, SETTLE_TIME, MARKER_FILE and MANIFEST.
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_sql::ast::{CopyInto, CopyOptions, CreateMode, CreateTable, LocationRef, ObjectRef, OnError};
+use stevedore_parser::ast::{
+    CopyInto, CopyOptions, CreateMode, CreateTable, LocationRef, ObjectRef, OnError,
+};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{LoadOptions, RejectsTable};
 use stevedore_types::file_identity::OnChange;

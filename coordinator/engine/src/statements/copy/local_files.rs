@@ -23,7 +23,7 @@ impl Engine {
         table: &str,
         files: &[LocalFile],
     ) -> Result<Vec<LocalFileStatus>> {
-        let name = stevedore_sql::parse_table_name(table)?;
+        let name = stevedore_parser::parse_table_name(table)?;
         let mut needs = Needs::default();
         needs.relation(Privilege::Insert, &name);
         self.require(handle, &needs, &mut Entry::default()).await?;

@@ -11,7 +11,7 @@ mod validate;
 
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_jobs::planner::readiness::NOT_LOADED_YET;
-use stevedore_sql::ast::CopyInto;
+use stevedore_parser::ast::CopyInto;
 use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};

@@ -1,6 +1,6 @@
 //! The query of a DELETE, UPDATE or MERGE INTO, which returns one row per change.
 
-use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
+use stevedore_parser::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
 use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -169,13 +169,13 @@ impl Merge<'_> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_sql::ast::Statement;
+    use stevedore_parser::ast::Statement;
     use stevedore_types::sql_type::SqlType;
 
     use super::*;
 
     fn sql(statement: &str, rows: SourceRows) -> Result<String> {
-        let Statement::Mutation(mutation) = stevedore_sql::parse(statement).unwrap() else {
+        let Statement::Mutation(mutation) = stevedore_parser::parse(statement).unwrap() else {
             panic!("'{statement}' changes no rows");
         };
         let column = |id, name: &str, default: Option<&str>| Column {

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use stevedore_types::{Error, Result};
 
-use super::format::FormatOptions;
-use super::report::{FileReport, FoundHeader};
-use super::source::Messages;
+use crate::format::FormatOptions;
+use crate::report::{FileReport, FoundHeader};
+use crate::source::Messages;
 
 // A `selection` follows these two remedies.
 const SELECT_FILES: &str = "select only the data files with";
@@ -17,7 +17,7 @@ const MAX_NAMED: usize = 3;
 
 /// Whether the files have a header, and how that is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum HeaderChoice {
+pub(crate) enum HeaderChoice {
     /// Specified by the user.
     Stated(bool),
     /// The first line has names above values of other types, or has the table's column names.
@@ -29,23 +29,23 @@ pub(super) enum HeaderChoice {
 }
 
 impl HeaderChoice {
-    pub(super) fn has_header(self) -> bool {
+    pub(crate) fn has_header(self) -> bool {
         matches!(self, Self::Stated(true) | Self::Certain | Self::Guessed(true))
     }
 }
 
 /// What every CSV or TSV file of a load must fit.
-pub(super) struct Expected<'a> {
-    pub(super) format: &'a FormatOptions,
-    pub(super) header: HeaderChoice,
+pub(crate) struct Expected<'a> {
+    pub(crate) format: &'a FormatOptions,
+    pub(crate) header: HeaderChoice,
     /// The columns of the table, if it exists.
-    pub(super) table: Option<&'a [String]>,
+    pub(crate) table: Option<&'a [String]>,
     /// Whether files without a header must have the same number of fields.
-    pub(super) same_width: bool,
+    pub(crate) same_width: bool,
 }
 
 /// Fails for the first file that is not a table.
-pub(super) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) -> Result<()> {
+pub(crate) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) -> Result<()> {
     let Some((file, problem)) = files.iter().find_map(|file| Some((file, file.problem.as_ref()?))) else {
         return Ok(());
     };
@@ -61,7 +61,7 @@ pub(super) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) 
 }
 
 /// Merges the formats of all files, ignoring files without records. Returns `None` if there are no files.
-pub(super) fn common_format(messages: &dyn Messages, files: &[FileReport]) -> Result<Option<FormatOptions>> {
+pub(crate) fn common_format(messages: &dyn Messages, files: &[FileReport]) -> Result<Option<FormatOptions>> {
     let mut voting: Vec<&FileReport> = files.iter().filter(|file| !file.is_empty()).collect();
     if voting.is_empty() {
         voting.extend(files);
@@ -109,7 +109,7 @@ fn formats_differ(
 }
 
 /// Fails if a file requires another value of `option` than `expected`, while some file `uses` the expected one.
-pub(super) fn require_agreement(
+pub(crate) fn require_agreement(
     messages: &dyn Messages,
     files: &[FileReport],
     option: &str,
@@ -133,7 +133,7 @@ pub(super) fn require_agreement(
 }
 
 /// Fails for a file whose last fields a detected format would drop without an error.
-pub(super) fn reject_wider(messages: &dyn Messages, files: &[FileReport], columns: usize) -> Result<()> {
+pub(crate) fn reject_wider(messages: &dyn Messages, files: &[FileReport], columns: usize) -> Result<()> {
     let Some(file) = files.iter().find(|file| file.field_count > columns) else { return Ok(()) };
     Err(Error::bad_data(format!(
         "file '{}' has {} fields, but the table has {columns} columns",
@@ -161,7 +161,7 @@ fn has_certain_header(file: &FileReport, table: &HashSet<String>) -> bool {
 }
 
 /// Decides whether the files have a header. If some do and others do not, [`check_delimited`] names them.
-pub(super) fn header(files: &[FileReport], table: Option<&[String]>) -> HeaderChoice {
+pub(crate) fn header(files: &[FileReport], table: Option<&[String]>) -> HeaderChoice {
     let columns = lower_case(table);
     if files.iter().any(|file| has_certain_header(file, &columns)) {
         return HeaderChoice::Certain;
@@ -274,7 +274,7 @@ fn text_files<'f>(
 }
 
 /// Fails for a file that is not JSON, or that shares no key with the others.
-pub(super) fn check_json(
+pub(crate) fn check_json(
     messages: &dyn Messages,
     files: &[FileReport],
     accepts_other_text: bool,
@@ -311,7 +311,7 @@ pub(super) fn check_json(
 }
 
 /// Fails for a file that would lose a row, gain a row, or fill different columns than the others.
-pub(super) fn check_delimited(
+pub(crate) fn check_delimited(
     messages: &dyn Messages,
     files: &[FileReport],
     expected: &Expected<'_>,

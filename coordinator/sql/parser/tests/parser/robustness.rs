@@ -1,10 +1,10 @@
 //! No input makes the parser panic, hang or reveal a secret.
 
 use proptest::prelude::*;
-use stevedore_sql::ast::Statement;
-use stevedore_sql::script::{completeness, split_script};
-use stevedore_sql::variables::text_literal;
-use stevedore_sql::{mask_secrets, parse, parse_script, parse_with};
+use stevedore_parser::ast::Statement;
+use stevedore_parser::script::{completeness, split_script};
+use stevedore_parser::variables::text_literal;
+use stevedore_parser::{mask_secrets, parse, parse_script, parse_with};
 
 const WORDS: &[&str] = &[
     "SELECT",
@@ -197,7 +197,7 @@ proptest! {
         let quoted = value.replace('\\', "\\\\").replace('\'', "''");
         let expected = format!("VALUES ('{}')", value.replace('\'', "''"));
         match parse(&format!("VALUES ('{quoted}')")).unwrap() {
-            stevedore_sql::Statement::Query(query) => prop_assert_eq!(query.sql, expected),
+            stevedore_parser::Statement::Query(query) => prop_assert_eq!(query.sql, expected),
             other => prop_assert!(false, "{:?}", other),
         }
     }

@@ -3,26 +3,26 @@
 //! The options are stored in the table option LOAD_FORMAT. In order of precedence, a load uses what the user specifies, what the
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
 
+use stevedore_parser::Statement;
 use stevedore_types::Result;
 
-use super::compare::require_agreement;
-use super::format::FormatOptions;
-use super::report::FileReport;
-use super::source::Messages;
-use crate::Statement;
+use crate::compare::require_agreement;
+use crate::format::FormatOptions;
+use crate::report::FileReport;
+use crate::source::Messages;
 
 const TABLE_OPTION: &str = "load_format";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
 const CURRENCY: &[&str] = &["CURRENCY_SYMBOL"];
 const FOOTER: &[&str] = &["FOOTER_PATTERN"];
-pub(super) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
+pub(crate) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
 /// Options that apply only together. The first of each group is the one that a file's values can prove.
 const GROUPS: [&[&str]; 5] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER];
 
 /// Reads the options from a CREATE TABLE statement.
-pub(super) fn read(definition: &str) -> Result<Option<FormatOptions>> {
-    let Ok(Statement::CreateTable(create)) = crate::parse(definition) else { return Ok(None) };
+pub(crate) fn read(definition: &str) -> Result<Option<FormatOptions>> {
+    let Ok(Statement::CreateTable(create)) = stevedore_parser::parse(definition) else { return Ok(None) };
     let Some((_, text)) = create.options.iter().find(|(name, _)| name == TABLE_OPTION) else {
         return Ok(None);
     };
@@ -39,7 +39,7 @@ fn applies(group: &[&str], remembered: &FormatOptions, format: &FormatOptions) -
 ///
 /// # Errors
 /// If some files contradict the remembered format, and others could be read either way.
-pub(super) fn apply(
+pub(crate) fn apply(
     messages: &dyn Messages,
     remembered: &FormatOptions,
     mut format: FormatOptions,
@@ -107,7 +107,7 @@ fn unquoted(value: &str) -> &str {
 }
 
 /// What to remember after a load with `format`; `None` if nothing is new.
-pub(super) fn updated(
+pub(crate) fn updated(
     remembered: Option<&FormatOptions>,
     format: &FormatOptions,
     files: &[FileReport],

@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
+use stevedore_parser::quote;
 use stevedore_types::{Error, Result};
-
-use crate::quote;
 
 /// A column of a table, or as `infer_schema` reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]

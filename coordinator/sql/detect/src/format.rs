@@ -63,7 +63,7 @@ impl FormatOptions {
     }
 
     /// FIELD_DELIMITER as SQL, or its default.
-    pub(super) fn delimiter(&self) -> &str {
+    pub(crate) fn delimiter(&self) -> &str {
         self.get("FIELD_DELIMITER").unwrap_or(if self.kind == FormatKind::Tsv { "'\\t'" } else { "','" })
     }
 
@@ -79,16 +79,16 @@ impl FormatOptions {
 
     /// Validates the options as the server would.
     pub fn check(&self) -> Result<()> {
-        crate::parse(&format!("CREATE FILE FORMAT f {}", self.shown())).map(drop)
+        stevedore_parser::parse(&format!("CREATE FILE FORMAT f {}", self.shown())).map(drop)
     }
 
     /// The same options for another type.
-    pub(super) fn with_kind(&self, kind: FormatKind) -> Self {
+    pub(crate) fn with_kind(&self, kind: FormatKind) -> Self {
         Self { kind, options: self.options.clone() }
     }
 
     /// Keeps only the named options.
-    pub(super) fn only(&self, names: &[&str]) -> Self {
+    pub(crate) fn only(&self, names: &[&str]) -> Self {
         let options = self.options.iter().filter(|(name, _)| names.contains(&name.as_str()));
         Self { kind: self.kind, options: options.cloned().collect() }
     }
@@ -98,7 +98,7 @@ impl FormatOptions {
         other.options.iter().fold(self, |format, (name, value)| format.or(name, value))
     }
 
-    pub(super) fn has_any(&self, names: &[&str]) -> bool {
+    pub(crate) fn has_any(&self, names: &[&str]) -> bool {
         names.iter().any(|name| self.has_option(name))
     }
 
@@ -132,7 +132,7 @@ impl FormatOptions {
     }
 
     /// Merges the options detected in two files. Returns `None` if they conflict.
-    pub(super) fn merged(mut self, other: Self) -> Option<Self> {
+    pub(crate) fn merged(mut self, other: Self) -> Option<Self> {
         if self.kind != other.kind {
             self.kind = match (self.kind, other.kind) {
                 // The JSON type also reads NDJSON.
@@ -159,7 +159,7 @@ impl FormatOptions {
     }
 
     /// The options other than TYPE, each after a space.
-    pub(super) fn listed(&self) -> String {
+    pub(crate) fn listed(&self) -> String {
         self.options.iter().map(|(name, value)| format!(" {name} = {value}")).collect()
     }
 

@@ -3,8 +3,8 @@
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
-use super::format::FormatOptions;
-use super::report::FileReport;
+use crate::format::FormatOptions;
+use crate::report::FileReport;
 
 /// Talks to the user, in the terms of their interface.
 pub trait Messages {

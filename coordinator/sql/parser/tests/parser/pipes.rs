@@ -1,8 +1,8 @@
 //! Statements on pipes.
 
-use stevedore_sql::ast::{CreateMode, GivenName, PipeFiles, PipeOption as O, PipeStatement, Statement};
-use stevedore_sql::variables::Variables;
-use stevedore_sql::{parse, parse_with};
+use stevedore_parser::ast::{CreateMode, GivenName, PipeFiles, PipeOption as O, PipeStatement, Statement};
+use stevedore_parser::variables::Variables;
+use stevedore_parser::{parse, parse_with};
 
 fn pipe(sql: &str) -> PipeStatement {
     match parse_with(sql, &Variables::from([("day".into(), "'d=1/'".into())])).unwrap() {

@@ -1,15 +1,15 @@
 //! The notes about uncertain guesses, each with the option that overrides it.
 
-use super::compare::HeaderChoice;
-use super::format::FormatOptions;
-use super::remembered::RECORDS;
-use super::report::FileReport;
+use crate::compare::HeaderChoice;
+use crate::format::FormatOptions;
+use crate::remembered::RECORDS;
+use crate::report::FileReport;
 
 /// Options under which the same text has different values.
-pub(super) const REGIONAL_OPTIONS: [&str; 2] = ["DATE_ORDER", "DECIMAL_SEPARATOR"];
+pub(crate) const REGIONAL_OPTIONS: [&str; 2] = ["DATE_ORDER", "DECIMAL_SEPARATOR"];
 
 /// The notes of the files that `format` was detected from. `header` is `None` for JSON.
-pub(super) fn guesses(
+pub(crate) fn guesses(
     format: &FormatOptions,
     files: &[FileReport],
     header: Option<HeaderChoice>,
@@ -50,7 +50,7 @@ pub(super) fn guesses(
 }
 
 /// The note for files of a new table that require different values of `option`.
-pub(super) fn disagreement(files: &[FileReport], option: &str) -> Option<String> {
+pub(crate) fn disagreement(files: &[FileReport], option: &str) -> Option<String> {
     let mut required = files.iter().filter_map(|file| Some((&file.name, file.required(option)?)));
     let (first, value) = required.next()?;
     let (other, other_value) = required.find(|(_, other)| *other != value)?;

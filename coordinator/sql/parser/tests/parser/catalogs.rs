@@ -1,9 +1,9 @@
 //! Statements on external catalogs, and the catalogs in names.
 
-use stevedore_sql::ast::{CatalogStatement, Statement};
-use stevedore_sql::session::Session;
-use stevedore_sql::variables::Variables;
-use stevedore_sql::{mask_for_record, parse, parse_in_catalog};
+use stevedore_parser::ast::{CatalogStatement, Statement};
+use stevedore_parser::session::Session;
+use stevedore_parser::variables::Variables;
+use stevedore_parser::{mask_for_record, parse, parse_in_catalog};
 
 /// The `Debug` form of a statement in a session of `catalog`, and the catalogs that it names.
 fn resolved(sql: &str, catalog: Option<&str>) -> (String, Vec<String>) {
@@ -46,7 +46,7 @@ fn every_name_gets_the_catalog_of_the_session_unless_it_states_one() {
 fn the_argument_of_a_history_function_is_resolved_too() {
     let (statement, _) = resolved("SELECT * FROM copy_history('db.t')", Some("lake"));
     assert!(statement.contains(r#"\"lake.db\".\"t\""#), "{statement}");
-    assert_eq!(stevedore_sql::parse_table_name("lake.db.t").unwrap().database.unwrap(), "lake.db");
+    assert_eq!(stevedore_parser::parse_table_name("lake.db.t").unwrap().database.unwrap(), "lake.db");
 }
 
 #[test]

@@ -2,6 +2,8 @@
 //!
 //! Does no I/O: the caller's [`Source`] runs the queries, and its [`Messages`] word the remedies.
 
+#![doc(hidden)]
+
 mod columns;
 mod compare;
 mod detector;

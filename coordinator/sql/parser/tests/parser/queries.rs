@@ -1,10 +1,10 @@
 //! Queries: the relations they read and the SQL that a worker gets.
 
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AnalyzedQuery, ColumnRef, CopySource, FileFormatRef, FunctionArg, LocationRef, ObjectRef, RelationTarget,
     Statement, StreamOptions, TimeTravel,
 };
-use stevedore_sql::parse;
+use stevedore_parser::parse;
 
 fn query(sql: &str) -> AnalyzedQuery {
     match parse(sql) {
@@ -265,7 +265,7 @@ fn table_functions_keep_their_arguments() {
     }
 }
 
-fn transform(sql: &str) -> stevedore_sql::ast::AnalyzedTransform {
+fn transform(sql: &str) -> stevedore_parser::ast::AnalyzedTransform {
     match parse(sql) {
         Ok(Statement::CopyIntoTable(copy)) => match copy.source {
             CopySource::Transform(transform) => *transform,

@@ -1,8 +1,8 @@
 //! Statement forms that appear in scripts written for Databend.
 
-use stevedore_sql::ast::{ObjectRef, RelationTarget, Statement, TaskSchedule};
-use stevedore_sql::variables::{Variables, text_literal};
-use stevedore_sql::{parse, parse_with};
+use stevedore_parser::ast::{ObjectRef, RelationTarget, Statement, TaskSchedule};
+use stevedore_parser::variables::{Variables, text_literal};
+use stevedore_parser::{parse, parse_with};
 
 fn ok(sql: &str) -> Statement {
     parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))

@@ -1,7 +1,9 @@
 //! Parsing of DELETE, UPDATE and MERGE INTO into their parts.
 
-use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, RelationTarget, Statement};
-use stevedore_sql::parse;
+use stevedore_parser::ast::{
+    Assignment, Change, MergeAction, MergeClause, Mutation, RelationTarget, Statement,
+};
+use stevedore_parser::parse;
 
 fn mutation(sql: &str) -> Mutation {
     match parse(sql) {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use stevedore_parser::quote::literal;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
-use super::format::FormatOptions;
-use crate::quote::literal;
+use crate::format::FormatOptions;
 
 /// Whether the first record is a header, from least to most certain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum FoundHeader {
+pub(crate) enum FoundHeader {
     No,
     Likely,
     Yes,
@@ -23,17 +23,17 @@ pub struct FileReport {
     pub name: String,
     /// `sure`, `likely` or `unsure`.
     pub confidence: String,
-    pub(super) format: FormatOptions,
-    pub(super) header: FoundHeader,
-    pub(super) notes: Vec<String>,
+    pub(crate) format: FormatOptions,
+    pub(crate) header: FoundHeader,
+    pub(crate) notes: Vec<String>,
     /// The evidence for the format.
     reasons: String,
     /// The first fields of the first record that is not skipped; for JSON, the keys.
     pub first_record: Vec<String>,
     /// The total number of fields, or 0 for a file without records.
-    pub(super) field_count: usize,
+    pub(crate) field_count: usize,
     /// Why the file is not tabular, with a remedy.
-    pub(super) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 impl FileReport {
@@ -61,12 +61,12 @@ impl FileReport {
     }
 
     /// Detection reports a file without text as CSV.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.format.kind.is_delimited() && self.field_count == 0 && self.problem.is_none()
     }
 
     /// The only value of DATE_ORDER or DECIMAL_SEPARATOR that reads the file, as SQL. `None` if the file is ambiguous.
-    pub(super) fn required(&self, option: &str) -> Option<&str> {
+    pub(crate) fn required(&self, option: &str) -> Option<&str> {
         self.reasons.split_once(&format!("the values require {option} = "))?.1.split(';').next()
     }
 
@@ -77,13 +77,13 @@ impl FileReport {
     }
 
     /// The fields of the first record, normalized for comparison with column names.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let names = self.first_record.iter().map(|name| name.trim().to_lowercase());
         names.filter(|name| !name.is_empty()).collect()
     }
 
     /// The first record, formatted for a message.
-    pub(super) fn display_record(&self) -> String {
+    pub(crate) fn display_record(&self) -> String {
         const MAX_CHARS: usize = 60;
         let text = self.first_record.join(", ");
         let shown: String =
@@ -92,7 +92,7 @@ impl FileReport {
     }
 
     /// Whether the name is typical of the files that accompany exported data, such as a README or a checksum list.
-    pub(super) fn is_side_file(&self) -> bool {
+    pub(crate) fn is_side_file(&self) -> bool {
         const NAMES: &[&str] = &["readme", "license", "manifest", "md5sums", "sha256sums", "checksums"];
         const EXTENSIONS: &[&str] = &["md", "md5", "sha1", "sha256", "sha512", "crc", "metadata", "manifest"];
         let name = self.name.rsplit('/').next().unwrap_or_default().to_lowercase();

@@ -1,13 +1,13 @@
 //! Parse results and error messages for every statement of the dialect except queries.
 
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AlterTaskAction, ColumnMatchMode, ConnectionRef, ConnectionSpec, CopyInto, CopyOptions, CopySource,
     CreateMode, CreateStage, CreateTable, FileFormatRef, GivenName, Granted, GrantedOn, Identified,
     LocationRef, ObjectRef, OnError, PartitionTransform, Statement, StreamStart, TaskOptions, TaskSchedule,
     TimeTravel, TransactionControl, ValidationMode,
 };
-use stevedore_sql::connection::StorageType;
-use stevedore_sql::{parse, parse_script};
+use stevedore_parser::connection::StorageType;
+use stevedore_parser::{parse, parse_script};
 use stevedore_types::file_format::{Compression, FormatKind};
 
 fn ok(sql: &str) -> Statement {
@@ -901,7 +901,7 @@ fn tasks() {
             settings: vec![("timezone".into(), "Europe/Paris".into())],
         }
     );
-    let pieces = stevedore_sql::task::statements(&task.body).unwrap();
+    let pieces = stevedore_parser::task::statements(&task.body).unwrap();
     assert_eq!(pieces, ["INSERT INTO t VALUES (CASE WHEN true THEN 1 END)", "SELECT 2"]);
     let Statement::CreateTask(task) = ok("CREATE TASK c AFTER 'A', b, COMMENT = 'x' AS SELECT 1") else {
         panic!()

@@ -7,13 +7,13 @@
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::columns::Column;
-use super::compare::{self, Expected, HeaderChoice};
-use super::format::{FormatOptions, Header};
-use super::notes::{self, REGIONAL_OPTIONS};
-use super::remembered;
-use super::report::FileReport;
-use super::source::Source;
+use crate::columns::Column;
+use crate::compare::{self, Expected, HeaderChoice};
+use crate::format::{FormatOptions, Header};
+use crate::notes::{self, REGIONAL_OPTIONS};
+use crate::remembered;
+use crate::report::FileReport;
+use crate::source::Source;
 
 /// Number of files that the format is detected from.
 const FIRST_FILES: usize = 4;
