@@ -33,6 +33,8 @@ pub mod in_root {
     #[deprecated(since = "0.3.0", note = "use `stevedore_types::location`")]
     pub mod location {
         pub use stevedore_types::location::*;
+        #[deprecated(since = "0.2.0", note = "use `StorageType`")]
+        pub use stevedore_types::storage_type::StorageType as Scheme;
         #[deprecated(since = "0.3.0", note = "use `stevedore_types::location::hive_partitions`")]
         pub mod folders {
             #[deprecated(since = "0.3.0", note = "use `HivePartitionType`")]

@@ -51,6 +51,7 @@ use upload::Uploads;
 use work::Work;
 
 use crate::client::Client;
+pub use crate::compat::in_load::*;
 use crate::shell::{self, Options, print_message};
 
 /// What to load.

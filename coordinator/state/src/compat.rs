@@ -12,6 +12,11 @@ pub mod in_accounts {
     pub use crate::accounts::Requester as AskedBy;
 }
 
+pub mod in_jobs {
+    #[deprecated(since = "0.2.0", note = "use `DataFiles`")]
+    pub type DataFileCursor = (stevedore_types::ids::SliceIndex, u32);
+}
+
 pub mod in_sealing {
     #[deprecated(since = "0.3.0", note = "use `SecretLocation`")]
     pub use crate::sealing::SecretLocation as SecretPlace;

@@ -55,6 +55,7 @@ pub mod read {
         cluster, connection, connections, database, databases, file_format, file_formats, stage, stages,
         table, table_by_id, tables,
     };
+    pub use crate::compat::in_jobs::*;
     pub use crate::jobs::{
         DataFiles, HistoryCursor, HistoryEntry, HistoryFile, data_files, file_statuses, job, job_by_key,
         job_columns, job_file, job_files, job_spec, jobs, leased_slices, live_jobs, live_jobs_of_table,

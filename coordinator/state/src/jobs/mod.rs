@@ -54,6 +54,7 @@ pub use summary::{IndexedJob, JobSummary, indexed_jobs, indexed_live_jobs};
 pub use trim::{expired_jobs, has_details_to_trim};
 
 use crate::accounts::Requester;
+pub use crate::compat::in_jobs::*;
 use crate::result::CommitSummary;
 use crate::streams::StreamMove;
 

@@ -49,7 +49,7 @@ impl ColumnStats {
     ///
     /// # Errors
     /// Returns an internal error for an unsupported type.
-    pub(super) fn add(&mut self, array: &ArrayRef) -> Result<()> {
+    pub fn add(&mut self, array: &ArrayRef) -> Result<()> {
         self.add_nulls(array.null_count());
         match array.data_type() {
             DataType::Boolean => {
