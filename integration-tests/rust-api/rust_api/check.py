@@ -25,6 +25,7 @@ def report(release: Path, breaks: dict[Entry, str]) -> list[bool]:
         print(f"FAILED {release.name} {entry}\n    {breaks[entry]}")
     counts = Counter(entry.skip_reason.partition(":")[0] for entry in entries)
     print(f"{release.name}: {counts.pop('', 0) - len(broken)} entries compile, {len(broken)} do not")
-    for reason, count in sorted(counts.items()):
+    counts["Send, for a result that was not always Send"] = sum("?Send" in entry.kind for entry in entries)
+    for reason, count in sorted((+counts).items()):
         print(f"    {count} not checked: {reason}")
     return [all(entry.crate != crate for entry in broken) for crate in {entry.crate for entry in entries}]
