@@ -38,6 +38,7 @@ use stevedore_cluster::state_machine::CommandMachine;
 use stevedore_cluster::worker_directory::WorkerDirectory;
 use stevedore_cluster::workers::Workers;
 use stevedore_cluster::{members, node_metrics};
+use stevedore_engine::rest_catalog::RestCatalog;
 use stevedore_engine::{Engine, PipeBinder};
 use stevedore_jobs::maintenance;
 use stevedore_jobs::progress::{LiveProgress, ProgressBoard};
@@ -439,7 +440,8 @@ impl Coordinator {
         let http_address = match config.http_listen {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
-                let catalog = iceberg::routes(engine.clone(), authenticator.clone(), &config, vendor);
+                let catalog = Arc::new(RestCatalog::new(&engine));
+                let catalog = iceberg::routes(catalog, authenticator.clone(), &config, vendor);
                 let pipes = stevedore_api::pipes::routes(
                     engine.clone(),
                     authenticator.clone(),

@@ -96,6 +96,18 @@ fn coordinator_crates_stay_small() {
     }
 }
 
+#[test]
+fn engine_has_fewer_than_250_methods() {
+    let source = source_of("coordinator/engine");
+    let blocks = source.split("\nimpl Engine {\n").skip(1);
+    let lines = blocks.flat_map(|block| block.lines().take_while(|line| *line != "}"));
+    let methods = lines.filter(|line| line.contains(" fn ")).count();
+    assert!(
+        (1..250).contains(&methods),
+        "Engine has {methods} methods: add a service that takes what it needs"
+    );
+}
+
 /// Parses the paths at the start of `text`: one, or several in braces.
 fn paths(text: &str) -> Vec<Vec<String>> {
     if let Some(group) = text.strip_prefix('{') {

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use http::HeaderMap;
 use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_cluster::security::sign_in::SignIn;
+use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{Engine, Execution, StatementHandle, SubmittedJob};
 use stevedore_proto::v1;
 use stevedore_server::http_port::Remote;
@@ -29,6 +30,7 @@ const PRIVATE_DOMAINS: [&str; 4] = ["localhost", "local", "internal", "svc"];
 /// A coordinator's services, with the rules of its HTTP port.
 pub struct Backend {
     engine: Arc<Engine>,
+    monitor: Monitor,
     authenticator: Authenticator,
     admin: Admin,
     uploads: Uploads,
@@ -46,6 +48,7 @@ impl Backend {
     ) -> Self {
         Self {
             uploads: Uploads::new(engine.clone()),
+            monitor: Monitor::new(&engine),
             engine,
             authenticator,
             admin,
@@ -56,6 +59,11 @@ impl Backend {
 
     pub fn engine(&self) -> &Arc<Engine> {
         &self.engine
+    }
+
+    #[doc(hidden)]
+    pub fn monitor(&self) -> &Monitor {
+        &self.monitor
     }
 
     pub fn sign_in(&self) -> &SignIn {
@@ -143,7 +151,7 @@ impl Backend {
             return self.admin.status(false).boxed().await;
         }
         Ok(v1::ClusterStatusResponse {
-            workers: self.engine.visible_workers(&self.engine.rights(&who).await?).await?,
+            workers: self.monitor.workers(&who).await?,
             leader_id: replica.leader().map_or(0, |leader| leader.0),
             ..Default::default()
         })

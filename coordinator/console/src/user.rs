@@ -9,6 +9,7 @@ use http::request::Parts;
 use serde::de::DeserializeOwned;
 use stevedore_coordinator::api::sessions::ClientSession;
 use stevedore_coordinator::api::web::{Backend, Call};
+use stevedore_coordinator::engine::monitor::Monitor;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_coordinator::engine::{Engine, Execution, NO_SESSION, StatementHandle, SubmittedJob};
 use stevedore_coordinator::security::sign_in::{Caller, SessionToken};
@@ -39,6 +40,10 @@ impl<S: Sync> FromRequestParts<S> for User {
 impl User {
     pub(crate) fn new(backend: Arc<Backend>, call: Call) -> Self {
         Self { backend, call: Arc::new(call) }
+    }
+
+    pub(crate) fn monitor(&self) -> &Monitor {
+        self.backend.monitor()
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -112,7 +117,7 @@ impl User {
 
     /// The rows of a table of `system`.
     pub(crate) async fn system_table<T: DeserializeOwned>(&self, name: &str) -> Result<Vec<T>> {
-        records(&self.engine().system_table(&self.who(), name).await?)
+        records(&self.monitor().system_table(&self.who(), name).await?)
     }
 
     /// Starts a job without waiting for it, under the request's idempotency key if it has one.

@@ -2,10 +2,10 @@
 
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
-use stevedore_cluster::security::audit::Entry;
+use stevedore_cluster::security::audit::{AuditLog, Entry};
 use stevedore_state::accounts::{Grantee, Identity, Principal};
 
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::session::handle::{NO_SESSION, StatementHandle};
 
 /// The user name for audit records; `None` without accounts, and for tasks that a role owns.
@@ -29,17 +29,15 @@ fn session_of(handle: &StatementHandle) -> Option<String> {
     }
 }
 
-impl Engine {
-    /// Begins the entry of a statement that is being requested now.
-    pub(crate) fn entry(&self, handle: &StatementHandle) -> Entry {
-        let mut entry = self.audit.begin(user_of(&handle.who));
-        entry.role(handle.who.roles.current.as_deref());
-        if let Some(session) = session_of(handle) {
-            entry.session(session);
-        }
-        entry.text(&handle.sql);
-        entry
+/// Begins the entry of a statement that is being requested now.
+pub(crate) fn begin_entry(audit: &AuditLog, handle: &StatementHandle) -> Entry {
+    let mut entry = audit.begin(user_of(&handle.who));
+    entry.role(handle.who.roles.current.as_deref());
+    if let Some(session) = session_of(handle) {
+        entry.session(session);
     }
+    entry.text(&handle.sql);
+    entry
 }
 
 /// Ends the entry of an executed statement, either now or after its last row.

@@ -1,104 +1,32 @@
-//! What all parts of the engine share: the state, the stores, the committer, the workers, and the result type of statements.
+//! What all parts of the engine share: the state, the stores, the committer, the workers, and the services built on them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arrow::array::RecordBatch;
-use arrow::datatypes::{Schema, SchemaRef};
 use dashmap::DashMap;
-use futures::StreamExt;
-use futures::stream::BoxStream;
 use stevedore_cluster::config::Scheduling;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::AuditLog;
 use stevedore_cluster::worker_directory::WorkerDirectory;
 use stevedore_jobs::progress::LiveProgress;
-use stevedore_state::view::ReadView;
 use stevedore_tables::committer::Committer;
 use stevedore_tables::context::Context;
 use stevedore_tables::stores::Stores;
 use stevedore_tables::table_queues::TableQueues;
+use stevedore_types::Error;
 use stevedore_types::ids::TransactionId;
-use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::access::Authorizer;
+use crate::accounts::AccountStatements;
+use crate::external::TableResolver;
+use crate::history::History;
+use crate::listing::Listings;
+use crate::registration::TableRegistrar;
 use crate::result_columns::ResultColumns;
-use crate::results::{Columns, Value, batch_of, schema_of};
 use crate::session::handle::StatementHandle;
-
-/// A change that a statement makes to the client's session.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SessionChange {
-    /// USE.
-    Database(String),
-    /// SET, or UNSET.
-    Settings(Vec<(String, Option<String>)>),
-    /// SET VARIABLE, or UNSET VARIABLE.
-    Variables(Vec<(String, Option<String>)>),
-    /// SET ROLE.
-    Role(String),
-    /// SET SECONDARY ROLES: all, or none.
-    SecondaryRoles(bool),
-    /// An anonymous caller created the first user, and continues as that user.
-    SignedIn(String),
-}
-
-/// Applies a statement's SET and UNSET changes to a session's values.
-pub fn change_values(values: &mut BTreeMap<String, String>, changes: &[(String, Option<String>)]) {
-    for (name, value) in changes {
-        match value {
-            Some(value) => values.insert(name.clone(), value.clone()),
-            None => values.remove(name),
-        };
-    }
-}
-
-/// A running statement.
-pub struct Execution {
-    /// The schema of its rows; empty for DDL.
-    pub schema: SchemaRef,
-    /// Its rows.
-    pub batches: BoxStream<'static, Result<RecordBatch>>,
-    /// The number of rows inserted or loaded, for statements that change rows.
-    pub affected: Option<i64>,
-    /// What it changes in the session.
-    pub session_change: Option<SessionChange>,
-}
-
-impl Execution {
-    /// No rows.
-    pub(crate) fn nothing() -> Self {
-        Self {
-            schema: Arc::new(Schema::empty()),
-            batches: futures::stream::empty().boxed(),
-            affected: None,
-            session_change: None,
-        }
-    }
-
-    /// A result with rows that are already computed.
-    pub(crate) fn rows(columns: Columns, rows: &[Vec<Value>]) -> Result<Self> {
-        let batch = batch_of(columns, rows)?;
-        Ok(Self {
-            schema: schema_of(columns),
-            batches: futures::stream::iter([Ok(batch)]).boxed(),
-            affected: None,
-            session_change: None,
-        })
-    }
-
-    /// A result with no rows and a session change.
-    pub(crate) fn changing(change: SessionChange) -> Self {
-        Self { session_change: Some(change), ..Self::nothing() }
-    }
-
-    pub(crate) fn with_affected(mut self, affected: i64) -> Self {
-        self.affected = Some(affected);
-        self
-    }
-}
+use crate::statement_results::Proposer;
 
 /// The statement engine of one coordinator.
 pub struct Engine {
@@ -116,6 +44,13 @@ pub struct Engine {
     pub(crate) failed: Unrecorded,
     pub(crate) result_columns: ResultColumns,
     pub(crate) audit: AuditLog,
+    pub(crate) access: Arc<Authorizer>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) tables: Arc<TableResolver>,
+    pub(crate) history: Arc<History>,
+    pub(crate) listings: Arc<Listings>,
+    pub(crate) accounts: Arc<AccountStatements>,
+    pub(crate) registrar: Arc<TableRegistrar>,
 }
 
 /// A query that this coordinator relays.
@@ -133,7 +68,35 @@ pub(crate) type Unrecorded = Arc<DashMap<TransactionId, Error>>;
 impl Engine {
     /// Creates an engine from the context that job phases use.
     pub fn new(context: Context, progress: LiveProgress, audit: AuditLog) -> Self {
-        let Context { replica, stores, directory: workers, committer, scheduling, queues } = context;
+        let Context { replica, stores, directory: workers, committer, scheduling, queues } = context.clone();
+        let access = Arc::new(Authorizer { replica: replica.clone(), stores: stores.clone() });
+        let proposer = Arc::new(Proposer { replica: replica.clone() });
+        let tables = Arc::new(TableResolver { context: context.clone() });
+        let history = Arc::new(History {
+            replica: replica.clone(),
+            committer: committer.clone(),
+            workers: workers.clone(),
+        });
+        let listings = Arc::new(Listings {
+            progress: progress.clone(),
+            audit: audit.clone(),
+            context: context.clone(),
+            access: access.clone(),
+            tables: tables.clone(),
+            history: history.clone(),
+        });
+        let accounts = Arc::new(AccountStatements {
+            replica: replica.clone(),
+            stores: stores.clone(),
+            access: access.clone(),
+            proposer: proposer.clone(),
+        });
+        let registrar = Arc::new(TableRegistrar {
+            replica: replica.clone(),
+            stores: stores.clone(),
+            committer: committer.clone(),
+            proposer: proposer.clone(),
+        });
         Self {
             replica,
             stores,
@@ -146,21 +109,19 @@ impl Engine {
             failed: Arc::default(),
             result_columns: ResultColumns::default(),
             audit,
+            access,
+            proposer,
+            tables,
+            history,
+            listings,
+            accounts,
+            registrar,
         }
     }
 
     /// The replicated state.
     pub fn replica(&self) -> &Replica {
         &self.replica
-    }
-
-    /// Returns a state that includes everything committed before the statement arrived. Contacts the leader once per statement.
-    pub(crate) async fn state_for(&self, handle: &StatementHandle) -> Result<Arc<dyn ReadView>> {
-        // The statement may have begun its transaction since it caught up.
-        if handle.is_caught_up && handle.transaction.is_none() {
-            return Ok(self.replica.local());
-        }
-        self.replica.read().await
     }
 
     /// Waits until there is a worker.

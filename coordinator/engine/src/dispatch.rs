@@ -6,8 +6,10 @@ use stevedore_state::command::Command;
 use stevedore_state::tasks::TaskCommand;
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution, SessionChange};
+use crate::core::Engine;
+use crate::execution::{Execution, SessionChange};
 use crate::listing::definitions::{show_create_stage, show_create_task};
+use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::TableEdit;
 
@@ -33,7 +35,7 @@ impl Engine {
             Statement::Transaction(control) => self.control_transaction(handle, control).await,
 
             // Running work.
-            Statement::ShowJobs { like } => self.show_jobs(handle, like.as_deref()).await,
+            Statement::ShowJobs { like } => self.listings.show_jobs(handle, like.as_deref()).await,
             Statement::ShowProcesslist { like } => self.show_processlist(handle, like.as_deref()).await,
             Statement::Kill { id } => self.kill(handle, id).await,
 
@@ -47,34 +49,34 @@ impl Engine {
                 self.change_settings(handle, global, names.into_iter().map(|name| (name, None)).collect())
                     .await
             }
-            Statement::ShowSettings { like } => self.show_settings(handle, like.as_deref()).await,
+            Statement::ShowSettings { like } => self.listings.show_settings(handle, like.as_deref()).await,
             Statement::SetVariables { names, query } => self.set_variables(handle, &names, &query).await,
             Statement::UnsetVariables { names } => {
                 let unset = names.into_iter().map(|name| (name, None)).collect();
                 Ok(Execution::changing(SessionChange::Variables(unset)))
             }
-            Statement::ShowVariables { like } => self.show_variables(handle, like.as_deref()).await,
+            Statement::ShowVariables { like } => self.listings.show_variables(handle, like.as_deref()).await,
 
             // Databases and tables.
             Statement::CreateDatabase { name, mode } => self.create_database(handle, name, mode).await,
             Statement::DropDatabase { name, if_exists } => {
-                self.command(handle, Command::DropDatabase { name, if_exists }).await
+                self.proposer.command(handle, Command::DropDatabase { name, if_exists }).await
             }
-            Statement::ShowDatabases { like } => self.show_databases(handle, like.as_deref()).await,
+            Statement::ShowDatabases { like } => self.listings.show_databases(handle, like.as_deref()).await,
             Statement::CreateTable(create) if create.as_query.is_some() => {
                 self.create_table_as(handle, &create).await
             }
             Statement::CreateTable(create) => self.create_table(handle, &create).await,
             Statement::DropTable { table, if_exists } => {
-                let (database, name) = self.qualify(handle, &table);
-                self.command(handle, Command::DropTable { database, name, if_exists }).await
+                let (database, name) = qualified(handle, &table);
+                self.proposer.command(handle, Command::DropTable { database, name, if_exists }).await
             }
             Statement::RegisterTable { table, if_not_exists, metadata_location } => {
-                self.register_table(handle, &table, if_not_exists, &metadata_location).await
+                self.registrar.register_table(handle, &table, if_not_exists, &metadata_location).await
             }
             Statement::UndropTable { table } => {
-                let (database, name) = self.qualify(handle, &table);
-                self.command(handle, Command::UndropTable { database, name }).await
+                let (database, name) = qualified(handle, &table);
+                self.proposer.command(handle, Command::UndropTable { database, name }).await
             }
             Statement::TruncateTable { table } => self.truncate_table(handle, &table).await,
             Statement::RenameTable { table, if_exists, to } => {
@@ -100,13 +102,13 @@ impl Engine {
                 self.optimize(handle, &table, what, dry_run).await
             }
             Statement::ShowTables { database, like } => {
-                self.show_tables(handle, database.as_deref(), like.as_deref()).await
+                self.listings.show_tables(handle, database.as_deref(), like.as_deref()).await
             }
-            Statement::DescTable { table } => self.desc_table(handle, &table).await,
+            Statement::DescTable { table } => self.listings.desc_table(handle, &table).await,
             Statement::ShowColumns { table, like } => {
-                self.show_columns(handle, &table, like.as_deref()).await
+                self.listings.show_columns(handle, &table, like.as_deref()).await
             }
-            Statement::ShowCreateTable { table } => self.show_create_table(handle, &table).await,
+            Statement::ShowCreateTable { table } => self.listings.show_create_table(handle, &table).await,
 
             Statement::Catalog(statement) => self.run_catalog_statement(handle, *statement).await,
 
@@ -116,7 +118,7 @@ impl Engine {
                 self.change_view(handle, &view, ViewChange::Drop { if_exists }).await
             }
             Statement::ShowViews { database, like } => {
-                self.show_views(handle, database.as_deref(), like.as_deref()).await
+                self.listings.show_views(handle, database.as_deref(), like.as_deref()).await
             }
 
             // Streams.
@@ -124,9 +126,9 @@ impl Engine {
             Statement::DropStream { stream, if_exists } => self.drop_stream(handle, &stream, if_exists).await,
             Statement::ConsumeStream { stream } => self.consume_stream(handle, &stream).await,
             Statement::ShowStreams { database, like } => {
-                self.show_streams(handle, database.as_deref(), like.as_deref()).await
+                self.listings.show_streams(handle, database.as_deref(), like.as_deref()).await
             }
-            Statement::DescStream { stream } => self.desc_stream(handle, &stream).await,
+            Statement::DescStream { stream } => self.listings.desc_stream(handle, &stream).await,
 
             // File locations and their contents.
             Statement::CreateConnection { name, mode, options } => {
@@ -134,24 +136,26 @@ impl Engine {
             }
             Statement::AlterConnection(alter) => self.alter_connection(handle, alter).await,
             Statement::DropConnection { name, if_exists } => {
-                self.command(handle, Command::DropConnection { name, if_exists }).await
+                self.proposer.command(handle, Command::DropConnection { name, if_exists }).await
             }
-            Statement::ShowConnections { like } => self.show_connections(handle, like.as_deref()).await,
-            Statement::DescConnection { name } => self.desc_connection(&name).await,
+            Statement::ShowConnections { like } => {
+                self.listings.show_connections(handle, like.as_deref()).await
+            }
+            Statement::DescConnection { name } => self.listings.desc_connection(&name).await,
             Statement::CreateStage(create) => self.create_stage(handle, &create).await,
             Statement::AlterStage(alter) => self.alter_stage(handle, &alter).await,
             Statement::DropStage { name, if_exists } => self.drop_stage(handle, name, if_exists).await,
-            Statement::ShowStages { like } => self.show_stages(handle, like.as_deref()).await,
+            Statement::ShowStages { like } => self.listings.show_stages(handle, like.as_deref()).await,
             Statement::ShowCreateStage { name } => show_create_stage(&*self.replica.read().await?, &name),
-            Statement::DescStage { name } => self.desc_stage(handle, &name).await,
+            Statement::DescStage { name } => self.listings.desc_stage(handle, &name).await,
             Statement::CreateFileFormat { name, mode, format } => {
                 self.create_file_format(handle, name, mode, *format).await
             }
             Statement::DropFileFormat { name, if_exists } => {
                 self.drop_file_format(handle, name, if_exists).await
             }
-            Statement::ShowFileFormats { like } => self.show_file_formats(like.as_deref()).await,
-            Statement::List(list) => self.list_files(handle, &list).await,
+            Statement::ShowFileFormats { like } => self.listings.show_file_formats(like.as_deref()).await,
+            Statement::List(list) => self.listings.list_files(handle, &list).await,
             Statement::Remove(list) => self.remove_files(handle, &list).await,
             Statement::Presign(presign) => self.presign(handle, &presign).await,
             Statement::Put(_) | Statement::Get(_) => Err(Error::not_supported(format!(
@@ -164,18 +168,22 @@ impl Engine {
             Statement::DropWarehouse { name, if_exists } => {
                 self.drop_warehouse(handle, &name, if_exists).await
             }
-            Statement::ShowWarehouses { like } => self.show_warehouses(handle, like.as_deref()).await,
+            Statement::ShowWarehouses { like } => {
+                self.listings.show_warehouses(handle, like.as_deref()).await
+            }
             Statement::CreateTask(create) => self.create_task(handle, &create).await,
             Statement::AlterTask(alter) => self.alter_task(handle, &alter).await,
             Statement::DropTask { name, if_exists } => {
-                self.command(handle, Command::Task(TaskCommand::Drop { name, if_exists })).await
+                self.proposer.command(handle, Command::Task(TaskCommand::Drop { name, if_exists })).await
             }
             Statement::ExecuteTask { name } => {
-                self.command(handle, Command::Task(TaskCommand::Execute { name, run: handle.id })).await
+                self.proposer
+                    .command(handle, Command::Task(TaskCommand::Execute { name, run: handle.id }))
+                    .await
             }
-            Statement::ShowTasks { like } => self.show_tasks(handle, like.as_deref()).await,
+            Statement::ShowTasks { like } => self.listings.show_tasks(handle, like.as_deref()).await,
             Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
-            Statement::DescTask { name } => self.desc_task(&name).await,
+            Statement::DescTask { name } => self.listings.desc_task(&name).await,
             Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
             Statement::CreateNotification { options, mode } => {
                 self.create_notification(handle, &options, mode).await
@@ -190,33 +198,37 @@ impl Engine {
                 self.alter_event_source(handle, &options, if_exists).await
             }
             Statement::DropNotification { name, if_exists } => {
-                self.command(handle, Command::Task(TaskCommand::DropIntegration { name, if_exists })).await
+                self.proposer
+                    .command(handle, Command::Task(TaskCommand::DropIntegration { name, if_exists }))
+                    .await
             }
-            Statement::ShowNotifications { like } => self.show_notifications(like.as_deref()).await,
-            Statement::DescNotification { name } => self.desc_notification(&name).await,
+            Statement::ShowNotifications { like } => self.listings.show_notifications(like.as_deref()).await,
+            Statement::DescNotification { name } => self.listings.desc_notification(&name).await,
 
             // Accounts.
-            Statement::CreateUser(create) => self.create_user(handle, &create).await,
-            Statement::AlterUser(alter) => self.alter_user(handle, &alter).await,
-            Statement::DropUser { name, if_exists } => self.drop_user(handle, name, if_exists).await,
-            Statement::ShowUsers { like } => self.show_users(handle, like.as_deref()).await,
-            Statement::CreateToken(create) => self.create_token(handle, &create).await,
+            Statement::CreateUser(create) => self.accounts.create_user(handle, &create).await,
+            Statement::AlterUser(alter) => self.accounts.alter_user(handle, &alter).await,
+            Statement::DropUser { name, if_exists } => self.accounts.drop_user(handle, name, if_exists).await,
+            Statement::ShowUsers { like } => self.listings.show_users(handle, like.as_deref()).await,
+            Statement::CreateToken(create) => self.accounts.create_token(handle, &create).await,
             Statement::DropToken { name, user, if_exists } => {
-                self.drop_token(handle, name, user, if_exists).await
+                self.accounts.drop_token(handle, name, user, if_exists).await
             }
-            Statement::ShowTokens { like } => self.show_tokens(handle, like.as_deref()).await,
+            Statement::ShowTokens { like } => self.listings.show_tokens(handle, like.as_deref()).await,
             Statement::CreateRole { name, if_not_exists, comment } => {
-                self.create_role(handle, name, if_not_exists, comment).await
+                self.accounts.create_role(handle, name, if_not_exists, comment).await
             }
-            Statement::DropRole { name, if_exists } => self.drop_role(handle, name, if_exists).await,
-            Statement::ShowRoles { like } => self.show_roles(handle, like.as_deref()).await,
-            Statement::SetRole { role } => self.set_role(handle, role).await,
+            Statement::DropRole { name, if_exists } => self.accounts.drop_role(handle, name, if_exists).await,
+            Statement::ShowRoles { like } => self.listings.show_roles(handle, like.as_deref()).await,
+            Statement::SetRole { role } => self.accounts.set_role(handle, role).await,
             Statement::SetSecondaryRoles { all } => {
                 Ok(Execution::changing(SessionChange::SecondaryRoles(all)))
             }
-            Statement::Grant(grant) => self.grant(handle, &grant).await,
-            Statement::Revoke(grant) => self.revoke(handle, &grant).await,
-            Statement::ShowGrants { shown, like } => self.show_grants(handle, &shown, like.as_deref()).await,
+            Statement::Grant(grant) => self.accounts.grant(handle, &grant).await,
+            Statement::Revoke(grant) => self.accounts.revoke(handle, &grant).await,
+            Statement::ShowGrants { shown, like } => {
+                self.listings.show_grants(handle, &shown, like.as_deref()).await
+            }
 
             // By now the settings are in the handle, and unsupported statements have been rejected.
             Statement::WithSettings { .. } | Statement::NotSupportedYet(_) | Statement::NotSupported(_) => {

@@ -12,6 +12,7 @@ use stevedore_state::command::Command;
 use stevedore_state::external_catalogs::{self, CatalogCommand, ExternalName, Link};
 use stevedore_state::view::ReadView;
 use stevedore_tables::catalog::{RestCatalog, TableCatalog, require_link};
+use stevedore_tables::context::Context;
 use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::rest_client::RestClient;
 use stevedore_types::ids::TableId;
@@ -19,7 +20,6 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::core::Engine;
 use crate::names::{existing_table, qualified};
 use crate::session::handle::StatementHandle;
 
@@ -79,9 +79,14 @@ pub(crate) fn external_name(
     }))
 }
 
-impl Engine {
+/// Finds tables and their metadata, in the built-in catalog and in external ones.
+pub(crate) struct TableResolver {
+    pub(crate) context: Context,
+}
+
+impl TableResolver {
     pub(crate) fn catalog_client(&self, name: &str) -> Result<Arc<RestClient>> {
-        external::client(&self.stores, &*self.replica.local(), name)
+        external::client(&self.context.stores, &*self.context.replica.local(), name)
     }
 
     /// Checks that a database of an external catalog exists.
@@ -125,7 +130,7 @@ impl Engine {
     pub(crate) async fn metadata_of(&self, table: &ResolvedTable) -> Result<TableMetadataRef> {
         match &table.external {
             Some(external) => Ok(external.metadata().clone()),
-            None => self.committer.load(&table.metadata_location).await,
+            None => self.context.committer.load(&table.metadata_location).await,
         }
     }
 
@@ -140,13 +145,13 @@ impl Engine {
     /// Gives an external table a ledger under its current name. Also returns the cluster's writer id.
     pub(crate) async fn link(&self, table: &ExternalTable) -> Result<(Link, Uuid)> {
         let (uuid, name) = (table.metadata().uuid(), table.name.clone());
-        let mut link = external_catalogs::link_by_uuid(&*self.replica.local(), uuid)?;
+        let mut link = external_catalogs::link_by_uuid(&*self.context.replica.local(), uuid)?;
         if link.as_ref().is_none_or(|link| link.name != name) {
-            self.replica.propose(Command::Catalog(CatalogCommand::Link { uuid, name })).await?;
-            link = external_catalogs::link_by_uuid(&*self.replica.read().await?, uuid)?;
+            self.context.replica.propose(Command::Catalog(CatalogCommand::Link { uuid, name })).await?;
+            link = external_catalogs::link_by_uuid(&*self.context.replica.read().await?, uuid)?;
         }
         let link = link.ok_or_else(|| Error::internal(format!("table '{}' has no ledger", table.name)))?;
-        require_link(&*self.replica.local(), link.table)
+        require_link(&*self.context.replica.local(), link.table)
     }
 
     /// The record for a job that adds rows to the table. What would make the commit to an external table fail is reported
@@ -155,23 +160,27 @@ impl Engine {
         let Some(external) = table.external else { return Ok(table.record) };
         external.check_writable()?;
         for uri in [external.location(), &external.data_location()] {
-            external.storage(&self.stores, uri).await?;
+            external.storage(&self.context.stores, uri).await?;
         }
         let (mut link, writer) = self.link(&external).await?;
-        let timer = self.replica.timer();
+        let timer = self.context.replica.timer();
         let deadline = timer.now() + DOUBT_TIMEOUT;
         while let Some(open) = link.open.as_ref().filter(|open| open.doubt.is_some()) {
             if timer.now() > deadline {
                 return Err(blocked(&link, open));
             }
             timer.sleep(POLL_INTERVAL).await;
-            (link, _) = require_link(&*self.replica.local(), link.table)?;
+            (link, _) = require_link(&*self.context.replica.local(), link.table)?;
         }
         let is_expected = RestCatalog::is_expected(&link, writer, external.metadata());
-        let record = ResolvedTable::external(&*self.replica.local(), external)?.record;
+        let record = ResolvedTable::external(&*self.context.replica.local(), external)?.record;
         if !is_expected {
-            RestCatalog::new(&self.context()).load(&record).await?;
+            RestCatalog::new(&self.context).load(&record).await?;
         }
         Ok(record)
+    }
+
+    pub(crate) async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
+        TableSchema::from_metadata(&*self.context.committer.head(&table.metadata_location).await?)
     }
 }

@@ -1,5 +1,6 @@
 //! Resolves the format for reading and writing files, and a stage's COPY options.
 
+use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::{
     CopyOptions, CreatePipe, FileFormatRef, PipeStatement, RelationTarget, Statement,
 };
@@ -8,68 +9,62 @@ use stevedore_state::view::ReadView;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs, OptionValue};
 use stevedore_types::{Error, Result};
 
-use crate::core::Engine;
-
 pub(crate) fn no_file_format(name: &str) -> Error {
     Error::not_found(format!("file format '{name}' does not exist"))
         .about(name)
         .hint("SHOW FILE FORMATS lists them")
 }
 
-impl Engine {
-    /// A format by name, built in or created.
-    pub(crate) fn named_format(&self, view: &dyn ReadView, name: &str) -> Result<FileFormat> {
-        if let Some(created) = catalog::file_format(view, name)? {
-            return Ok(created.format);
-        }
-        // The built-in formats are named after their types.
-        FormatKind::parse("FORMAT_NAME", name).map_err(|_| no_file_format(name))?;
-        FileFormat::from_options(&[("TYPE".to_owned(), OptionValue::Word(name.to_owned()))])
+/// A format by name, built in or created.
+pub(crate) fn named_format(view: &dyn ReadView, name: &str) -> Result<FileFormat> {
+    if let Some(created) = catalog::file_format(view, name)? {
+        return Ok(created.format);
     }
+    // The built-in formats are named after their types.
+    FormatKind::parse("FORMAT_NAME", name).map_err(|_| no_file_format(name))?;
+    FileFormat::from_options(&[("TYPE".to_owned(), OptionValue::Word(name.to_owned()))])
+}
 
-    /// Resolves the file format: the statement's, else the stage's, else Parquet.
-    pub(crate) fn resolve_format(
-        &self,
-        view: &dyn ReadView,
-        statement: Option<&FileFormatRef>,
-        stage: Option<&Stage>,
-    ) -> Result<FileFormat> {
-        Ok(match (statement, stage.and_then(|stage| stage.file_format.as_ref())) {
-            (Some(FileFormatRef::Named(name)), _) => self.named_format(view, name)?,
-            (Some(FileFormatRef::Inline(format)), _) => (**format).clone(),
-            (None, Some(StageFormat::Named(name))) => self.named_format(view, name)?,
-            (None, Some(StageFormat::Inline(format))) => (**format).clone(),
-            (None, None) => FileFormat::defaults(FormatKind::Parquet),
-        })
-    }
+/// Resolves the file format: the statement's, else the stage's, else Parquet.
+pub(crate) fn resolve_format(
+    view: &dyn ReadView,
+    statement: Option<&FileFormatRef>,
+    stage: Option<&Stage>,
+) -> Result<FileFormat> {
+    Ok(match (statement, stage.and_then(|stage| stage.file_format.as_ref())) {
+        (Some(FileFormatRef::Named(name)), _) => named_format(view, name)?,
+        (Some(FileFormatRef::Inline(format)), _) => (**format).clone(),
+        (None, Some(StageFormat::Named(name))) => named_format(view, name)?,
+        (None, Some(StageFormat::Inline(format))) => (**format).clone(),
+        (None, None) => FileFormat::defaults(FormatKind::Parquet),
+    })
+}
 
-    /// The format that the statement or the stage declares; `None` if neither does, so that it must be detected.
-    pub(crate) fn declared_format(
-        &self,
-        view: &dyn ReadView,
-        statement: Option<&FileFormatRef>,
-        stage: Option<&Stage>,
-    ) -> Result<Option<Box<FileFormat>>> {
-        let is_said = statement.is_some() || stage.is_some_and(|stage| stage.file_format.is_some());
-        is_said.then(|| self.resolve_format(view, statement, stage).map(Box::new)).transpose()
-    }
+/// The format that the statement or the stage declares; `None` if neither does, so that it must be detected.
+pub(crate) fn declared_format(
+    view: &dyn ReadView,
+    statement: Option<&FileFormatRef>,
+    stage: Option<&Stage>,
+) -> Result<Option<Box<FileFormat>>> {
+    let is_said = statement.is_some() || stage.is_some_and(|stage| stage.file_format.is_some());
+    is_said.then(|| resolve_format(view, statement, stage).map(Box::new)).transpose()
+}
 
-    /// Rejects options that some coordinator does not support yet, because it would ignore them.
-    pub(crate) fn require_known_options(&self, options: &CopyOptions) -> Result<()> {
-        let new = [
-            ("LOSSLESS", 1, options.lossless()),
-            ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
-            ("MANIFEST", 2, options.manifest()),
-            ("MATCH_BY_COLUMN_NAME", 2, options.match_by_column_name.is_some()),
-            ("ON_CHANGE", 2, options.on_change.is_some()),
-            ("SETTLE_TIME", 2, options.settle_time_ms.is_some()),
-            ("MARKER_FILE", 2, options.marker_file.is_some()),
-            ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
-        ];
-        new.iter()
-            .filter(|(.., is_set)| *is_set)
-            .try_for_each(|(name, level, _)| self.replica.require_level(*level, name))
-    }
+/// Rejects options that some coordinator does not support yet, because it would ignore them.
+pub(crate) fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result<()> {
+    let new = [
+        ("LOSSLESS", 1, options.lossless()),
+        ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
+        ("MANIFEST", 2, options.manifest()),
+        ("MATCH_BY_COLUMN_NAME", 2, options.match_by_column_name.is_some()),
+        ("ON_CHANGE", 2, options.on_change.is_some()),
+        ("SETTLE_TIME", 2, options.settle_time_ms.is_some()),
+        ("MARKER_FILE", 2, options.marker_file.is_some()),
+        ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
+    ];
+    new.iter()
+        .filter(|(.., is_set)| *is_set)
+        .try_for_each(|(name, level, _)| replica.require_level(*level, name))
 }
 
 /// Applies MATCH_BY_COLUMN_NAME to the format of a COPY.

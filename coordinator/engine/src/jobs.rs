@@ -112,7 +112,7 @@ impl Engine {
 
     /// A ticket that is redeemed again finds its job, even if the objects that it names have changed.
     pub(crate) async fn job_exists(&self, handle: &StatementHandle) -> Result<bool> {
-        Ok(jobs::job(&*self.state_for(handle).await?, JobId(handle.id))?.is_some())
+        Ok(jobs::job(&*handle.state(&self.replica).await?, JobId(handle.id))?.is_some())
     }
 
     /// Waits for the job to commit its rows and returns it, or returns the reason why it did not.

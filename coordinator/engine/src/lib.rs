@@ -7,11 +7,14 @@
 #![doc(hidden)]
 
 mod access;
+mod accounts;
 mod audited;
 mod class;
 mod columns;
 mod core;
+mod delegates;
 mod dispatch;
+mod execution;
 mod external;
 mod formats;
 mod history;
@@ -23,6 +26,7 @@ pub mod monitor;
 mod names;
 mod parse;
 mod query;
+mod registration;
 #[doc(hidden)]
 pub mod rest_catalog;
 mod result_columns;
@@ -50,7 +54,8 @@ use uuid::Uuid;
 
 use self::class::{Class, ResultKind};
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
-pub use self::core::{Engine, Execution, SessionChange, change_values};
+pub use self::core::Engine;
+pub use self::execution::{Execution, SessionChange, change_values};
 pub use self::jobs::{JobProgress, SubmittedJob};
 #[doc(hidden)]
 pub use self::listing::jobs::needs_worker;
@@ -75,6 +80,7 @@ pub use self::statements::external_catalogs::first_database;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 #[doc(hidden)]
 pub use self::statements::tasks::check_fits_task;
+use crate::audited::begin_entry;
 use crate::results::schema_of;
 
 impl Engine {
@@ -84,7 +90,7 @@ impl Engine {
     /// If the statement is invalid.
     pub async fn describe(&self, handle: &StatementHandle) -> Result<Description> {
         // Execution writes its own audit record; this one covers statements that fail earlier.
-        let mut entry = self.entry(handle).only_failure();
+        let mut entry = begin_entry(&self.audit, handle).only_failure();
         let described = self.describe_for(handle, &mut entry).await;
         entry.end(described)
     }
@@ -163,7 +169,7 @@ impl Engine {
     /// # Errors
     /// If the statement is invalid or fails.
     pub async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
-        let mut entry = self.entry(handle);
+        let mut entry = begin_entry(&self.audit, handle);
         match self.execute_for(handle, &mut entry).await {
             Ok((execution, is_read)) => Ok(audited::ended(entry, execution, is_read)),
             Err(error) => entry.end(Err(error)),
@@ -235,11 +241,11 @@ impl Engine {
     }
 
     async fn cancel_for(&self, id: Uuid, who: &Identity, entry: &mut Entry) -> Result<bool> {
-        if !self.may_see_job(who, JobId(id)).await? {
+        if !self.access.may_see_job(who, JobId(id)).await? {
             entry.hides();
             return Ok(false);
         }
-        let rights = self.rights(who).await?;
+        let rights = self.access.rights(who).await?;
         let mut queries = self.seen_queries(&rights)?;
         queries.retain(|query| query.handle.id == id);
         if !queries.is_empty() {

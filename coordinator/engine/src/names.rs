@@ -2,7 +2,7 @@
 
 use stevedore_parser::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_parser::connection::StorageType;
-use stevedore_state::accounts::{Grantee, Identity};
+use stevedore_state::accounts::Grantee;
 use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::{self, Stream};
@@ -13,7 +13,6 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use crate::columns::system::{columns_of, is_virtual_database};
-use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 
 /// Database and name of a reference.
@@ -93,7 +92,8 @@ pub(crate) fn view_of_name(
     views::named(state, &database, &name)
 }
 
-fn stream_of_name(
+#[doc(hidden)]
+pub fn stream_of_name(
     view: &dyn ReadView,
     handle: &StatementHandle,
     name: &ObjectRef,
@@ -102,73 +102,20 @@ fn stream_of_name(
     Ok(streams::stream(view, &database, &name)?.map(|stream| (database, stream)))
 }
 
-impl Engine {
-    /// Database and name of a reference.
-    pub(crate) fn qualify(&self, handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
-        qualified(handle, table)
+/// A stream that must exist, and the name of its database.
+pub(crate) fn require_stream(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    stream: &ObjectRef,
+) -> Result<(String, Stream)> {
+    if let Some(found) = stream_of_name(view, handle, stream)? {
+        return Ok(found);
     }
-
-    /// Whether a database exists and is visible to the user. An external catalog is not asked.
-    ///
-    /// # Errors
-    /// Unauthenticated; unavailable.
-    pub async fn has_database(&self, who: &Identity, name: &str) -> Result<bool> {
-        if is_virtual_database(name) {
-            return Ok(true);
-        }
-        let view = self.seen(who).await?;
-        Ok(catalog::database(&*view, name)?.is_some() || external_catalogs::split(&*view, name)?.is_some())
-    }
-
-    /// Whether an external catalog exists and is visible to the user.
-    #[doc(hidden)]
-    pub async fn has_external_catalog(&self, who: &Identity, name: &str) -> Result<bool> {
-        Ok(external_catalogs::catalog(&*self.seen(who).await?, name)?.is_some())
-    }
-
-    pub(crate) fn require_database(&self, view: &dyn ReadView, name: &str) -> Result<()> {
-        existing_database(view, name)
-    }
-
-    pub(crate) fn require_table(
-        &self,
-        view: &dyn ReadView,
-        handle: &StatementHandle,
-        table: &ObjectRef,
-    ) -> Result<Table> {
-        existing_table(view, handle, table)
-    }
-
-    pub(crate) async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
-        TableSchema::from_metadata(&*self.committer.head(&table.metadata_location).await?)
-    }
-
-    /// The stream with this name, if there is one, and the name of its database.
-    pub(crate) fn stream_named(
-        &self,
-        view: &dyn ReadView,
-        handle: &StatementHandle,
-        name: &ObjectRef,
-    ) -> Result<Option<(String, Stream)>> {
-        stream_of_name(view, handle, name)
-    }
-
-    /// A stream that must exist, and the name of its database.
-    pub(crate) fn require_stream(
-        &self,
-        view: &dyn ReadView,
-        handle: &StatementHandle,
-        stream: &ObjectRef,
-    ) -> Result<(String, Stream)> {
-        if let Some(found) = self.stream_named(view, handle, stream)? {
-            return Ok(found);
-        }
-        let (database, name) = self.qualify(handle, stream);
-        self.require_database(view, &database)?;
-        Err(Error::not_found(format!("stream '{database}.{name}' does not exist"))
-            .about(name)
-            .hint("SHOW STREAMS lists them"))
-    }
+    let (database, name) = qualified(handle, stream);
+    existing_database(view, &database)?;
+    Err(Error::not_found(format!("stream '{database}.{name}' does not exist"))
+        .about(name)
+        .hint("SHOW STREAMS lists them"))
 }
 
 /// Resolves the columns named in a statement against the table. Returns all columns if none are named.

@@ -27,7 +27,7 @@ impl Engine {
         let mut handle = handle.clone();
         if handle.database.contains('.') {
             // The catalog may have been created through another coordinator.
-            self.state_for(&handle).await?;
+            handle.state(&self.replica).await?;
         }
         let (statement, catalogs) = self.parse(&handle)?;
         entry.action(statement.name());
@@ -51,7 +51,7 @@ impl Engine {
             statement => statement,
         };
         if !catalogs.is_empty() {
-            let seen = self.seen(&handle.who).await?;
+            let seen = self.access.seen(&handle.who).await?;
             for name in catalogs {
                 external_catalogs::require_catalog(&*seen, &name).map_err(|error| {
                     // Not a missing table, which IF EXISTS and clients would take it for.
@@ -60,9 +60,11 @@ impl Engine {
                 })?;
             }
         }
-        let mut statement = self.authorized(&mut handle, statement, entry).await?;
+        let mut statement = self.access.authorized(&mut handle, statement, entry).await?;
         let state = self.replica.local();
-        stevedore_parser::view::expand(&mut statement, &|name| self.query_of_view(&state, &handle, name))?;
+        stevedore_parser::view::expand(&mut statement, &|name| {
+            self.access.query_of_view(&state, &handle, name)
+        })?;
         Ok((statement, handle))
     }
 
@@ -87,7 +89,7 @@ impl Engine {
         settings::check(name, value)?;
         match value {
             Some(value) if name == WAREHOUSE => {
-                require_worker_group(&*self.seen(who).await?, &WorkerGroup::parse(value)?)
+                require_worker_group(&*self.access.seen(who).await?, &WorkerGroup::parse(value)?)
             }
             _ => Ok(()),
         }

@@ -11,11 +11,12 @@ use stevedore_state::{jobs, statements};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
+use crate::accounts::tokens::repeated_token;
 use crate::class::Class;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
-use crate::statements::tokens::repeated_token;
 
 /// Whether the statement itself is at fault, so that its retries should fail in the same way.
 fn is_final(error: &Error) -> bool {
@@ -136,7 +137,7 @@ impl Engine {
         if first.is_some() || has_job {
             return Ok(first);
         }
-        self.record(key.clone(), own).await?;
+        self.proposer.record(key.clone(), own).await?;
         statements::result(&*self.replica.read().await?, &key)
     }
 }

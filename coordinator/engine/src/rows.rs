@@ -6,7 +6,7 @@ use stevedore_cluster::replica::Replica;
 use stevedore_parser::ScanFilter;
 use stevedore_types::Result;
 
-use crate::core::Execution;
+use crate::execution::Execution;
 use crate::results::{Columns, Value, batch_of, schema_of};
 
 /// Limits on the rows that one statement may read and on their text in bytes. The result is sent in one message.

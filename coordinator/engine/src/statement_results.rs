@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stevedore_cluster::proposal::Proposal;
+use stevedore_cluster::replica::Replica;
 use stevedore_state::accounts::Principal;
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
@@ -11,7 +12,7 @@ use stevedore_types::ids::derived_id;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
 
 /// Escaping can double the size of a part, and its command must stay under the size limit.
@@ -26,7 +27,12 @@ fn key_of_saved(handle: &StatementHandle) -> StatementKey {
     StatementKey { id: derived_id(handle.id, b"saved value"), ..key_of(handle) }
 }
 
-impl Engine {
+/// Proposes the commands of a statement once, however often the statement is run.
+pub(crate) struct Proposer {
+    pub(crate) replica: Replica,
+}
+
+impl Proposer {
     /// Proposes a statement's command, with the owner of the objects that the command creates.
     pub(crate) async fn submit_command(
         &self,

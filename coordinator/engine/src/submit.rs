@@ -8,6 +8,7 @@ use stevedore_state::jobs;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
+use crate::audited::begin_entry;
 use crate::core::Engine;
 use crate::job_keys::stored_key;
 use crate::jobs::SubmittedJob;
@@ -48,7 +49,7 @@ impl Engine {
     /// # Errors
     /// If the statement is invalid or not allowed; invalid input for one that does not run as a job.
     pub async fn submit(&self, handle: &StatementHandle, key: Option<String>) -> Result<SubmittedJob> {
-        let mut entry = self.entry(handle);
+        let mut entry = begin_entry(&self.audit, handle);
         let submitted = self.submit_for(handle, key, &mut entry).await;
         match &submitted {
             Ok(SubmittedJob { existing: true, .. }) => entry.forget(),
@@ -68,7 +69,7 @@ impl Engine {
         entry: &mut Entry,
     ) -> Result<SubmittedJob> {
         stevedore_parser::check_length(&handle.sql)?;
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let view = rights.view().clone();
         let request = digest(handle);
         let key = key.map(|key| stored_key(&rights, &key)).transpose()?;
@@ -83,7 +84,7 @@ impl Engine {
             }
         }
         if jobs::job(&*view, JobId(handle.id))?.is_some()
-            && self.may_see_job(&handle.who, JobId(handle.id)).await?
+            && self.access.may_see_job(&handle.who, JobId(handle.id)).await?
         {
             return Ok(SubmittedJob { job: JobId(handle.id), existing: true });
         }

@@ -21,7 +21,8 @@ use uuid::Uuid;
 
 use crate::audited::user_of;
 use crate::class::{Class, Joins};
-use crate::core::{Engine, Execution, Unrecorded};
+use crate::core::{Engine, Unrecorded};
+use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, TransactionRef, age_ms};
 use crate::session::settings::idle_limit_ms;
 
@@ -74,7 +75,7 @@ impl Engine {
     }
 
     async fn end_named(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
-        let rights = self.rights(who).await?;
+        let rights = self.access.rights(who).await?;
         if let Some(record) = transactions::transaction(&**rights.view(), id)?
             && rights.has_accounts()
             && (record.user != rights.name() || record.begun_on_ms < rights.created_on_ms())

@@ -1,4 +1,4 @@
-//! The Iceberg REST catalog on the HTTP port, under `/iceberg`: decodes requests, calls the [`Engine`], and encodes responses.
+//! The Iceberg REST catalog on the HTTP port, under `/iceberg`: decodes requests, calls the [`RestCatalog`], and encodes responses.
 //!
 //! It has no prefix and one warehouse, and ignores the warehouse that a client names.
 
@@ -19,7 +19,7 @@ use axum::routing::{MethodRouter, any, delete, get, head, post};
 use http::{Method, StatusCode, Uri};
 use serde_json::json;
 use stevedore_cluster::config::CoordinatorConfig;
-use stevedore_engine::Engine;
+use stevedore_engine::rest_catalog::RestCatalog;
 use stevedore_storage::CredentialVendor;
 use stevedore_types::Error;
 
@@ -31,7 +31,7 @@ use crate::http::{OriginPolicy, check_origin, json_response};
 const ROOT: &str = "/iceberg";
 
 struct AppState {
-    engine: Arc<Engine>,
+    catalog: Arc<RestCatalog>,
     authenticator: Authenticator,
     /// `None` if clients bring their own keys.
     vendor: Option<CredentialVendor>,
@@ -78,14 +78,14 @@ fn endpoints(vends: bool) -> Vec<(Method, &'static str, MethodRouter<Arc<AppStat
 }
 
 pub fn routes(
-    engine: Arc<Engine>,
+    catalog: Arc<RestCatalog>,
     authenticator: Authenticator,
     config: &CoordinatorConfig,
     vendor: Option<CredentialVendor>,
 ) -> Router {
     let endpoints = endpoints(vendor.is_some());
     let app = Arc::new(AppState {
-        engine,
+        catalog,
         authenticator,
         vendor,
         metadata: EncodedMetadata::new(),

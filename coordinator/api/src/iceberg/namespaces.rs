@@ -31,9 +31,9 @@ struct UpdateRequest {
 pub(super) async fn list(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let names = match context.parameter("parent").filter(|parent| !parent.is_empty()) {
         Some(parent) => {
-            app.engine.namespace_properties(&context.handle, &parent).await.map(|_| Vec::new())?
+            app.catalog.namespace_properties(&context.handle, &parent).await.map(|_| Vec::new())?
         }
-        None => app.engine.list_namespaces(&context.handle).await?,
+        None => app.catalog.list_namespaces(&context.handle).await?,
     };
     let (names, next) = context.page(names)?;
     let namespaces: Vec<_> = names.into_iter().map(|name| [name]).collect();
@@ -51,24 +51,24 @@ pub(super) async fn create(
     })?;
     let handle = context.handle.clone();
     let create =
-        async move { app.engine.create_namespace(&handle, &name, properties.unwrap_or_default()).await };
+        async move { app.catalog.create_namespace(&handle, &name, properties.unwrap_or_default()).await };
     Ok(json_response(&json!({"namespace": namespace, "properties": context.change(create).await?})))
 }
 
 pub(super) async fn load(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let name = context.namespace();
-    let properties = app.engine.namespace_properties(&context.handle, &name).await?;
+    let properties = app.catalog.namespace_properties(&context.handle, &name).await?;
     Ok(json_response(&json!({"namespace": [name], "properties": properties})))
 }
 
 pub(super) async fn exists(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
-    app.engine.namespace_properties(&context.handle, &context.namespace()).await?;
+    app.catalog.namespace_properties(&context.handle, &context.namespace()).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) async fn remove(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let (handle, name) = (context.handle.clone(), context.namespace());
-    let dropped = context.change(async move { app.engine.drop_namespace(&handle, &name).await }).await;
+    let dropped = context.change(async move { app.catalog.drop_namespace(&handle, &name).await }).await;
     dropped.map_err(|error| error.named(StatusCode::CONFLICT, "NamespaceNotEmptyException"))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -86,17 +86,17 @@ pub(super) async fn update(
     }
     let (handle, name) = (context.handle.clone(), context.namespace());
     let update = async move {
-        let before = app.engine.namespace_properties(&handle, &name).await?;
+        let before = app.catalog.namespace_properties(&handle, &name).await?;
         let (removed, missing): (Vec<_>, Vec<_>) = removals.iter().partition(|key| before.contains_key(*key));
         let response =
             json!({"updated": Vec::from_iter(updates.keys()), "removed": removed, "missing": missing});
-        app.engine.update_namespace(&handle, &name, updates, removals).await.map(|()| response)
+        app.catalog.update_namespace(&handle, &name, updates, removals).await.map(|()| response)
     };
     Ok(json_response(&context.change(update).await?))
 }
 
 pub(super) async fn list_views(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
-    app.engine.namespace_properties(&context.handle, &context.namespace()).await?;
+    app.catalog.namespace_properties(&context.handle, &context.namespace()).await?;
     Ok(json_response(&json!({"identifiers": []})))
 }
 

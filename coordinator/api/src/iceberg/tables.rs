@@ -132,14 +132,14 @@ impl AppState {
 
 pub(super) async fn list(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let namespace = context.namespace();
-    let (names, next) = context.page(app.engine.list_catalog_tables(&context.handle, &namespace).await?)?;
+    let (names, next) = context.page(app.catalog.list_catalog_tables(&context.handle, &namespace).await?)?;
     let identifiers: Vec<Value> =
         names.iter().map(|name| json!({"namespace": [namespace], "name": name})).collect();
     Ok(json_response(&json!({"identifiers": identifiers, "next-page-token": next})))
 }
 
 pub(super) async fn exists(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
-    app.engine.check_table_exists(&context.handle, &context.table()).await?;
+    app.catalog.check_table_exists(&context.handle, &context.table()).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -150,7 +150,7 @@ pub(super) async fn load(State(app): App, Extension(context): Extension<Context>
         Some(_) => return Err(Error::invalid("the parameter snapshots must be all or refs").into()),
     };
     let name = context.table();
-    let table = app.engine.load_table(&context.handle, &name).await?;
+    let table = app.catalog.load_table(&context.handle, &name).await?;
     let credentials = app.vend_if_asked(&context, &table).await?;
     let response = TableResponse { credentials, only_refs, ..TableResponse::of(&name, table) };
     let (etag, known) = (response.etag(), context.call.header("if-none-match").unwrap_or_default());
@@ -162,7 +162,7 @@ pub(super) async fn load(State(app): App, Extension(context): Extension<Context>
 
 pub(super) async fn credentials(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let name = context.table();
-    let table = app.engine.load_table(&context.handle, &name).await?;
+    let table = app.catalog.load_table(&context.handle, &name).await?;
     let credentials = app.vend(&table).await?;
     let credentials =
         credentials.ok_or_else(|| Error::denied(format!("credentials need SELECT on table '{name}'")))?;
@@ -178,19 +178,19 @@ pub(super) async fn create(
     let request: CreateRequest = context.body(&app, body).await?;
     let is_staged = request.stage_create == Some(true);
     let name = TableName { database: context.namespace(), name: request.name.clone() };
-    let (engine, handle, own_name) = (app.engine.clone(), context.handle.clone(), name.clone());
+    let (catalog, handle, own_name) = (app.catalog.clone(), context.handle.clone(), name.clone());
     let create = async move {
-        let staged = engine.stage_table(&handle, &own_name.database, request.into_creation()?).await?;
+        let staged = catalog.stage_table(&handle, &own_name.database, request.into_creation()?).await?;
         match staged {
             Some(staged) if is_staged => return Ok(staged),
             Some(LoadedTable { metadata, .. }) => {
                 let updates = vec![TableUpdate::AssignUuid { uuid: metadata.uuid() }];
                 let commit = ExternalCommit::new(vec![TableRequirement::NotExist], updates)?;
-                engine.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
+                catalog.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
             }
             None => {}
         }
-        engine.load_changed(&handle, &own_name).await
+        catalog.load_changed(&handle, &own_name).await
     };
     let table = context.change(create).await?;
     if !is_staged {
@@ -210,10 +210,10 @@ pub(super) async fn register(
         return Err(Error::not_supported("registering over an existing table").hint("drop it first").into());
     }
     let name = TableName { database: context.namespace(), name };
-    let (engine, handle, own_name) = (app.engine.clone(), context.handle.clone(), name.clone());
+    let (catalog, handle, own_name) = (app.catalog.clone(), context.handle.clone(), name.clone());
     let register = async move {
-        engine.register_catalog_table(&handle, &own_name, &metadata_location).await?;
-        engine.load_changed(&handle, &own_name).await
+        catalog.register_catalog_table(&handle, &own_name, &metadata_location).await?;
+        catalog.load_changed(&handle, &own_name).await
     };
     app.created(&context, &name, context.change(register).await?).await
 }
@@ -231,10 +231,10 @@ pub(super) async fn commit(
         );
     }
     let commit = ExternalCommit::new(requirements.unwrap_or_default(), updates)?;
-    let (engine, handle, own_name) = (app.engine.clone(), context.handle.clone(), name.clone());
+    let (catalog, handle, own_name) = (app.catalog.clone(), context.handle.clone(), name.clone());
     let commit = async move {
-        engine.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
-        engine.load_changed(&handle, &own_name).await
+        catalog.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
+        catalog.load_changed(&handle, &own_name).await
     };
     let table = context.change(commit).await.map_err(ApiError::of_table)?;
     app.metadata.respond(TableResponse::of(&name, table)).await
@@ -252,7 +252,7 @@ pub(super) async fn commit_transaction(
     };
     let commits = table_changes.into_iter().map(commit_of).collect::<Result<_>>()?;
     let handle = context.handle.clone();
-    let committed = context.change(async move { app.engine.commit_tables(&handle, commits).await }).await;
+    let committed = context.change(async move { app.catalog.commit_tables(&handle, commits).await }).await;
     committed.map_err(ApiError::of_table)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -264,7 +264,7 @@ pub(super) async fn rename(
 ) -> ApiResult {
     let RenameRequest { source, destination } = context.body(&app, body).await?;
     let (handle, from, to) = (context.handle.clone(), source.into(), destination.into());
-    context.change(async move { app.engine.rename_catalog_table(&handle, &from, &to).await }).await?;
+    context.change(async move { app.catalog.rename_catalog_table(&handle, &from, &to).await }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -273,7 +273,7 @@ pub(super) async fn remove(State(app): App, Extension(context): Extension<Contex
     let purge = purge.map_err(|_| Error::invalid("the parameter purgeRequested must be true or false"))?;
     let (handle, name) = (context.handle.clone(), context.table());
     let dropped =
-        context.change(async move { app.engine.drop_catalog_table(&handle, &name, purge).await }).await;
+        context.change(async move { app.catalog.drop_catalog_table(&handle, &name, purge).await }).await;
     dropped.map_err(ApiError::of_table)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

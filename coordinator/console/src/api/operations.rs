@@ -128,7 +128,7 @@ pub(super) fn all() -> Builder {
 fn load_operations(api: &mut Builder) {
     api.get(
         ("/loads", "listLoads", "Lists loads, newest first"),
-        |user, _: Empty, filter: LoadFilter| async move { user.engine().loads(&user.who(), &filter).await },
+        |user, _: Empty, filter: LoadFilter| async move { user.monitor().loads(&user.who(), &filter).await },
     );
     api.submit(
         ("/loads", "submitLoad", "Starts a COPY INTO or another job"),
@@ -138,7 +138,7 @@ fn load_operations(api: &mut Builder) {
     api.get(
         ("/loads/{id}/files", "listLoadFiles", "Lists the files of a load"),
         |user, Id { id }, filter: LoadFileFilter| async move {
-            user.engine().load_files(&user.who(), id.parse()?, &filter).await
+            user.monitor().load_files(&user.who(), id.parse()?, &filter).await
         },
     );
     api.get(
@@ -155,8 +155,13 @@ fn load_operations(api: &mut Builder) {
         ("/loads/{id}/retry", "retryLoad", "Runs a failed load again"),
         |user, Id { id }, _: Empty| async move { loads::retry(&user, id.parse()?).await },
     );
-    api.get(("/activity", "getActivity", "Returns the rows and bytes loaded over time"), |user, _: Empty, filter: ActivityFilter| async move { user.engine().activity(&user.who(), &filter).await });
-    api.get(("/files", "findFiles", "Finds files by a part of their name"), |user, _: Empty, filter: FileFilter| async move { user.engine().find_files(&user.who(), &filter).await });
+    api.get(
+        ("/activity", "getActivity", "Returns the rows and bytes loaded over time"),
+        |user, _: Empty, filter: ActivityFilter| async move {
+            user.monitor().activity(&user.who(), &filter).await
+        },
+    );
+    api.get(("/files", "findFiles", "Finds files by a part of their name"), |user, _: Empty, filter: FileFilter| async move { user.monitor().find_files(&user.who(), &filter).await });
 }
 
 fn stage_operations(api: &mut Builder) {
@@ -166,7 +171,7 @@ fn stage_operations(api: &mut Builder) {
     api.get(
         ("/stages/{stage}/files", "listDirectory", "Lists a directory of a stage"),
         |user, StageName { stage }, filter: DirectoryFilter| async move {
-            user.engine().list_directory(user.name(), &user.who(), &stage, &filter).await
+            user.monitor().list_directory(user.name(), &user.who(), &stage, &filter).await
         },
     );
     api.put(("/stages/{stage}/files", "uploadFile", "Uploads a file"), upload);
@@ -255,16 +260,16 @@ async fn submit(user: &User, statement: &Statement) -> Result<Submitted> {
 }
 
 async fn watch(user: User, Id { id }: Id, Watch { wait }: Watch) -> Result<LoadDetails> {
-    let (engine, who, id) = (user.engine(), user.who(), id.parse()?);
-    let details = engine.load(&who, id).await?;
+    let (monitor, who, id) = (user.monitor(), user.who(), id.parse()?);
+    let details = monitor.load(&who, id).await?;
     let Some(seconds) = wait.filter(|_| !details.load.ended) else { return Ok(details) };
     // However the wait ends, the response is the load's current state.
     let _ = tokio::time::timeout(
         Duration::from_secs(seconds.min(MAX_WAIT_SECONDS)),
-        engine.replica().wait_for_job(id),
+        user.engine().replica().wait_for_job(id),
     )
     .await;
-    engine.load(&who, id).await
+    monitor.load(&who, id).await
 }
 
 async fn upload(

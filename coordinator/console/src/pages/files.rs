@@ -15,7 +15,7 @@ use crate::request::Query;
 use crate::user::User;
 
 pub(super) async fn search(user: User, here: Url, Query(filter): Query<FileFilter>) -> PageResult {
-    let found = user.engine().find_files(&user.who(), &FileFilter { limit: PAGE_SIZE, ..filter }).await?;
+    let found = user.monitor().find_files(&user.who(), &FileFilter { limit: PAGE_SIZE, ..filter }).await?;
     let content = html! {
         @if !here.get("pipe").is_empty() { p.muted { "Files that pipe " (here.get("pipe")) " has not loaded." } }
         (file_search(&found, &here))

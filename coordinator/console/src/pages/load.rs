@@ -40,11 +40,11 @@ pub(super) async fn show(
     Query(files): Query<LoadFileFilter>,
     Query(Parameters { file, rows_token }): Query<Parameters>,
 ) -> PageResult {
-    let (engine, who, id) = (user.engine(), user.who(), id.parse()?);
-    let details = engine.load(&who, id).await?;
+    let (monitor, who, id) = (user.monitor(), user.who(), id.parse()?);
+    let details = monitor.load(&who, id).await?;
     let load = &details.load;
     let is_copy = load.kind == LoadKind::Copy;
-    let files = engine.load_files(&who, id, &LoadFileFilter { limit: PAGE_SIZE, ..files }).await?;
+    let files = monitor.load_files(&who, id, &LoadFileFilter { limit: PAGE_SIZE, ..files }).await?;
     let mut rejected = None;
     if is_copy && load.ended && has_errors(load) && details.revert != RevertState::Reverted {
         let filter = RejectedRowFilter { file, page_token: rows_token, limit: Some(10) };

@@ -18,7 +18,7 @@ use crate::request::Query;
 use crate::user::User;
 
 pub(super) async fn list(user: User, here: Url, Query(filter): Query<LoadFilter>) -> PageResult {
-    let page = user.engine().loads(&user.who(), &LoadFilter { limit: PAGE_SIZE, ..filter }).await?;
+    let page = user.monitor().loads(&user.who(), &LoadFilter { limit: PAGE_SIZE, ..filter }).await?;
     let first = here.with("page_token", "");
     let filters = html! {
         (tabs("Kind", &first, "all_kinds", here.get("all_kinds"), &[("", "Loads and reverts"), ("true", "All jobs")]))

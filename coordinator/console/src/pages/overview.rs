@@ -35,12 +35,12 @@ const SERIES: [Series; 2] = [
 ];
 
 pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFilter>) -> PageResult {
-    let (engine, who) = (user.engine(), user.who());
+    let (monitor, who) = (user.monitor(), user.who());
     let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, 3 * MAX_ROWS)]
         .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
     let (activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
-        engine.activity(&who, &filter),
-        engine.loads(&who, &running),
+        monitor.activity(&who, &filter),
+        monitor.loads(&who, &running),
         failed_loads(&user, &failed),
         pipes::list(&user),
         tasks::list(&user),
@@ -131,16 +131,18 @@ fn most_urgent(mut pipes: Vec<Pipe>) -> Vec<Pipe> {
 
 /// Loads with their first errors. Of the attempts that failed in the same way, only the latest is returned.
 async fn failed_loads(user: &User, filter: &LoadFilter) -> Result<Vec<(Load, String)>> {
-    let (engine, who, mut failures) = (user.engine(), user.who(), Vec::<(Load, String)>::new());
+    let (monitor, who, mut failures) = (user.monitor(), user.who(), Vec::<(Load, String)>::new());
     let first_file = LoadFileFilter { only_errors: true, limit: Some(1), page_token: None };
-    for load in engine.loads(&who, filter).await?.loads {
+    for load in monitor.loads(&who, filter).await?.loads {
         let error = match &load.error {
             Some(error) => Some(error.message.clone()),
             // The load's record may have just expired.
-            None => engine.load_files(&who, load.id.parse()?, &first_file).await.ok().and_then(|mut page| {
-                let file = page.files.pop()?;
-                Some(format!("file '{}': {}", file.name, file.first_error?))
-            }),
+            None => {
+                monitor.load_files(&who, load.id.parse()?, &first_file).await.ok().and_then(|mut page| {
+                    let file = page.files.pop()?;
+                    Some(format!("file '{}': {}", file.name, file.first_error?))
+                })
+            }
         };
         let error = error.unwrap_or_else(|| counted(load.rejected_rows, "rejected row"));
         if failures.iter().all(|(later, same)| {

@@ -71,10 +71,10 @@ fn switch(pipe: &Pipe) -> Markup {
 }
 
 pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> PageResult {
-    let (engine, who, pipe) = (user.engine(), user.who(), pipes::get(&user, &name).await?);
+    let (monitor, who, pipe) = (user.monitor(), user.who(), pipes::get(&user, &name).await?);
     let files = FileFilter { pipe: Some(name.clone()), limit: Some(10), ..FileFilter::default() };
     let loads = LoadFilter { pipe: Some(name.clone()), limit: Some(20), ..here.parameters()? };
-    let (files, loads) = tokio::join!(engine.find_files(&who, &files), engine.loads(&who, &loads));
+    let (files, loads) = tokio::join!(monitor.find_files(&who, &files), monitor.loads(&who, &loads));
     let all_files = html! { a href=(url(&["files"]).with("pipe", &name)) { "View all" } };
     let totals = [
         ("Lag", lag(&pipe)),

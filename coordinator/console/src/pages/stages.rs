@@ -78,7 +78,7 @@ pub(super) async fn browse(
 ) -> PageResult {
     let (root, path) = (url(&["stages", &stage]), directory_of(here.get("path")));
     let filter = DirectoryFilter { path: filter.path + here.get("prefix"), ..filter };
-    let directory = user.engine().list_directory(user.name(), &user.who(), &stage, &filter).await?;
+    let directory = user.monitor().list_directory(user.name(), &user.who(), &stage, &filter).await?;
     let content = html! {
         @if directory.writable {
             div #upload data-url=(url(&["api", "v1", "stages", &stage, "files"])) data-directory=(path) {

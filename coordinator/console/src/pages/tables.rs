@@ -90,13 +90,13 @@ async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn])
     let content = match here.get("tab") {
         "files" => {
             let filter = FileFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
-            return Ok(file_search(&user.engine().find_files(&user.who(), &filter).await?, here));
+            return Ok(file_search(&user.monitor().find_files(&user.who(), &filter).await?, here));
         }
         "verify" => return verify::tab(user, name).await,
         "connect" => return Ok(connect::tab(user, name)),
         "loads" => {
             let filter = LoadFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
-            load_table(&user.engine().loads(&user.who(), &filter).await?, here)
+            load_table(&user.monitor().loads(&user.who(), &filter).await?, here)
         }
         "snapshots" => snapshot_table(&tables::snapshots(user, name).await?),
         "health" => health_facts(&tables::health(user, name).await?),

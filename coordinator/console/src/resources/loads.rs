@@ -21,12 +21,12 @@ pub(crate) enum Retried {
 /// Returns the load as it is afterwards. One that has committed stays committed.
 pub(crate) async fn cancel(user: &User, id: JobId) -> Result<LoadDetails> {
     user.engine().cancel(id.0, &user.who()).await?;
-    user.engine().load(&user.who(), id).await
+    user.monitor().load(&user.who(), id).await
 }
 
 /// A repeated call returns the first retry, because a COPY with FORCE would load its files again.
 pub(crate) async fn retry(user: &User, id: JobId) -> Result<Retried> {
-    let details = user.engine().load(&user.who(), id).await?;
+    let details = user.monitor().load(&user.who(), id).await?;
     let Some(statement) = &details.retry else {
         let reason = details.no_retry_reason.unwrap_or_default();
         return Err(Error::conflict(format!("load {id} cannot be retried: {reason}")));

@@ -41,8 +41,8 @@ impl<'a> StageFiles<'a> {
         pattern: Option<&str>,
         max_files: usize,
     ) -> Result<Self> {
-        let (engine, who) = (user.engine(), user.who());
-        let settings = engine.stage_settings(user.name(), &who, stage).await?;
+        let (monitor, who) = (user.monitor(), user.who());
+        let settings = monitor.stage_settings(user.name(), &who, stage).await?;
         let (_, name) = split_path(path);
         if let Some(pattern) = pattern
             && !stevedore_sql::pattern::compile(pattern)?.is_match(name)
@@ -62,7 +62,7 @@ impl<'a> StageFiles<'a> {
             _ => (path, Some(String::new())),
         };
         let listed =
-            engine.select_files((user.name(), &who), stage, prefix, pattern.clone(), max_files).await?;
+            monitor.select_files((user.name(), &who), stage, prefix, pattern.clone(), max_files).await?;
         if !name.is_empty() && listed.files.iter().all(|file| file.path != path) {
             return Err(Error::not_found(format!("file not found or empty: '{}'", stage_path(stage, path)))
                 .hint("the path of a directory ends in /"));

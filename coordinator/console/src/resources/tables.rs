@@ -106,7 +106,7 @@ pub(crate) async fn get(user: &User, name: &TableName) -> Result<TableDetails> {
 }
 
 pub(crate) async fn health(user: &User, name: &TableName) -> Result<Health> {
-    let row = user.engine().table_health(&user.who(), &name.database, &name.table).await?;
+    let row = user.monitor().table_health(&user.who(), &name.database, &name.table).await?;
     records(&[row])?.pop().ok_or_else(|| not_found("table", &name.table))
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct TaskRun {
 
 pub(crate) async fn list(user: &User) -> Result<Vec<Task>> {
     let mut tasks: Vec<Task> = user.system_table("tasks").await?;
-    let runs: Vec<TaskRun> = records(&user.engine().task_runs(&user.who(), None).await?)?;
+    let runs: Vec<TaskRun> = records(&user.monitor().task_runs(&user.who(), None).await?)?;
     let mut runs: HashMap<_, _> = runs.into_iter().map(|run| (run.name.clone(), run)).collect();
     for task in &mut tasks {
         task.last_run = runs.remove(&task.name);
@@ -59,7 +59,7 @@ pub(crate) async fn get(user: &User, name: &str) -> Result<Task> {
 }
 
 pub(crate) async fn runs(user: &User, task: &Task) -> Result<Vec<TaskRun>> {
-    records(&user.engine().task_runs(&user.who(), Some(&task.name)).await?)
+    records(&user.monitor().task_runs(&user.who(), Some(&task.name)).await?)
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]

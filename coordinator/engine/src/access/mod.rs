@@ -14,6 +14,7 @@ mod views;
 
 use std::sync::Arc;
 
+use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{GivenName, GrantedOn, ObjectRef, PipeStatement, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
@@ -21,6 +22,7 @@ use stevedore_state::event_sources::{Channel, event_source};
 use stevedore_state::pipes::require_pipe;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs, streams, tasks};
+use stevedore_tables::stores::Stores;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
@@ -30,7 +32,6 @@ use self::needs::is_operators;
 pub(crate) use self::needs::{Need, Needs, On, needs};
 use crate::class::{Class, ResultKind};
 use crate::columns::system::is_virtual_database;
-use crate::core::Engine;
 use crate::formats::no_file_format;
 use crate::names::{existing_database, existing_table, no_database, qualified};
 use crate::session::handle::StatementHandle;
@@ -379,12 +380,15 @@ fn find_relation(
     existing_table(view, handle, relation).map(|_| Vec::new())
 }
 
-impl Engine {
+/// Checks the privileges that a statement needs.
+pub(crate) struct Authorizer {
+    pub(crate) replica: Replica,
+    pub(crate) stores: Arc<Stores>,
+}
+
+impl Authorizer {
     /// The current privileges of a user.
-    ///
-    /// # Errors
-    /// Unauthenticated, for an anonymous caller in a cluster that has users; unavailable.
-    pub async fn rights(&self, who: &Identity) -> Result<Rights> {
+    pub(crate) async fn rights(&self, who: &Identity) -> Result<Rights> {
         Rights::of(self.replica.read().await?, who)
     }
 
@@ -401,7 +405,7 @@ impl Engine {
         statement: Statement,
         entry: &mut Entry,
     ) -> Result<Statement> {
-        let rights = Rights::of(self.state_for(handle).await?, &handle.who)?;
+        let rights = Rights::of(handle.state(&self.replica).await?, &handle.who)?;
         handle.is_caught_up = true;
         let needs = needs_to_run(&statement, handle)?;
         entry.role(rights.current_role());
@@ -450,7 +454,7 @@ impl Engine {
         self.require_of(&self.rights(&handle.who).await?, handle, needs, entry)
     }
 
-    /// [`Engine::require`], for a caller that then resolves names in the same state.
+    /// [`Self::require`], for a caller that then resolves names in the same state.
     pub(crate) fn require_of(
         &self,
         rights: &Rights,
@@ -469,32 +473,28 @@ impl Engine {
     }
 
     /// Whether a user may see and cancel the work with this id: it is either not a job, or their own job.
-    ///
-    /// # Errors
-    /// Unauthenticated; unavailable.
-    pub async fn may_see_job(&self, who: &Identity, id: JobId) -> Result<bool> {
+    pub(crate) async fn may_see_job(&self, who: &Identity, id: JobId) -> Result<bool> {
         self.rights(who).await?.may_see_job(id)
     }
+}
 
-    /// The object of a GRANT.
-    pub(crate) fn granted_object(
-        &self,
-        view: &dyn ReadView,
-        handle: &StatementHandle,
-        on: &GrantedOn,
-    ) -> Result<Object> {
-        if let GrantedOn::Warehouse(name) = on {
-            // A warehouse may be granted before any worker joins it.
-            return WorkerGroup::parse(name).map(Object::Warehouse).map_err(|error| error.about(name));
-        }
-        let found = find(view, handle, &On::of(on))?.into_iter().next();
-        found.map(|found| found.object).ok_or_else(|| {
-            Error::denied(
-                "system and information_schema are built in: they show each user the objects that the user \
-                 may see",
-            )
-        })
+/// The object of a GRANT.
+pub(crate) fn granted_object(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    on: &GrantedOn,
+) -> Result<Object> {
+    if let GrantedOn::Warehouse(name) = on {
+        // A warehouse may be granted before any worker joins it.
+        return WorkerGroup::parse(name).map(Object::Warehouse).map_err(|error| error.about(name));
     }
+    let found = find(view, handle, &On::of(on))?.into_iter().next();
+    found.map(|found| found.object).ok_or_else(|| {
+        Error::denied(
+            "system and information_schema are built in: they show each user the objects that the user \
+                 may see",
+        )
+    })
 }
 
 fn administrators_only(what: &str) -> Error {

@@ -8,12 +8,11 @@ use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, 
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 
-use super::Needs;
-use crate::core::Engine;
-use crate::names::{qualified, view_of_name};
+use super::{Authorizer, Needs};
+use crate::names::{qualified, stream_of_name, view_of_name};
 use crate::session::handle::StatementHandle;
 
-impl Engine {
+impl Authorizer {
     /// If the name is a view, returns its query, provided that the view's owner may still run it.
     pub(crate) fn query_of_view(
         &self,
@@ -58,7 +57,7 @@ impl Engine {
         // A statement that reads a stream consumes it, which the reader of a view could not know.
         for relation in &query.relations {
             if let RelationTarget::Table(name) = &relation.target
-                && self.stream_named(&**state, handle, name)?.is_some()
+                && stream_of_name(&**state, handle, name)?.is_some()
             {
                 return Err(not_in_a_view(&format!("stream '{name}'")).about(&name.name));
             }

@@ -11,7 +11,7 @@ use stevedore_tables::committer::{METADATA_SUFFIX, timeline};
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
-use crate::core::Engine;
+use super::History;
 use crate::session::handle::StatementHandle;
 
 /// How errors refer to the time travel timestamp.
@@ -99,7 +99,7 @@ fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
     ))
 }
 
-impl Engine {
+impl History {
     /// The snapshot of a table that `AT (…)` names.
     pub(crate) async fn snapshot_at(
         &self,

@@ -18,7 +18,7 @@ use stevedore_types::ids::TransactionId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
-use crate::core::Engine;
+use super::History;
 
 /// The columns of a stream on a table.
 pub(crate) fn with_change_columns(table: &TableSchema) -> Schema {
@@ -158,7 +158,7 @@ impl StreamStatus {
     }
 }
 
-impl Engine {
+impl History {
     /// Within a transaction, a stream ends where the transaction began and excludes the transaction's changes. Their position
     /// in the table's history is known only after the commit.
     pub(crate) async fn status_of_stream(

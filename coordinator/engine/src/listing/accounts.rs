@@ -15,9 +15,11 @@ use stevedore_state::{catalog, streams, tasks};
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
+use super::Listings;
 use super::like::Like;
+use crate::access::granted_object;
 use crate::columns::statements::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::names::grantee_of;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
@@ -110,9 +112,9 @@ fn sees_others(rights: &Rights) -> Result<bool> {
     rights.may(Privilege::Grant, &Object::Everything)
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_users(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let sees_all = sees_others(&rights)? || rights.may(Privilege::CreateUser, &Object::Everything)?;
         let users = accounts::users(&**rights.view())?.into_iter();
@@ -138,9 +140,9 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
-        let now_ms = self.replica.now_ms();
+        let now_ms = self.context.replica.now_ms();
         let mut tokens = accounts::access_tokens(&**rights.view())?;
         tokens.retain(|token| {
             like.matches(&token.name) && (rights.is_unlimited() || token.user == rights.name())
@@ -163,7 +165,7 @@ impl Engine {
     }
 
     pub(crate) async fn show_roles(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let view = &**rights.view();
         let sees_all = sees_others(&rights)?;
@@ -189,13 +191,13 @@ impl Engine {
         shown: &GrantsFilter,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let view = &**rights.view();
         let sees_all = sees_others(&rights)?;
         // The grantee to filter by; `None` means all.
         let (holders, object) = match shown {
-            GrantsFilter::Holders(role) => return self.show_holders(&rights, role, &like),
+            GrantsFilter::Holders(role) => return show_holders(&rights, role, &like),
             GrantsFilter::Own => (Some(Grantee::User(rights.name().to_owned())), None),
             GrantsFilter::Of(grantee) => {
                 let grantee = grantee_of(grantee);
@@ -209,7 +211,7 @@ impl Engine {
                 (Some(grantee), None)
             }
             GrantsFilter::On(on) => {
-                (None, Some(self.granted_object(&*self.seen(&handle.who).await?, handle, on)?))
+                (None, Some(granted_object(&*self.access.seen(&handle.who).await?, handle, on)?))
             }
         };
         let holders: Option<BTreeSet<Grantee>> = match holders {
@@ -255,20 +257,20 @@ impl Engine {
         }
         Execution::rows(GRANTS, &rows)
     }
+}
 
-    /// SHOW GRANTS OF ROLE.
-    fn show_holders(&self, rights: &Rights, role: &str, like: &Like) -> Result<Execution> {
-        let view = &**rights.view();
-        if !role_exists(view, role)? || !(rights.has_role(role) || sees_others(rights)?) {
-            return Err(missing_grantee(&Grantee::Role(role.to_owned())));
-        }
-        let users = accounts::users(view)?.into_iter().filter(|user| user.roles.contains(role));
-        let roles = accounts::roles(view)?.into_iter().filter(|other| other.roles.contains(role));
-        let holders = users.map(|user| ("USER", user.name)).chain(roles.map(|role| ("ROLE", role.name)));
-        let rows: Vec<Vec<Value>> = holders
-            .filter(|(_, name)| like.matches(name))
-            .map(|(kind, name)| vec![role.into(), kind.into(), name.into()])
-            .collect();
-        Execution::rows(HOLDERS, &rows)
+/// SHOW GRANTS OF ROLE.
+fn show_holders(rights: &Rights, role: &str, like: &Like) -> Result<Execution> {
+    let view = &**rights.view();
+    if !role_exists(view, role)? || !(rights.has_role(role) || sees_others(rights)?) {
+        return Err(missing_grantee(&Grantee::Role(role.to_owned())));
     }
+    let users = accounts::users(view)?.into_iter().filter(|user| user.roles.contains(role));
+    let roles = accounts::roles(view)?.into_iter().filter(|other| other.roles.contains(role));
+    let holders = users.map(|user| ("USER", user.name)).chain(roles.map(|role| ("ROLE", role.name)));
+    let rows: Vec<Vec<Value>> = holders
+        .filter(|(_, name)| like.matches(name))
+        .map(|(kind, name)| vec![role.into(), kind.into(), name.into()])
+        .collect();
+    Execution::rows(HOLDERS, &rows)
 }

@@ -7,8 +7,8 @@ use stevedore_state::accounts::{self, Object, Rights};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
+use super::Listings;
 use crate::columns::system::AUDIT_LOG;
-use crate::core::Engine;
 use crate::results::Value;
 
 /// Marks the row of a coordinator whose records are missing.
@@ -60,7 +60,7 @@ fn merged(answers: Vec<Newest>) -> Vec<Record> {
     records
 }
 
-impl Engine {
+impl Listings {
     /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
     pub(super) async fn audit_rows(&self, rights: &Rights) -> Result<Vec<Vec<Value>>> {
         let sees_all = rights.may(Privilege::Super, &Object::Everything)?;
@@ -73,7 +73,7 @@ impl Engine {
             Some(name) => accounts::user(&**rights.view(), name)?.map_or(i64::MAX, |user| user.created_on_ms),
             None => i64::MIN,
         };
-        let (peers, user) = (self.replica.peers(), &user);
+        let (peers, user) = (self.context.replica.peers(), &user);
         let asked = peers.all().into_iter().map(|peer| async move {
             let answer = if peer.id == peers.me().id {
                 self.audit.newest(user.clone()).await
@@ -89,7 +89,7 @@ impl Engine {
                 Ok(answer) => answers.push(answer),
                 Err((peer, error)) => {
                     tracing::info!(coordinator = %peer.id, %error, "the audit log of a coordinator is missing");
-                    rows.push(missing(self.replica.now_ms(), peer, error.kind()));
+                    rows.push(missing(self.context.replica.now_ms(), peer, error.kind()));
                 }
             }
         }

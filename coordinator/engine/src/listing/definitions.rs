@@ -11,7 +11,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::{SHOW_CREATE_STAGE, SHOW_CREATE_TASK};
-use crate::core::Execution;
+use crate::execution::Execution;
 use crate::formats::copy_options_of;
 
 pub(crate) fn show_create_stage(view: &dyn ReadView, name: &str) -> Result<Execution> {

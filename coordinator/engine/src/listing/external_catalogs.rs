@@ -7,9 +7,10 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::external_catalogs::{self, ExternalCatalog};
 use stevedore_types::Result;
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::{CATALOGS, DATABASES, SHOW_CREATE_CATALOG, TABLES};
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -48,19 +49,19 @@ fn rows_of(names: Vec<String>) -> Vec<Vec<Value>> {
     names.into_iter().map(|name| vec![name.into()]).collect()
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_catalogs(
         &self,
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let external = external_catalogs::catalogs(&*self.seen(&handle.who).await?)?;
+        let external = external_catalogs::catalogs(&*self.access.seen(&handle.who).await?)?;
         let names = external.into_iter().map(|catalog| catalog.name).chain([CATALOG.to_owned()]);
         Execution::rows(CATALOGS, &rows_of(shown(names.collect(), like, |_| Ok(true))?))
     }
 
     pub(crate) async fn show_create_catalog(&self, name: &str) -> Result<Execution> {
-        let catalog = external_catalogs::require_catalog(&*self.replica.read().await?, name)?;
+        let catalog = external_catalogs::require_catalog(&*self.context.replica.read().await?, name)?;
         let options = masked_params(&catalog.params, catalog.secrets.keys());
         Execution::rows(SHOW_CREATE_CATALOG, &[vec![name.into(), "iceberg".into(), options.into()]])
     }
@@ -71,9 +72,9 @@ impl Engine {
         name: &str,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let catalog = external_catalogs::require_catalog(&*Seen::by(&rights), name)?;
-        let names = self.catalog_client(name)?.databases().await?;
+        let names = self.tables.catalog_client(name)?.databases().await?;
         let names = shown(names, like, |database| rights.sees(&catalog.object(Some(database), None)))?;
         Execution::rows(DATABASES, &rows_of(names))
     }
@@ -86,8 +87,8 @@ impl Engine {
         database: &str,
         like: Option<&str>,
     ) -> Result<Execution> {
-        self.require_external_database(&catalog.name, database).await?;
-        let names = self.catalog_client(&catalog.name)?.tables(database).await?;
+        self.tables.require_external_database(&catalog.name, database).await?;
+        let names = self.tables.catalog_client(&catalog.name)?.tables(database).await?;
         let mut rows =
             rows_of(shown(names, like, |table| rights.sees(&catalog.object(Some(database), Some(table))))?);
         for row in &mut rows {

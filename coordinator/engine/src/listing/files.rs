@@ -8,9 +8,10 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
+use super::Listings;
 use crate::access::Needs;
 use crate::columns::statements::FILES;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::{Value, batch_of, schema_of};
 use crate::session::handle::StatementHandle;
 
@@ -19,12 +20,9 @@ const BATCH_ROWS: usize = 4096;
 /// A listing up to this size is sorted by name; a larger one keeps the store's order.
 pub(crate) const MAX_SORTED: usize = 100_000;
 
-impl Engine {
+impl Listings {
     /// Resolves a location in a stage by its catalog name, and checks the user's privilege on it. `~` is the user's own stage.
-    ///
-    /// # Errors
-    /// Not found; permission denied; invalid input for a path that leaves the stage.
-    pub async fn place_in_stage(
+    pub(crate) async fn place_in_stage(
         &self,
         (user, who): (&str, &Identity),
         stage: &str,
@@ -41,17 +39,17 @@ impl Engine {
         let mut needs = Needs::default();
         needs.files(&location, privilege);
         let handle = StatementHandle::new(String::new(), String::new(), user.to_owned(), String::new());
-        self.require(&StatementHandle { who: who.clone(), ..handle }, &needs, entry).await?;
-        let view = self.replica.read().await?;
-        let (plan, _) = self.stores.plan(&*view, user, &location, None, pattern)?;
-        self.stores.resolve(&*view, &plan)
+        self.access.require(&StatementHandle { who: who.clone(), ..handle }, &needs, entry).await?;
+        let view = self.context.replica.read().await?;
+        let (plan, _) = self.context.stores.plan(&*view, user, &location, None, pattern)?;
+        self.context.stores.resolve(&*view, &plan)
     }
 
     pub(crate) async fn list_files(&self, handle: &StatementHandle, list: &ListFiles) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         let (plan, stage) =
-            self.stores.plan(&*view, &handle.user, &list.location, None, list.pattern.clone())?;
-        let source = self.stores.resolve(&*view, &plan)?;
+            self.context.stores.plan(&*view, &handle.user, &list.location, None, list.pattern.clone())?;
+        let source = self.context.stores.resolve(&*view, &plan)?;
         let creator = match &list.location {
             LocationRef::UserStage { .. } => Some(handle.user.clone()),
             _ => stage.map(|stage| stage.creator),

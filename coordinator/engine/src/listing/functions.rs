@@ -7,11 +7,11 @@ use futures::TryStreamExt;
 use stevedore_proto::v1::QuerySpec;
 use stevedore_types::{Error, Result};
 
-use crate::core::Engine;
+use super::Listings;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
-impl Engine {
+impl Listings {
     pub(super) async fn function_rows(&self, handle: &StatementHandle) -> Result<Vec<Vec<Value>>> {
         let own = stevedore_parser::own_functions().into_iter();
         let mut all: BTreeMap<String, bool> =
@@ -20,7 +20,7 @@ impl Engine {
             sql: "SELECT name, is_aggregate FROM __functions()".to_owned(),
             ..QuerySpec::default()
         };
-        let answer = self.workers.run(&handle.group()?, &spec).await;
+        let answer = self.context.directory.run(&handle.group()?, &spec).await;
         let (_, mut batches) =
             answer.map_err(|error| error.context("asking a worker for system.functions"))?;
         while let Some(batch) = batches.try_next().await? {

@@ -7,22 +7,22 @@ use stevedore_jobs::maintenance::history;
 use stevedore_state::catalog::Table;
 use stevedore_types::{Error, Result};
 
-use crate::core::Engine;
+use super::Listings;
 use crate::results::Value;
 
 /// The number of tables examined concurrently.
 const CONCURRENCY: usize = 8;
 
-impl Engine {
+impl Listings {
     /// The rows of `system.table_health` for tables, each with its database.
     pub(crate) async fn health_rows(&self, tables: Vec<(String, Table)>) -> Result<Vec<Vec<Value>>> {
-        let context = self.context();
+        let context = self.context.clone();
         let context = &context;
         let moment = history::moment(context).await?;
         futures::stream::iter(tables)
             .map(|(database, table)| async move {
-                let metadata = self.committer.load(&table.metadata_location).await?;
-                let totals = self.committer.totals(&metadata).await?;
+                let metadata = self.context.committer.load(&table.metadata_location).await?;
+                let totals = self.context.committer.totals(&metadata).await?;
                 let small = Candidates::of(context, &table).await?;
                 let due = small.compaction(CompactionMode::Auto);
                 let (due, with_deletes) = (due.size().0 - due.with_deletes(), due.with_deletes());
@@ -50,7 +50,7 @@ impl Engine {
                     totals.delete_files.into(),
                     totals.bytes.into(),
                     (metadata.snapshots().len() as u64).into(),
-                    self.committer.size_of(&table.metadata_location).await?.into(),
+                    self.context.committer.size_of(&table.metadata_location).await?.into(),
                     Some(reasons.join("; ")).filter(|due| !due.is_empty()).into(),
                     compacted.map_or(Value::Null, Value::Int),
                 ])

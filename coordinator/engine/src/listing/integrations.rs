@@ -8,9 +8,10 @@ use stevedore_state::tasks::{self, NotificationIntegration};
 use stevedore_types::Result;
 use stevedore_types::secret::MASK;
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::INTEGRATIONS;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::names::require_integration;
 use crate::results::Value;
 
@@ -51,9 +52,9 @@ fn source_row(source: &EventSource) -> Vec<Value> {
     ]
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_notifications(&self, like: Option<&str>) -> Result<Execution> {
-        let (view, like) = (self.replica.read().await?, Like::new(like)?);
+        let (view, like) = (self.context.replica.read().await?, Like::new(like)?);
         let (webhooks, sources) = (tasks::integrations(&*view)?, event_sources(&*view)?);
         let mut rows: BTreeMap<_, _> =
             webhooks.iter().map(|webhook| (&webhook.name, webhook_row(webhook))).collect();
@@ -63,7 +64,7 @@ impl Engine {
     }
 
     pub(crate) async fn desc_notification(&self, name: &str) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         let row = match event_source(&*view, name)? {
             Some(source) => source_row(&source),
             None => webhook_row(&require_integration(&*view, name)?),

@@ -10,9 +10,10 @@ use stevedore_state::view::ReadView;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::JOBS;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::rows::PAGE;
 use crate::session::handle::StatementHandle;
@@ -132,7 +133,7 @@ fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
     ])
 }
 
-impl Engine {
+impl Listings {
     /// The live jobs that a user may see and whose statements match, then up to `most_ended` ended ones.
     pub(crate) async fn listed_jobs(
         &self,
@@ -152,7 +153,7 @@ impl Engine {
     /// `phase` is the job's [`display_phase`].
     pub(crate) async fn with_progress(&self, job: Job, spec: JobSpec, phase: JobPhase) -> ListedJob {
         let totals = self.progress.totals(&job).await;
-        let until_ms = job.ended_on_ms.unwrap_or_else(|| self.replica.now_ms());
+        let until_ms = job.ended_on_ms.unwrap_or_else(|| self.context.replica.now_ms());
         // The clock of the coordinator that created the job may be ahead of this one.
         let duration_ms = u64::try_from(until_ms - job.created_on_ms).unwrap_or(0);
         let pace = Pace::of(phase, &totals, duration_ms);
@@ -169,7 +170,7 @@ impl Engine {
     }
 
     pub(crate) async fn show_jobs(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let rows = self.job_rows(&rights, &like, ENDED_IN_SHOW).await?;
         Execution::rows(JOBS, &rows)

@@ -2,6 +2,15 @@
 //!
 //! Reads the state page by page, and table metadata. Returns a bounded number of rows, which never contain secrets.
 
+use std::sync::Arc;
+
+use stevedore_cluster::security::audit::AuditLog;
+use stevedore_jobs::progress::LiveProgress;
+use stevedore_tables::context::Context;
+
+use crate::access::Authorizer;
+use crate::external::TableResolver;
+use crate::history::History;
 mod accounts;
 mod audit_log;
 pub(crate) mod definitions;
@@ -28,3 +37,13 @@ pub(crate) mod tasks;
 mod transactions;
 mod views;
 pub(crate) mod warehouses;
+
+/// Lists the objects that a user may see.
+pub(crate) struct Listings {
+    pub(crate) progress: LiveProgress,
+    pub(crate) audit: AuditLog,
+    pub(crate) context: Context,
+    pub(crate) access: Arc<Authorizer>,
+    pub(crate) tables: Arc<TableResolver>,
+    pub(crate) history: Arc<History>,
+}

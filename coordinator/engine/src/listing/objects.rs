@@ -9,9 +9,10 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::location::signatures;
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::{CONNECTIONS, FILE_FORMATS, SETTINGS as SETTING_COLUMNS, STAGES, VARIABLES};
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::formats::copy_options_of;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
@@ -99,13 +100,13 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
     ])
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_connections(
         &self,
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let view = self.access.seen(&handle.who).await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = catalog::connections(&*view)?
             .iter()
@@ -116,13 +117,13 @@ impl Engine {
     }
 
     pub(crate) async fn desc_connection(&self, name: &str) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         let connection = catalog::require_connection(&*view, name)?;
         Execution::rows(CONNECTIONS, &[connection_row(&connection)])
     }
 
     pub(crate) async fn show_file_formats(&self, like: Option<&str>) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = catalog::file_formats(&*view)?
             .into_iter()
@@ -137,7 +138,7 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let view = self.access.seen(&handle.who).await?;
         let like = Like::new(like)?;
         let rows = catalog::stages(&*view)?
             .iter()
@@ -148,7 +149,7 @@ impl Engine {
     }
 
     pub(crate) async fn desc_stage(&self, handle: &StatementHandle, name: &str) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         if name == "~" {
             return Execution::rows(STAGES, &[user_stage_row(&handle.user)]);
         }
@@ -162,7 +163,7 @@ impl Engine {
         like: Option<&str>,
     ) -> Result<Execution> {
         // Like every SHOW, this requires an up-to-date state.
-        self.replica.read().await?;
+        self.context.replica.read().await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = setting_rows(handle)
             .filter(|row| matches!(row.first(), Some(Value::Text(name)) if like.matches(name)))
@@ -176,7 +177,7 @@ impl Engine {
         like: Option<&str>,
     ) -> Result<Execution> {
         // Like every SHOW, this requires an up-to-date state.
-        self.replica.read().await?;
+        self.context.replica.read().await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = variables::rows(&handle.variables)
             .filter(|row| matches!(row.first(), Some(Value::Text(name)) if like.matches(name)))

@@ -6,10 +6,11 @@ use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Se
 use stevedore_state::pipes::{self, Pipe, require_pipe};
 use stevedore_types::Result;
 
+use super::Listings;
 use super::like::Like;
 use super::pipe_status::{PipeStatus, Timestamp};
 use crate::columns::pipes::{PIPE_STATUS, PIPES};
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::{Value, batch_of};
 use crate::session::handle::StatementHandle;
 
@@ -66,13 +67,13 @@ fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value
     ])
 }
 
-impl Engine {
+impl Listings {
     pub(super) async fn pipe_rows(&self, rights: &Rights, like: &Like) -> Result<Vec<Vec<Value>>> {
         let mut pipes = pipes::pipes(&*Seen::by(rights))?;
         pipes.retain(|pipe| like.matches(&pipe.name));
         let (mut rows, workers) = (Vec::new(), self.warehouses_with_workers().await);
         for pipe in pipes {
-            let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.replica.now_ms())?;
+            let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.context.replica.now_ms())?;
             rows.push(pipe_row(rights, pipe, status)?);
             tokio::task::yield_now().await;
         }
@@ -82,24 +83,24 @@ impl Engine {
     async fn pipe_with_status(&self, rights: &Rights, name: &str) -> Result<(Pipe, PipeStatus)> {
         let pipe = require_pipe(&*Seen::by(rights), name)?;
         let workers = self.warehouses_with_workers().await;
-        let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.replica.now_ms())?;
+        let status = PipeStatus::read(rights, &pipe, workers.as_ref(), self.context.replica.now_ms())?;
         Ok((pipe, status))
     }
 
     pub(crate) async fn show_pipes(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let rows = self.pipe_rows(&self.rights(&handle.who).await?, &Like::new(like)?).await?;
+        let rows = self.pipe_rows(&self.access.rights(&handle.who).await?, &Like::new(like)?).await?;
         Ok(Execution::streamed(PIPES, rows.into_iter()))
     }
 
     pub(crate) async fn desc_pipe(&self, handle: &StatementHandle, name: &str) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let (pipe, status) = self.pipe_with_status(&rights, name).await?;
         Execution::rows(PIPES, &[pipe_row(&rights, pipe, status)?])
     }
 
     /// The value of SYSTEM$PIPE_STATUS, as one row.
     pub(crate) async fn pipe_status(&self, handle: &StatementHandle, name: &str) -> Result<RecordBatch> {
-        let (_, status) = self.pipe_with_status(&self.rights(&handle.who).await?, name).await?;
+        let (_, status) = self.pipe_with_status(&self.access.rights(&handle.who).await?, name).await?;
         batch_of(PIPE_STATUS, &[vec![status.to_json().into()]])
     }
 }

@@ -6,22 +6,23 @@ use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
+use super::Listings;
 use super::like::Like;
 use super::views::{create_view_statement, schema_of_view};
 use crate::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
 use crate::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
-use crate::core::{Engine, Execution};
-use crate::names::{no_database, view_of_name};
+use crate::execution::Execution;
+use crate::names::{existing_database, no_database, qualified, view_of_name};
 use crate::results::{ColumnKind, Value};
 use crate::session::handle::StatementHandle;
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_databases(
         &self,
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let view = self.access.seen(&handle.who).await?;
         let like = Like::new(like)?;
         let mut names: Vec<String> = catalog::databases(&*view)?.into_iter().map(|d| d.name).collect();
         names.extend(["information_schema".to_owned(), "system".to_owned()]);
@@ -37,7 +38,7 @@ impl Engine {
         database: Option<&str>,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let view = Seen::by(&rights);
         let name = database.unwrap_or(&handle.database);
         if let Some((catalog, database)) = external_catalogs::split(&*view, name)? {
@@ -46,7 +47,7 @@ impl Engine {
                 false => Err(no_database(name)),
             };
         }
-        self.require_database(&*view, name)?;
+        existing_database(&*view, name)?;
         let like = Like::new(like)?;
         let mut rows = Vec::new();
         for (_, table, _) in VIRTUAL_TABLES.iter().filter(|(of, table, _)| *of == name && like.matches(table))
@@ -97,13 +98,13 @@ impl Engine {
         like: &Like,
         last: impl Fn(&Column) -> Value,
     ) -> Result<Vec<Vec<Value>>> {
-        let view = self.replica.read().await?;
-        if is_virtual_database(&self.qualify(handle, table).0) {
-            return self.virtual_column_rows(handle, table, like);
+        let view = self.context.replica.read().await?;
+        if is_virtual_database(&qualified(handle, table).0) {
+            return virtual_column_rows(handle, table, like);
         }
         let schema = match view_of_name(&*view, handle, table)? {
             Some(found) => schema_of_view(&found),
-            None => self.schema_of(&self.resolve_table(&*view, handle, table).await?).await?,
+            None => self.tables.schema_of(&self.tables.resolve_table(&*view, handle, table).await?).await?,
         };
         Ok(column_rows(&schema, like, last))
     }
@@ -113,32 +114,27 @@ impl Engine {
         handle: &StatementHandle,
         table: &ObjectRef,
     ) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         if let Some(found) = view_of_name(&*view, handle, table)? {
             return Execution::rows(
                 SHOW_CREATE,
                 &[vec![found.name.as_str().into(), create_view_statement(&found).into()]],
             );
         }
-        let table = self.resolve_table(&*view, handle, table).await?;
+        let table = self.tables.resolve_table(&*view, handle, table).await?;
         let text = self.create_statement(&table).await?;
         Execution::rows(SHOW_CREATE, &[vec![table.name.as_str().into(), text.into()]])
     }
+}
 
-    /// The columns of a table of `system` or `information_schema`, for DESC and SHOW COLUMNS.
-    fn virtual_column_rows(
-        &self,
-        handle: &StatementHandle,
-        table: &ObjectRef,
-        like: &Like,
-    ) -> Result<Vec<Vec<Value>>> {
-        let (database, name) = self.qualify(handle, table);
-        let columns = system::columns_of(&database, &name)?;
-        let row = |(name, kind): &(&'static str, ColumnKind)| {
-            vec![(*name).into(), system::type_name(*kind).into(), "YES".into(), "NULL".into(), "".into()]
-        };
-        Ok(columns.iter().filter(|(name, _)| like.matches(name)).map(row).collect())
-    }
+/// The columns of a table of `system` or `information_schema`, for DESC and SHOW COLUMNS.
+fn virtual_column_rows(handle: &StatementHandle, table: &ObjectRef, like: &Like) -> Result<Vec<Vec<Value>>> {
+    let (database, name) = qualified(handle, table);
+    let columns = system::columns_of(&database, &name)?;
+    let row = |(name, kind): &(&'static str, ColumnKind)| {
+        vec![(*name).into(), system::type_name(*kind).into(), "YES".into(), "NULL".into(), "".into()]
+    };
+    Ok(columns.iter().filter(|(name, _)| like.matches(name)).map(row).collect())
 }
 
 fn column_rows(schema: &TableSchema, like: &Like, last: impl Fn(&Column) -> Value) -> Vec<Vec<Value>> {

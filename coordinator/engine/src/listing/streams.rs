@@ -6,11 +6,13 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams};
 use stevedore_types::Result;
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::SHOW_STREAMS;
 use crate::columns::system::{CATALOG, STATUS};
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::history::streams::{StreamStatus, unreadable};
+use crate::names::{existing_database, require_stream};
 use crate::results::Value;
 use crate::rows::RowBuffer;
 use crate::session::handle::StatementHandle;
@@ -61,7 +63,7 @@ impl StreamStatus {
     }
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn stream_status(
         &self,
         view: &dyn ReadView,
@@ -71,8 +73,8 @@ impl Engine {
         let name =
             function.arguments.first().and_then(|(_, name)| FunctionArg::text(name)).unwrap_or_default();
         let stream = stevedore_parser::parse_table_name(name)?;
-        let (database, stream) = self.require_stream(view, handle, &stream)?;
-        let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
+        let (database, stream) = require_stream(view, handle, &stream)?;
+        let standing = self.history.status_of_stream(view, stream, handle.transaction_id()).await?;
         let has_data = standing.lag().rows > 0;
         if let Err(why) = &standing.behind {
             return Err(unreadable(&format!("{database}.{}", standing.stream.name), why));
@@ -88,9 +90,9 @@ impl Engine {
         database: Option<&str>,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let view = self.access.seen(&handle.who).await?;
         let name = database.unwrap_or(&handle.database);
-        self.require_database(&*view, name)?;
+        existing_database(&*view, name)?;
         let like = Like::new(like)?;
         let rows = self.stream_listing(&*view, name, |stream| like.matches(stream)).await?;
         Execution::rows(SHOW_STREAMS, &rows)
@@ -101,8 +103,8 @@ impl Engine {
         handle: &StatementHandle,
         stream: &ObjectRef,
     ) -> Result<Execution> {
-        let view = self.replica.read().await?;
-        let (database, stream) = self.require_stream(&*view, handle, stream)?;
+        let view = self.context.replica.read().await?;
+        let (database, stream) = require_stream(&*view, handle, stream)?;
         let rows = self.stream_listing(&*view, &database, |name| name == stream.name).await?;
         Execution::rows(SHOW_STREAMS, &rows)
     }
@@ -118,7 +120,7 @@ impl Engine {
         let mut rows = Vec::new();
         for stream in streams::streams_of(view, found.id)? {
             if matches(&stream.name) {
-                rows.push(self.status_of_stream(view, stream, None).await?.display_row(database));
+                rows.push(self.history.status_of_stream(view, stream, None).await?.display_row(database));
             }
         }
         Ok(rows)
@@ -129,7 +131,9 @@ impl Engine {
         let mut rows = Vec::new();
         for database in catalog::databases(view)? {
             for stream in streams::streams_of(view, database.id)? {
-                rows.push(self.status_of_stream(view, stream, None).await?.system_row(&database.name));
+                rows.push(
+                    self.history.status_of_stream(view, stream, None).await?.system_row(&database.name),
+                );
             }
         }
         Ok(rows)

@@ -23,9 +23,8 @@ use super::like::Like;
 use super::members::member_row;
 use super::tables::VIEW;
 use super::views::{all_views, schema_of_view, view_row};
-use super::{objects, tasks, transactions};
+use super::{Listings, objects, tasks, transactions};
 use crate::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
-use crate::core::Engine;
 use crate::results::Value;
 use crate::rows::{MAX_ROWS, RowBuffer};
 use crate::session::handle::StatementHandle;
@@ -208,7 +207,7 @@ fn schema_row(catalog: &str, name: &str) -> Vec<Value> {
     row
 }
 
-impl Engine {
+impl Listings {
     /// The rows of a table of `system` or `information_schema`, unless it is read in pages.
     ///
     /// # Errors
@@ -220,7 +219,7 @@ impl Engine {
         name: &str,
     ) -> Result<Vec<RecordBatch>> {
         let columns = columns_of(database, name)?;
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         // Users see only the objects that are visible to them.
         let view = &*Seen::by(&rights);
         let catalog = handle.facts().catalog;
@@ -320,7 +319,7 @@ impl Engine {
             }
             ("system", "members") => {
                 if rights.may(Privilege::Super, &Object::Everything)? {
-                    for member in members(&self.replica).await {
+                    for member in members(&self.context.replica).await {
                         push(member_row(member))?;
                     }
                 }
@@ -364,10 +363,9 @@ impl Engine {
     }
 
     /// The workers of the warehouses that a user may see.
-    #[doc(hidden)]
-    pub async fn visible_workers(&self, rights: &Rights) -> Result<Vec<WorkerStatus>> {
+    pub(crate) async fn visible_workers(&self, rights: &Rights) -> Result<Vec<WorkerStatus>> {
         let mut visible = Vec::new();
-        for worker in self.workers.listed().await? {
+        for worker in self.context.directory.listed().await? {
             if rights.sees(&Object::Warehouse(group_of(&worker)))? {
                 visible.push(worker);
             }
@@ -383,7 +381,7 @@ impl Engine {
             .collect();
         futures::stream::iter(all_tables(view)?)
             .map(|(database, table)| async move {
-                let schema = self.schema_of_table(&table).await?;
+                let schema = self.tables.schema_of_table(&table).await?;
                 Ok::<_, Error>((database, table.name, schema))
             })
             .buffered(METADATA_READS)

@@ -10,9 +10,9 @@ use stevedore_state::streams;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
+use super::Listings;
 use super::views::{all_views, schema_of_view};
 use crate::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
-use crate::core::Engine;
 use crate::external::ResolvedTable;
 use crate::history::streams::with_change_columns;
 use crate::results::schema_of;
@@ -57,10 +57,10 @@ pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> 
     fields.collect()
 }
 
-impl Engine {
+impl Listings {
     /// The CREATE TABLE statement that reproduces this table's definition.
     pub(crate) async fn create_statement(&self, table: &ResolvedTable) -> Result<String> {
-        let metadata = self.metadata_of(table).await?;
+        let metadata = self.tables.metadata_of(table).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let mut text = format!(
             "CREATE {}TABLE {} (\n",
@@ -96,8 +96,8 @@ impl Engine {
     }
 
     /// The names of all databases that a user can see, including virtual ones.
-    pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
-        let view = self.seen(who).await?;
+    pub(crate) async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
+        let view = self.access.seen(who).await?;
         let mut names: Vec<String> =
             catalog::databases(&*view)?.into_iter().map(|database| database.name).collect();
         names.extend(VIRTUAL_DATABASES.map(str::to_owned));
@@ -105,16 +105,13 @@ impl Engine {
     }
 
     /// All tables that a user can see, including virtual ones.
-    ///
-    /// # Errors
-    /// Unavailable; storage, if columns are requested.
-    pub async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
-        let view = self.seen(who).await?;
+    pub(crate) async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
+        let view = self.access.seen(who).await?;
         let mut listings = Vec::new();
         for database in catalog::databases(&*view)? {
             for table in catalog::tables(&*view, database.id)? {
                 let schema = if with_columns {
-                    self.schema_of_table(&table).await?.to_arrow().as_ref().clone()
+                    self.tables.schema_of_table(&table).await?.to_arrow().as_ref().clone()
                 } else {
                     Schema::empty()
                 };
@@ -127,7 +124,9 @@ impl Engine {
             }
             for stream in streams::streams_of(&*view, database.id)? {
                 let schema = match catalog::table_by_id(&*view, stream.table)? {
-                    Some(table) if with_columns => with_change_columns(&self.schema_of_table(&table).await?),
+                    Some(table) if with_columns => {
+                        with_change_columns(&self.tables.schema_of_table(&table).await?)
+                    }
                     _ => Schema::empty(),
                 };
                 listings.push(TableListing {

@@ -12,12 +12,13 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TaskId;
 use stevedore_types::{Error, Result};
 
+use super::Listings;
 use super::like::Like;
 use super::task_loads::NotLoaded;
 use super::warehouses::Awaited;
 use crate::columns::statements::TASKS;
 use crate::columns::system::TASK_HISTORY;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::rows::{MAX_ROWS, RowBuffer};
 use crate::session::handle::StatementHandle;
@@ -200,9 +201,9 @@ pub(crate) fn time_of_text(handle: &StatementHandle, what: &str, text: &str) -> 
         })
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_tasks(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let view = self.seen(&handle.who).await?;
+        let view = self.access.seen(&handle.who).await?;
         let like = Like::new(like)?;
         let all = tasks::tasks(&*view)?;
         let awaited = self.awaited(&*view).await?;
@@ -212,7 +213,7 @@ impl Engine {
     }
 
     pub(crate) async fn desc_task(&self, name: &str) -> Result<Execution> {
-        let view = self.replica.read().await?;
+        let view = self.context.replica.read().await?;
         let task = tasks::require_task(&*view, name)?;
         Execution::rows(TASKS, &[task_row(&task, &self.awaited(&*view).await?)])
     }
@@ -255,7 +256,7 @@ impl Engine {
     async fn time_of(&self, handle: &StatementHandle, name: &str, value: &FunctionArg) -> Result<UnixMillis> {
         match value {
             FunctionArg::Time(time) => {
-                let micros = self.instant(handle, time, &format!("{name} of task_history")).await?;
+                let micros = self.history.instant(handle, time, &format!("{name} of task_history")).await?;
                 Ok(micros.div_euclid(1_000))
             }
             value => {

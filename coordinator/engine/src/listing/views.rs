@@ -8,9 +8,11 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::VIEWS;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
+use crate::names::existing_database;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -63,16 +65,16 @@ pub(super) fn create_view_statement(view: &View) -> String {
     format!("{text} AS {query}")
 }
 
-impl Engine {
+impl Listings {
     pub(crate) async fn show_views(
         &self,
         handle: &StatementHandle,
         database: Option<&str>,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let state = self.seen(&handle.who).await?;
+        let state = self.access.seen(&handle.who).await?;
         let database = database.unwrap_or(&handle.database);
-        self.require_database(&*state, database)?;
+        existing_database(&*state, database)?;
         let like = Like::new(like)?;
         let shown =
             all_views(&*state)?.into_iter().filter(|(of, view)| of == database && like.matches(&view.name));

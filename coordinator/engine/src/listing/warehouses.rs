@@ -12,9 +12,10 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 
+use super::Listings;
 use super::like::Like;
 use crate::columns::statements::WAREHOUSES;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -75,7 +76,7 @@ impl Awaited {
     }
 }
 
-impl Engine {
+impl Listings {
     /// The warehouses that no worker has joined yet. The state records only when a group became known and when one of its
     /// workers was seen; only the leader knows which workers are alive.
     pub(crate) async fn awaited(&self, view: &dyn ReadView) -> Result<Awaited> {
@@ -85,7 +86,7 @@ impl Engine {
             .map(|known| known.group)
             .collect();
         if !groups.is_empty() {
-            for worker in self.workers.listed().await?.iter().filter(|worker| worker.connected) {
+            for worker in self.context.directory.listed().await?.iter().filter(|worker| worker.connected) {
                 groups.remove(&group_of(worker));
             }
         }
@@ -93,15 +94,12 @@ impl Engine {
     }
 
     /// Whether a task's warehouse is one that no worker has joined yet.
-    ///
-    /// # Errors
-    /// Storage; unavailable, when the leader cannot be asked for its workers.
-    pub async fn awaits_workers(&self, group: &WorkerGroup) -> Result<bool> {
-        Ok(self.awaited(&*self.replica.local()).await?.remark(group).is_some())
+    pub(crate) async fn awaits_workers(&self, group: &WorkerGroup) -> Result<bool> {
+        Ok(self.awaited(&*self.context.replica.local()).await?.remark(group).is_some())
     }
 
     /// Describes what a job is waiting for while its group has no worker. Empty if the group has one, or if that is unknown.
-    pub async fn lacking(&self, group: &WorkerGroup) -> String {
+    pub(crate) async fn lacking(&self, group: &WorkerGroup) -> String {
         match self.warehouses_with_workers().await {
             Some(groups) if !groups.contains(group) => format!("a worker of warehouse '{group}'"),
             _ => String::new(),
@@ -110,7 +108,7 @@ impl Engine {
 
     /// `None` if the leader does not respond promptly.
     pub(crate) async fn warehouses_with_workers(&self) -> Option<BTreeSet<WorkerGroup>> {
-        let listed = tokio::time::timeout(ASK_FOR, self.workers.listed()).await.ok()?.ok()?;
+        let listed = tokio::time::timeout(ASK_FOR, self.context.directory.listed()).await.ok()?.ok()?;
         Some(listed.iter().filter(|worker| worker.connected && !worker.stopping).map(group_of).collect())
     }
 
@@ -119,7 +117,7 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let all = self.warehouse_rows(&rights).await?;
         let rows: Vec<_> =
@@ -134,7 +132,7 @@ impl Engine {
         for known in worker_groups(&**rights.view())? {
             created.insert(known.group, Some(known.created_on_ms));
         }
-        let sums = sums(created.keys().cloned(), &self.workers.listed().await?);
+        let sums = sums(created.keys().cloned(), &self.context.directory.listed().await?);
         let row = |(group, sums): (WorkerGroup, Sums)| {
             let created_on_ms = created.get(&group).copied().flatten();
             (group.to_string(), row(&group, sums, created_on_ms))

@@ -13,8 +13,7 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
 use super::load_targets::table_object;
-use super::time;
-use crate::core::Engine;
+use super::{Monitor, time};
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -118,10 +117,10 @@ fn read_activity(rights: &Rights, period: Period, now_ms: UnixMillis) -> Result<
     })
 }
 
-impl Engine {
+impl Monitor {
     /// Sums over the tables that the user may see, whoever loaded them.
     pub async fn activity(&self, who: &Identity, filter: &ActivityFilter) -> Result<Activity> {
-        let (rights, period, now_ms) = (self.rights(who).await?, filter.period, self.replica.now_ms());
+        let (rights, period, now_ms) = (self.access.rights(who).await?, filter.period, self.replica.now_ms());
         blocking(move || read_activity(&rights, period, now_ms)).await?
     }
 }

@@ -3,11 +3,12 @@
 use arrow::array::RecordBatch;
 use futures::FutureExt;
 use stevedore_parser::ast::ObjectRef;
+use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::Identity;
 use stevedore_types::Result;
 
+use super::Monitor;
 use crate::columns::system::columns_of;
-use crate::core::Engine;
 use crate::listing::tasks;
 use crate::names::existing_table;
 use crate::results::batch_of;
@@ -18,36 +19,32 @@ fn handle_of(who: &Identity) -> StatementHandle {
     StatementHandle { who: who.clone(), ..handle }
 }
 
-impl Engine {
+impl Monitor {
     /// The rows that a user sees in a table of `system` that describes the catalog.
-    ///
-    /// # Errors
-    /// Not found; unavailable.
     pub async fn system_table(&self, who: &Identity, name: &str) -> Result<Vec<RecordBatch>> {
-        self.virtual_rows(&handle_of(who), "system", name).boxed().await
+        self.listings.virtual_rows(&handle_of(who), "system", name).boxed().await
     }
 
     /// One table's row of `system.table_health`.
-    ///
-    /// # Errors
-    /// Not found; storage.
     pub async fn table_health(&self, who: &Identity, database: &str, name: &str) -> Result<RecordBatch> {
         let name = ObjectRef { database: Some(database.to_owned()), name: name.to_owned() };
-        let table = existing_table(&*self.seen(who).await?, &handle_of(who), &name)?;
-        let rows = self.health_rows(vec![(database.to_owned(), table)]).boxed().await?;
+        let table = existing_table(&*self.access.seen(who).await?, &handle_of(who), &name)?;
+        let rows = self.listings.health_rows(vec![(database.to_owned(), table)]).boxed().await?;
         batch_of(columns_of("system", "table_health")?, &rows)
     }
 
     /// The newest rows of `task_history`: the runs of a task, or without one, the last ended run of each task.
-    ///
-    /// # Errors
-    /// Unavailable.
     pub async fn task_runs(&self, who: &Identity, task: Option<&str>) -> Result<Vec<RecordBatch>> {
-        let view = &*self.seen(who).await?;
-        let awaited = self.awaited(view).await?;
+        let view = &*self.access.seen(who).await?;
+        let awaited = self.listings.awaited(view).await?;
         match task {
             Some(task) => tasks::runs_of(view, task, &awaited),
             None => tasks::last_runs(view, &awaited),
         }
+    }
+
+    /// The workers of the groups that a user may see.
+    pub async fn workers(&self, who: &Identity) -> Result<Vec<WorkerStatus>> {
+        self.listings.visible_workers(&self.access.rights(who).await?).await
     }
 }

@@ -11,9 +11,8 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
 use super::paging::page_limit;
-use super::time;
+use super::{Monitor, time};
 use crate::audited::user_of;
-use crate::core::Engine;
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -75,11 +74,8 @@ fn base_name(path: &str) -> String {
     name.filter(|name| !name.is_empty()).unwrap_or("/").to_owned()
 }
 
-impl Engine {
+impl Monitor {
     /// Lists a page of a directory. The stage `~` is that of `user`.
-    ///
-    /// # Errors
-    /// Those of LIST; invalid input for a limit that is out of range.
     pub async fn list_directory(
         &self,
         user: &str,
@@ -90,8 +86,10 @@ impl Engine {
         let (path, limit) = (filter.path.as_str(), page_limit(filter.limit)?);
         let mut entry = self.list_entry(who, stage, path);
         let listed = async {
-            let source =
-                self.place_in_stage((user, who), stage, path, None, Privilege::Read, &mut entry).await?;
+            let source = self
+                .listings
+                .place_in_stage((user, who), stage, path, None, Privilege::Read, &mut entry)
+                .await?;
             let token = filter.page_token.clone();
             let page = source.store.list_directory(&source.prefix, token, limit).await?;
             let is_read_only = source.store.root().storage_type().traits().is_read_only;
@@ -119,7 +117,10 @@ impl Engine {
     }
 
     async fn may_write_stage(&self, user: &str, who: &Identity, stage: &str) -> Result<bool> {
-        match self.place_in_stage((user, who), stage, "", None, Privilege::Write, &mut Entry::default()).await
+        match self
+            .listings
+            .place_in_stage((user, who), stage, "", None, Privilege::Write, &mut Entry::default())
+            .await
         {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
             resolved => resolved.map(|_| true),

@@ -20,7 +20,7 @@ use stevedore_types::Result;
 
 use self::page::PageBuilder;
 use self::search::Search;
-use crate::core::Engine;
+use super::Monitor;
 
 /// Which files to find.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
@@ -141,13 +141,11 @@ pub struct FilePage {
     pub next_page_token: Option<String>,
 }
 
-impl Engine {
+impl Monitor {
     /// Searches the tables that a user may see, and the pipes that they may monitor.
-    ///
-    /// # Errors
-    /// Not found or permission denied for the filter's pipe; invalid input for its name or page token.
     pub async fn find_files(&self, who: &Identity, filter: &FileFilter) -> Result<FilePage> {
-        let (rights, filter, stores) = (self.rights(who).await?, filter.clone(), Arc::clone(&self.stores));
+        let (rights, filter, stores) =
+            (self.access.rights(who).await?, filter.clone(), Arc::clone(&self.stores));
         blocking(move || {
             let mut page = PageBuilder::resume(&filter, &stores)?;
             let search = Search::new(&rights, &filter, &stores)?;

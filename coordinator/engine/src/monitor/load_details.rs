@@ -13,12 +13,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
-use super::Statement;
 use super::load_files::SkipReason;
 use super::load_targets::{may_on_table, table_with_load};
 use super::loads::{Load, LoadReader};
 use super::retry::retry_statement;
-use crate::core::Engine;
+use super::{Monitor, Statement};
 use crate::listing::jobs::{require_job, workers_of};
 
 /// Files that are examined to determine a [`RevertState`].
@@ -208,13 +207,10 @@ fn is_all_removed(
     Ok(true)
 }
 
-impl Engine {
+impl Monitor {
     /// Describes a job of any kind.
-    ///
-    /// # Errors
-    /// Not found, also if the user may not see the job.
     pub async fn load(&self, who: &Identity, id: JobId) -> Result<LoadDetails> {
-        let (rights, now_ms) = (self.rights(who).await?, self.replica.now_ms());
+        let (rights, now_ms) = (self.access.rights(who).await?, self.replica.now_ms());
         let (job, spec) = require_job(&rights, id)?;
         let (statement, notes) = (spec.statement.clone(), job.notes.clone());
         let skipped = job

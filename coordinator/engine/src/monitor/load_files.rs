@@ -11,9 +11,9 @@ use stevedore_types::Result;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::privilege::Privilege;
 
+use super::Monitor;
 use super::load_targets::{may_on_table, table_with_load};
 use super::paging::{page_limit, parse_token};
-use crate::core::Engine;
 use crate::listing::jobs::require_job;
 use crate::listing::load_history::WITHHELD_ERROR;
 
@@ -270,18 +270,15 @@ fn fill_with_skipped(
     Ok(LoadFilePage { files, next_page_token: Some(format!("{chunk}.{offset}")) })
 }
 
-impl Engine {
+impl Monitor {
     /// Lists the files that a COPY has claimed or skipped. Other jobs have none.
-    ///
-    /// # Errors
-    /// Invalid input for the limit or page token; not found, also if the user may not see the job.
     pub async fn load_files(
         &self,
         who: &Identity,
         id: JobId,
         filter: &LoadFileFilter,
     ) -> Result<LoadFilePage> {
-        let (rights, filter) = (self.rights(who).await?, filter.clone());
+        let (rights, filter) = (self.access.rights(who).await?, filter.clone());
         blocking(move || read_page(&rights, id, &filter)).await?
     }
 }

@@ -15,8 +15,7 @@ use stevedore_types::Result;
 
 use super::load_targets::TableNames;
 use super::paging::{page_limit, parse_token};
-use super::{ErrorDetails, time};
-use crate::core::Engine;
+use super::{ErrorDetails, Monitor, time};
 use crate::listing::jobs::{ListedJob, needs_worker};
 use crate::rows::PAGE;
 
@@ -326,13 +325,10 @@ impl<'a> LoadReader<'a> {
     }
 }
 
-impl Engine {
+impl Monitor {
     /// Lists the jobs that the user may see in SHOW JOBS.
-    ///
-    /// # Errors
-    /// Invalid input for the limit or page token; not found for the pipe.
     pub async fn loads(&self, who: &Identity, filter: &LoadFilter) -> Result<LoadPage> {
-        let (rights, filter) = (self.rights(who).await?, filter.clone());
+        let (rights, filter) = (self.access.rights(who).await?, filter.clone());
         let (found, last) = blocking(move || LoadReader::new(&rights)?.search(&filter)).await??;
         let loads: Vec<_> = found.into_iter().map(|stored| self.current_load(stored)).collect();
         Ok(LoadPage {
@@ -344,9 +340,9 @@ impl Engine {
     /// Adds what only the leader knows.
     pub(super) async fn current_load(&self, stored: StoredLoad) -> Load {
         let ListedJob { job, spec, phase, pace, duration_ms, totals } =
-            self.with_progress(stored.job, stored.spec, stored.phase).await;
+            self.listings.with_progress(stored.job, stored.spec, stored.phase).await;
         let waits_for = if needs_worker(&job) {
-            Some(self.lacking(&job.group).await).filter(|what| !what.is_empty())
+            Some(self.listings.lacking(&job.group).await).filter(|what| !what.is_empty())
         } else {
             (job.prepared && phase.is_loading()).then(|| "the COMMIT of its transaction".to_owned())
         };

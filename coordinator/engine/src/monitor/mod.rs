@@ -17,11 +17,20 @@ mod retry;
 pub mod selection;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_cluster::replica::Replica;
+use stevedore_cluster::security::audit::AuditLog;
+use stevedore_tables::stores::Stores;
 use stevedore_types::Error;
+
+use crate::access::Authorizer;
+use crate::core::Engine;
+use crate::external::TableResolver;
+use crate::listing::Listings;
 
 /// Converts milliseconds since 1970.
 pub fn time(ms: i64) -> DateTime<Utc> {
@@ -70,6 +79,31 @@ impl From<&Error> for ErrorDetails {
             hint: error.hint_text().map(str::to_owned),
             line: error.position().map(|position| position.line),
             column: error.position().map(|position| position.column),
+        }
+    }
+}
+
+/// The reports of one coordinator.
+#[doc(hidden)]
+pub struct Monitor {
+    replica: Replica,
+    stores: Arc<Stores>,
+    audit: AuditLog,
+    access: Arc<Authorizer>,
+    tables: Arc<TableResolver>,
+    listings: Arc<Listings>,
+}
+
+impl Monitor {
+    /// Shares the state and the services of an engine.
+    pub fn new(engine: &Engine) -> Self {
+        Self {
+            replica: engine.replica.clone(),
+            stores: engine.stores.clone(),
+            audit: engine.audit.clone(),
+            access: engine.access.clone(),
+            tables: engine.tables.clone(),
+            listings: engine.listings.clone(),
         }
     }
 }

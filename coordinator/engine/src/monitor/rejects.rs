@@ -12,7 +12,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::rejects::COLUMNS;
 
-use crate::core::Engine;
+use super::Monitor;
 use crate::listing::jobs::require_job;
 
 #[derive(Debug, Clone)]
@@ -103,11 +103,11 @@ fn find_table(rights: &Rights, job: &Job) -> Result<Result<FoundTable, Unavailab
     })
 }
 
-impl Engine {
+impl Monitor {
     /// # Errors
     /// Not found, if the job does not exist or the user may not see it.
     pub async fn load_rejects(&self, who: &Identity, id: JobId) -> Result<LoadRejects> {
-        let rights = self.rights(who).await?;
+        let rights = self.access.rights(who).await?;
         let (job, spec) = require_job(&rights, id)?;
         let found = find_table(&rights, &job)?;
         drop(rights);
@@ -131,7 +131,7 @@ impl Engine {
 
     async fn with_column_names(&self, found: FoundTable) -> Result<Option<RejectsTable>> {
         let FoundTable { database, table, field_ids } = found;
-        let schema = self.schema_of_table(&table).await?;
+        let schema = self.tables.schema_of_table(&table).await?;
         let needed = COLUMNS.into_iter().zip(field_ids).filter(|((name, _), _)| *name != "time");
         let columns = needed.map(|((name, ty), id)| {
             let column = schema.columns.iter().find(|column| column.id == id && column.ty == ty)?;

@@ -7,9 +7,9 @@ use stevedore_types::Result;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::privilege::Privilege;
 
+use super::Monitor;
 use super::directory::StageFile;
-use crate::core::Engine;
-use crate::formats::copy_options_of;
+use crate::formats::{copy_options_of, declared_format};
 
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -32,11 +32,12 @@ pub struct SelectedFiles {
     pub notes: Vec<String>,
 }
 
-impl Engine {
+impl Monitor {
     /// Requires READ on the stage.
     pub async fn stage_settings(&self, user: &str, who: &Identity, stage: &str) -> Result<StageSettings> {
         let mut entry = self.list_entry(who, stage, "").only_failure();
-        let root = self.place_in_stage((user, who), stage, "", None, Privilege::Read, &mut entry).await;
+        let root =
+            self.listings.place_in_stage((user, who), stage, "", None, Privilege::Read, &mut entry).await;
         let root = entry.end(root)?;
         if stage == "~" {
             return Ok(StageSettings::default());
@@ -44,7 +45,7 @@ impl Engine {
         let view = self.replica.read().await?;
         let stage = catalog::require_stage(&*view, stage)?;
         Ok(StageSettings {
-            file_format: self.declared_format(&*view, None, Some(&stage))?,
+            file_format: declared_format(&*view, None, Some(&stage))?,
             copy_options: copy_options_of(&stage.copy_options)?,
             is_http: root.store.root().storage_type().is_http(),
             names_files: root.file().is_ok(),
@@ -52,9 +53,6 @@ impl Engine {
     }
 
     /// Lists the first `limit` data files under a path prefix.
-    ///
-    /// # Errors
-    /// Those of LIST; not supported for the directory of a table.
     pub async fn select_files(
         &self,
         (user, who): (&str, &Identity),
@@ -65,8 +63,10 @@ impl Engine {
     ) -> Result<SelectedFiles> {
         let mut entry = self.list_entry(who, stage, path);
         let selected = async {
-            let source =
-                self.place_in_stage((user, who), stage, path, pattern, Privilege::Read, &mut entry).await?;
+            let source = self
+                .listings
+                .place_in_stage((user, who), stage, path, pattern, Privilege::Read, &mut entry)
+                .await?;
             let (mut listing, mut files) = (source.data_files()?, Vec::new());
             while files.len() <= limit
                 && let Some(file) = listing.next().await?

@@ -14,6 +14,7 @@ use stevedore_types::{Error, Result};
 use super::paged_scan::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};
 use crate::core::Engine;
+use crate::formats::declared_format;
 use crate::listing::load_history::HistoryScan;
 use crate::listing::snapshots;
 use crate::names::location_of;
@@ -32,28 +33,30 @@ impl Engine {
         let count = |name: &str| function.named(name).and_then(FunctionArg::count);
         let first = || function.arguments.first().and_then(|(_, value)| value.text()).map(str::to_owned);
         if function.name == "task_history" {
-            let seen = self.seen(&handle.who).await?;
-            let rows = self.task_history(&*seen, handle, function).await?;
+            let seen = self.access.seen(&handle.who).await?;
+            let rows = self.listings.task_history(&*seen, handle, function).await?;
             return rows_target(&rows);
         }
         if function.name == "stream_status" {
-            let rows = self.stream_status(view, handle, function).await?;
+            let rows = self.listings.stream_status(view, handle, function).await?;
             return rows_target(&rows);
         }
         if function.name == "system$pipe_status" {
             let pipe = stevedore_parser::parse_table_name(&first().unwrap_or_default())?;
-            return rows_target(&[self.pipe_status(handle, &pipe.name).await?]);
+            return rows_target(&[self.listings.pipe_status(handle, &pipe.name).await?]);
         }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
+            let table =
+                self.tables.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
             let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
             return self.plan_scan(handle, relation, reader, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table = self.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
-            let metadata = self.metadata_of(&table).await?;
+            let table =
+                self.tables.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
+            let metadata = self.tables.metadata_of(&table).await?;
             let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
             return rows_target(&rows);
         }
@@ -93,7 +96,7 @@ impl Engine {
             _ => None,
         };
         choose_folder_columns(&mut source, folders, stage.as_ref())?;
-        let format = self.declared_format(view, format.as_ref(), stage.as_ref())?;
+        let format = declared_format(view, format.as_ref(), stage.as_ref())?;
         Ok(RelationTarget::Schema { source, format, question })
     }
 
@@ -103,7 +106,7 @@ impl Engine {
         location: LocationRef,
         pattern: Option<String>,
     ) -> Result<String> {
-        let mut listed = self.list_files(handle, &ListFiles { location, pattern }).await?;
+        let mut listed = self.listings.list_files(handle, &ListFiles { location, pattern }).await?;
         let mut batches = vec![RecordBatch::new_empty(listed.schema.clone())];
         while let Some(batch) = listed.batches.next().await {
             batches.push(batch?);

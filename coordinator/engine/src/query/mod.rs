@@ -2,7 +2,7 @@
 
 mod functions;
 mod paged_scan;
-mod relations;
+pub(crate) mod relations;
 pub(crate) mod streams;
 
 use std::collections::BTreeMap;
@@ -30,7 +30,9 @@ use uuid::Uuid;
 use self::paged_scan::Reader;
 use self::streams::consumed_by_query;
 use crate::class::Explain;
-use crate::core::{Engine, Execution, RunningQuery};
+use crate::core::{Engine, RunningQuery};
+use crate::execution::Execution;
+use crate::query::relations::pins_of;
 use crate::session::handle::{Description, StatementHandle, StatementKind};
 
 /// Planning that takes less time is not listed: a KILL would be too late for it, and too early for the run that follows.
@@ -85,7 +87,7 @@ impl Engine {
             kind: StatementKind::Query,
             schema,
             parameters,
-            pins: Self::pins_of(&relations),
+            pins: pins_of(&relations),
             is_job: false,
             notes: Vec::new(),
         })
@@ -200,7 +202,7 @@ impl Engine {
     /// The progress of a query running here. Nothing is reported for a query that is not, or that the caller may not see.
     #[doc(hidden)]
     pub async fn query_progress(&self, handle: &StatementHandle) -> Result<v1::Progress> {
-        let seen = self.seen_queries(&self.rights(&handle.who).await?)?;
+        let seen = self.seen_queries(&self.access.rights(&handle.who).await?)?;
         let query = seen.iter().find(|query| query.handle.id == handle.id);
         Ok(query.map(|query| *query.progress.lock()).unwrap_or_default())
     }
@@ -215,7 +217,7 @@ impl Engine {
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, query.sql.clone(), &relations).await?;
         let (schema, _) = self.describe_on_worker(handle, &spec, &relations).await?;
-        let pins = Self::pins_of(&relations);
+        let pins = pins_of(&relations);
         Ok((schema, relations, pins))
     }
 }

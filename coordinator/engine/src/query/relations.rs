@@ -20,14 +20,16 @@ use stevedore_tables::stores::SourcePlan;
 use stevedore_types::{Error, Result};
 
 use super::paged_scan::Reader;
+use super::streams::pin_stream;
 use crate::columns::system::{columns_of, is_virtual_database};
 use crate::core::Engine;
-use crate::formats::copy_options_of;
+use crate::formats::{copy_options_of, declared_format};
 use crate::history::snapshots::{self, named, pin_of, pinned_metadata};
 use crate::listing::external_catalogs::loaded_tables;
 use crate::listing::load_history::HistoryScan;
 use crate::listing::pipe_files::PipeFileScan;
 use crate::listing::system_tables::all_tables;
+use crate::names::{existing_table, qualified, require_stream, stream_of_name};
 use crate::session::handle::StatementHandle;
 
 impl Engine {
@@ -54,38 +56,38 @@ impl Engine {
         relations: &[RelationRef],
         reader: Reader<'_>,
     ) -> Result<Vec<RelationPlan>> {
-        let view = self.state_for(handle).await?;
+        let view = handle.state(&self.replica).await?;
         let mut plans = Vec::with_capacity(relations.len());
         for relation in relations {
             let target = match &relation.target {
-                SqlTarget::Table(name) if is_virtual_database(&self.qualify(handle, name).0) => {
-                    let (database, name) = self.qualify(handle, name);
+                SqlTarget::Table(name) if is_virtual_database(&qualified(handle, name).0) => {
+                    let (database, name) = qualified(handle, name);
                     if database == "system" && name == "load_history" {
-                        let rights = self.rights(&handle.who).await?;
+                        let rights = self.access.rights(&handle.who).await?;
                         let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
                         let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
                         self.plan_scan(handle, &relation.name, reader, scan).await?
                     } else if database == "system" && name == "pipe_files" {
-                        let scan = PipeFileScan::for_user(&self.rights(&handle.who).await?)?;
+                        let scan = PipeFileScan::for_user(&self.access.rights(&handle.who).await?)?;
                         self.plan_scan(handle, &relation.name, reader, scan).await?
                     } else {
-                        rows_target(&self.virtual_rows(handle, &database, &name).await?)?
+                        rows_target(&self.listings.virtual_rows(handle, &database, &name).await?)?
                     }
                 }
                 SqlTarget::Stream { stream, options } => {
-                    let stream = self.require_stream(&*view, handle, stream)?;
+                    let stream = require_stream(&*view, handle, stream)?;
                     self.plan_stream(&*view, handle, stream, *options).await?
                 }
-                SqlTarget::Table(name) => match self.stream_named(&*view, handle, name)? {
+                SqlTarget::Table(name) => match stream_of_name(&*view, handle, name)? {
                     Some(stream) => {
                         self.plan_stream(&*view, handle, stream, StreamOptions::default()).await?
                     }
-                    None => match self.external_table(&*view, handle, name).await? {
+                    None => match self.tables.external_table(&*view, handle, name).await? {
                         Some(table) => external_target(table, None).await?,
-                        None => self.plan_table(&*view, handle, name)?,
+                        None => plan_table(&*view, handle, name)?,
                     },
                 },
-                SqlTarget::Target(name) => self.plan_table(&*view, handle, name)?,
+                SqlTarget::Target(name) => plan_table(&*view, handle, name)?,
                 SqlTarget::TableAt { table, at } => {
                     self.plan_table_at(&*view, handle, &relation.name, table, at).await?
                 }
@@ -98,7 +100,7 @@ impl Engine {
                         stage.pattern.clone(),
                     )?;
                     choose_folder_columns(&mut source, stage.hive_partitioning, record.as_ref())?;
-                    let format = self.declared_format(&*view, stage.file_format.as_ref(), record.as_ref())?;
+                    let format = declared_format(&*view, stage.file_format.as_ref(), record.as_ref())?;
                     RelationTarget::Stage { source, format }
                 }
                 SqlTarget::Function(function) => {
@@ -110,23 +112,6 @@ impl Engine {
         Ok(plans)
     }
 
-    /// Plans a table at its pinned version, or else its current one.
-    fn plan_table(
-        &self,
-        view: &dyn ReadView,
-        handle: &StatementHandle,
-        name: &ObjectRef,
-    ) -> Result<RelationTarget> {
-        let table = self.require_table(view, handle, name)?;
-        let pinned = pinned_metadata(handle, &table)?;
-        Ok(RelationTarget::Table {
-            table: table.id,
-            empty: pinned.is_none() && table.snapshot_id.is_none(),
-            metadata_location: pinned.unwrap_or(table.metadata_location),
-            snapshot_id: None,
-        })
-    }
-
     /// Plans a table at the version that `AT (…)` specifies, for the query's relation of this name.
     async fn plan_table_at(
         &self,
@@ -136,7 +121,7 @@ impl Engine {
         table: &ObjectRef,
         at: &TimeTravel,
     ) -> Result<RelationTarget> {
-        let (database, name) = self.qualify(handle, table);
+        let (database, name) = qualified(handle, table);
         if is_virtual_database(&database) {
             columns_of(&database, &name)?;
             return Err(Error::not_supported(format!(
@@ -144,18 +129,19 @@ impl Engine {
             ))
             .about(name));
         }
-        if let Some(table) = self.external_table(view, handle, table).await? {
-            let snapshot_id = self.snapshot_at(handle, table.metadata(), &table.name.to_string(), at).await?;
+        if let Some(table) = self.tables.external_table(view, handle, table).await? {
+            let snapshot_id =
+                self.history.snapshot_at(handle, table.metadata(), &table.name.to_string(), at).await?;
             return external_target(table, Some(snapshot_id)).await;
         }
-        let table = self.require_table(view, handle, table)?;
+        let table = existing_table(view, handle, table)?;
         let pinned = pinned_metadata(handle, &table)?;
         let metadata_location = pinned.unwrap_or(table.metadata_location);
         let metadata = self.committer.load(&metadata_location).await?;
         let full_name = format!("{database}.{name}");
         let snapshot_id = match handle.pin(&pin_of(table.id, relation)) {
             Some(id) => named(&metadata, &full_name, id)?,
-            None => self.snapshot_at(handle, &metadata, &full_name, at).await?,
+            None => self.history.snapshot_at(handle, &metadata, &full_name, at).await?,
         };
         Ok(RelationTarget::Table {
             table: table.id,
@@ -163,23 +149,6 @@ impl Engine {
             empty: false,
             snapshot_id: Some(snapshot_id),
         })
-    }
-
-    /// The pins of planned relations, for the client's ticket.
-    pub(crate) fn pins_of(relations: &[RelationPlan]) -> BTreeMap<String, String> {
-        let mut pins = BTreeMap::new();
-        for relation in relations {
-            Self::pin_stream(&mut pins, &relation.target);
-            if let RelationTarget::Table { table, metadata_location, empty: false, snapshot_id } =
-                &relation.target
-            {
-                pins.insert(table.to_string(), metadata_location.clone());
-                if let Some(id) = snapshot_id {
-                    pins.insert(snapshots::pin_of(*table, &relation.name), id.to_string());
-                }
-            }
-        }
-        pins
     }
 
     /// The query as it is sent to a worker.
@@ -206,6 +175,35 @@ impl Engine {
             tell_progress: true,
         })
     }
+}
+
+/// Plans a table at its pinned version, or else its current one.
+fn plan_table(view: &dyn ReadView, handle: &StatementHandle, name: &ObjectRef) -> Result<RelationTarget> {
+    let table = existing_table(view, handle, name)?;
+    let pinned = pinned_metadata(handle, &table)?;
+    Ok(RelationTarget::Table {
+        table: table.id,
+        empty: pinned.is_none() && table.snapshot_id.is_none(),
+        metadata_location: pinned.unwrap_or(table.metadata_location),
+        snapshot_id: None,
+    })
+}
+
+/// The pins of planned relations, for the client's ticket.
+pub(crate) fn pins_of(relations: &[RelationPlan]) -> BTreeMap<String, String> {
+    let mut pins = BTreeMap::new();
+    for relation in relations {
+        pin_stream(&mut pins, &relation.target);
+        if let RelationTarget::Table { table, metadata_location, empty: false, snapshot_id } =
+            &relation.target
+        {
+            pins.insert(table.to_string(), metadata_location.clone());
+            if let Some(id) = snapshot_id {
+                pins.insert(snapshots::pin_of(*table, &relation.name), id.to_string());
+            }
+        }
+    }
+    pins
 }
 
 async fn external_target(table: ExternalTable, snapshot_id: Option<i64>) -> Result<RelationTarget> {

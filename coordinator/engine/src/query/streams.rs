@@ -70,7 +70,7 @@ impl Engine {
         let pinned: Option<(Option<i64>, Option<i64>)> = pinned
             .map_err(|_| Error::invalid(format!("the pinned version of stream '{full_name}' is corrupt")))?;
         let append_only = stream.append_only;
-        let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
+        let standing = self.history.status_of_stream(view, stream, handle.transaction_id()).await?;
         let (id, offset) = (standing.stream.id, standing.stream.offset);
         let behind = standing.behind.map_err(|why| unreadable(&full_name, &why))?;
         let Some(table) = standing.table else {
@@ -95,15 +95,6 @@ impl Engine {
         })
     }
 
-    /// Adds the pin of a planned relation, if it is a stream.
-    pub(crate) fn pin_stream(pins: &mut BTreeMap<String, String>, target: &RelationTarget) {
-        if let RelationTarget::Stream { stream, table, metadata_location, from, to, .. } = target {
-            pins.insert(table.to_string(), metadata_location.clone());
-            // Serializing a pair of numbers cannot fail.
-            pins.insert(pin_of(*stream), serde_json::to_string(&(from, to)).unwrap_or_default());
-        }
-    }
-
     /// Returns the rows of a query, and after the last one moves the offsets of the streams that they came from.
     pub(crate) fn consuming(
         &self,
@@ -123,5 +114,14 @@ impl Engine {
             }
         })
         .boxed()
+    }
+}
+
+/// Adds the pin of a planned relation, if it is a stream.
+pub(crate) fn pin_stream(pins: &mut BTreeMap<String, String>, target: &RelationTarget) {
+    if let RelationTarget::Stream { stream, table, metadata_location, from, to, .. } = target {
+        pins.insert(table.to_string(), metadata_location.clone());
+        // Serializing a pair of numbers cannot fail.
+        pins.insert(pin_of(*stream), serde_json::to_string(&(from, to)).unwrap_or_default());
     }
 }

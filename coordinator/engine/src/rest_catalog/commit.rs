@@ -18,14 +18,14 @@ use stevedore_state::{streams, transactions};
 use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{EXTERNAL_PREFIX, ExternalPlan, Reservations};
+use stevedore_tables::context::Context;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
-use super::{Authorized, ExternalCommit, TableName, check_new_name};
+use super::{Authorized, ExternalCommit, RestCatalog, TableName, check_new_name};
 use crate::access::{Need, Needs, On};
-use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
@@ -115,7 +115,7 @@ struct Target {
 }
 
 struct CommitTables<'a> {
-    engine: &'a Engine,
+    context: &'a Context,
     statement: StatementKey,
     owner: Option<Grantee>,
     targets: Vec<Target>,
@@ -149,7 +149,7 @@ impl CommitTables<'_> {
                 reserved.snapshots = needed_snapshots(view, table, &base.metadata)?;
             }
         }
-        let Engine { committer, stores, replica, .. } = self.engine;
+        let Context { committer, stores, replica, .. } = self.context;
         let planned = committer.plan_external(
             stores.warehouse().store(),
             &base.metadata,
@@ -191,7 +191,7 @@ impl Operation for CommitTables<'_> {
             }
             _ => error,
         };
-        let view = self.engine.replica.read().await.map_err(unknown)?;
+        let view = self.context.replica.read().await.map_err(unknown)?;
         if let Some(first) = statements::result(&*view, &self.statement)? {
             return first.into_result().map(|_| None);
         }
@@ -217,12 +217,11 @@ impl Operation for CommitTables<'_> {
     }
 }
 
-impl Engine {
+impl RestCatalog {
     /// Commits to all of the tables or to none.
     ///
     /// # Errors
     /// Conflict if a requirement fails; invalid input; not found; permission denied; outcome unknown.
-    #[doc(hidden)]
     pub async fn commit_tables(
         &self,
         handle: &StatementHandle,
@@ -274,15 +273,16 @@ impl Engine {
             _ => Locking::AfterConflict,
         };
         let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
-        let mut commit = CommitTables { engine: self, statement: key_of(&handle), owner, targets };
-        match CommitRunner::new(&self.context(), locking).run(&mut commit).await? {
+        let mut commit = CommitTables { context: &self.context, statement: key_of(&handle), owner, targets };
+        match CommitRunner::new(&self.context, locking).run(&mut commit).await? {
             Finished::TooManyConflicts => Err(Error::conflict("the table changes too often")),
             Finished::Ended(reason) => Err(reason),
             Finished::Committed(_) | Finished::NothingToCommit => {
                 for Target { base, .. } in &commit.targets {
                     if let Base::Staged(staged) = base {
-                        self.committer
-                            .discard_staged(self.stores.warehouse().store(), staged.metadata.uuid())
+                        self.context
+                            .committer
+                            .discard_staged(self.context.stores.warehouse().store(), staged.metadata.uuid())
                             .await;
                     }
                 }
@@ -304,7 +304,9 @@ impl Engine {
         check_new_name("table", &name.name)?;
         let uuid = staged_uuid(commit);
         let staged = match uuid {
-            Some(uuid) => self.committer.place_staged(self.stores.warehouse().store(), uuid).await?,
+            Some(uuid) => {
+                self.context.committer.place_staged(self.context.stores.warehouse().store(), uuid).await?
+            }
             None => None,
         };
         if let Some(staged) = staged {
@@ -312,7 +314,7 @@ impl Engine {
                 TableVersion { location: staged.metadata_location, metadata: staged.metadata.into() };
             return Ok(Some(Base::Staged(version)));
         }
-        match catalog::table(&*self.replica.read().await?, &name.database, &name.name)? {
+        match catalog::table(&*self.context.replica.read().await?, &name.database, &name.name)? {
             Some(table) if Some(table.uuid) == uuid => Ok(None),
             Some(_) => Err(Error::already_exists(format!("table '{name}' already exists"))),
             None => Err(Error::invalid(format!("table '{name}' was not staged with this UUID"))

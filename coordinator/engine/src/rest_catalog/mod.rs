@@ -7,20 +7,24 @@ mod commit;
 mod namespaces;
 mod tables;
 
-use stevedore_cluster::security::audit::Entry;
+use std::sync::Arc;
+
+use stevedore_cluster::security::audit::{AuditLog, Entry};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::statements;
 pub use stevedore_tables::committer::ExternalCommit;
+use stevedore_tables::context::Context;
 use stevedore_types::{Error, Result};
 
 pub use self::tables::{FileAccess, LoadedTable};
-use crate::access::Needs;
+use crate::access::{Authorizer, Needs};
 use crate::audited::user_of;
 use crate::core::Engine;
+use crate::registration::TableRegistrar;
 use crate::session::handle::StatementHandle;
-use crate::statement_results::key_of;
+use crate::statement_results::{Proposer, key_of};
 
 /// The name of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -70,7 +74,27 @@ struct Authorized {
     rights: Rights,
 }
 
-impl Engine {
+/// The Iceberg REST catalog of one coordinator.
+pub struct RestCatalog {
+    audit: AuditLog,
+    context: Context,
+    access: Arc<Authorizer>,
+    proposer: Arc<Proposer>,
+    registrar: Arc<TableRegistrar>,
+}
+
+impl RestCatalog {
+    /// Shares the state and the services of an engine.
+    pub fn new(engine: &Engine) -> Self {
+        Self {
+            audit: engine.audit.clone(),
+            context: engine.context(),
+            access: engine.access.clone(),
+            proposer: engine.proposer.clone(),
+            registrar: engine.registrar.clone(),
+        }
+    }
+
     fn catalog_entry(&self, handle: &StatementHandle, action: &str) -> Entry {
         let mut entry = self.audit.begin(user_of(&handle.who));
         entry.action(&format!("ICEBERG {action}"));
@@ -84,11 +108,11 @@ impl Engine {
         needs: &Needs,
         entry: &mut Entry,
     ) -> Result<Option<Authorized>> {
-        let rights = self.rights(&handle.who).await?;
-        self.replica.require_level(2, "a change through the Iceberg REST catalog")?;
+        let rights = self.access.rights(&handle.who).await?;
+        self.context.replica.require_level(2, "a change through the Iceberg REST catalog")?;
         if let Some(first) = statements::result(&**rights.view(), &key_of(handle))? {
             return first.into_result().map(|_| None);
         }
-        Ok(Some(Authorized { handle: self.require_of(&rights, handle, needs, entry)?, rights }))
+        Ok(Some(Authorized { handle: self.access.require_of(&rights, handle, needs, entry)?, rights }))
     }
 }

@@ -10,9 +10,8 @@ use stevedore_state::view::ReadView;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use super::check_new_name;
+use super::{RestCatalog, check_new_name};
 use crate::access::{Needs, On, needs};
-use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 
 /// The property with the directory for a namespace's tables. It cannot be changed.
@@ -23,26 +22,23 @@ pub(super) fn existing(view: &dyn ReadView, name: &str) -> Result<Database> {
         .ok_or_else(|| Error::not_found(format!("database '{name}' does not exist")))
 }
 
-impl Engine {
-    #[doc(hidden)]
+impl RestCatalog {
     pub async fn list_namespaces(&self, handle: &StatementHandle) -> Result<Vec<String>> {
-        let databases = catalog::databases(&*self.seen(&handle.who).await?)?;
+        let databases = catalog::databases(&*self.access.seen(&handle.who).await?)?;
         Ok(databases.into_iter().map(|database| database.name).collect())
     }
 
-    #[doc(hidden)]
     pub async fn namespace_properties(
         &self,
         handle: &StatementHandle,
         name: &str,
     ) -> Result<BTreeMap<String, String>> {
-        let seen = self.seen(&handle.who).await?;
+        let seen = self.access.seen(&handle.who).await?;
         let properties = external::database_properties(&*seen, &existing(&*seen, name)?)?;
         Ok(self.with_location(name, properties))
     }
 
     /// Returns the properties of the new namespace.
-    #[doc(hidden)]
     pub async fn create_namespace(
         &self,
         handle: &StatementHandle,
@@ -58,7 +54,6 @@ impl Engine {
         Ok(self.with_location(name, properties))
     }
 
-    #[doc(hidden)]
     pub async fn update_namespace(
         &self,
         handle: &StatementHandle,
@@ -78,7 +73,6 @@ impl Engine {
 
     /// # Errors
     /// Conflict if it is not empty.
-    #[doc(hidden)]
     pub async fn drop_namespace(&self, handle: &StatementHandle, name: &str) -> Result<()> {
         let needs = needs(&Statement::DropDatabase { name: name.to_owned(), if_exists: false });
         let command = ExternalCommand::DropEmptyDatabase { name: name.to_owned() };
@@ -96,7 +90,7 @@ impl Engine {
         entry.touch("database", name);
         let changed = async {
             let Some(change) = self.authorize_change(handle, needs, &mut entry).await? else { return Ok(()) };
-            self.propose_once(&change.handle, Command::External(command)).await.map(drop)
+            self.proposer.propose_once(&change.handle, Command::External(command)).await.map(drop)
         };
         let changed = changed.await;
         entry.end(changed)
@@ -107,7 +101,7 @@ impl Engine {
         name: &str,
         mut properties: BTreeMap<String, String>,
     ) -> BTreeMap<String, String> {
-        properties.insert(LOCATION.to_owned(), self.stores.warehouse().database_location(name));
+        properties.insert(LOCATION.to_owned(), self.context.stores.warehouse().database_location(name));
         properties
     }
 
@@ -117,7 +111,9 @@ impl Engine {
         mut properties: BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>> {
         match properties.remove(LOCATION) {
-            Some(other) if other.trim_end_matches('/') != self.stores.warehouse().database_location(name) => {
+            Some(other)
+                if other.trim_end_matches('/') != self.context.stores.warehouse().database_location(name) =>
+            {
                 Err(self.fixed_location(name))
             }
             _ => Ok(properties),
@@ -125,7 +121,7 @@ impl Engine {
     }
 
     fn fixed_location(&self, name: &str) -> Error {
-        let location = self.stores.warehouse().database_location(name);
+        let location = self.context.stores.warehouse().database_location(name);
         Error::invalid(format!("the location of namespace '{name}' is always '{location}'"))
     }
 }

@@ -13,9 +13,8 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::{Authorized, TableName, after_change, check_new_name, namespaces};
+use super::{Authorized, RestCatalog, TableName, after_change, check_new_name, namespaces};
 use crate::access::{Needs, On, needs};
-use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 
 /// What a user may do with the files of a table.
@@ -49,24 +48,21 @@ pub struct LoadedTable {
     pub access: FileAccess,
 }
 
-impl Engine {
-    #[doc(hidden)]
+impl RestCatalog {
     pub async fn list_catalog_tables(&self, handle: &StatementHandle, database: &str) -> Result<Vec<String>> {
-        let seen = self.seen(&handle.who).await?;
+        let seen = self.access.seen(&handle.who).await?;
         let tables = catalog::tables(&*seen, namespaces::existing(&*seen, database)?.id)?;
         Ok(tables.into_iter().map(|table| table.name).collect())
     }
 
     /// # Errors
     /// Not found, unless the user has a privilege on the table.
-    #[doc(hidden)]
     pub async fn check_table_exists(&self, handle: &StatementHandle, name: &TableName) -> Result<()> {
-        name.resolve(&self.rights(&handle.who).await?).map(drop)
+        name.resolve(&self.access.rights(&handle.who).await?).map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn load_table(&self, handle: &StatementHandle, name: &TableName) -> Result<LoadedTable> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         // Clients try names, so only tables that exist are recorded.
         let table = name.resolve(&rights)?;
         let mut entry = self.catalog_entry(handle, "LOAD TABLE");
@@ -76,7 +72,7 @@ impl Engine {
     }
 
     async fn loaded(&self, rights: &Rights, table: Table) -> Result<LoadedTable> {
-        let metadata = self.committer.load(&table.metadata_location).await?;
+        let metadata = self.context.committer.load(&table.metadata_location).await?;
         Ok(LoadedTable {
             access: FileAccess::of(rights, &table)?,
             last_field_id: metadata.last_column_id().max(table.last_field_id),
@@ -86,10 +82,9 @@ impl Engine {
     }
 
     /// Loads a table that the request has created or changed.
-    #[doc(hidden)]
     pub async fn load_changed(&self, handle: &StatementHandle, name: &TableName) -> Result<LoadedTable> {
         let load = async {
-            let rights = self.rights(&handle.who).await?;
+            let rights = self.access.rights(&handle.who).await?;
             self.loaded(&rights, name.resolve(&rights)?).await
         };
         load.await.map_err(after_change)
@@ -97,7 +92,6 @@ impl Engine {
 
     /// Writes the metadata of a new table, which a commit then adds to the catalog. Returns `None` if a request with the same
     /// idempotency key has created it.
-    #[doc(hidden)]
     pub async fn stage_table(
         &self,
         handle: &StatementHandle,
@@ -120,10 +114,11 @@ impl Engine {
             }
             table.location = Some(match &table.location {
                 Some(location) => self.free_directory(&rights, database, location).await?,
-                None => self.stores.warehouse().table_location(database, &name.name, Uuid::now_v7()),
+                None => self.context.stores.warehouse().table_location(database, &name.name, Uuid::now_v7()),
             });
-            let warehouse = self.stores.warehouse();
-            let (metadata, metadata_location) = self.committer.stage_table(warehouse.store(), table).await?;
+            let warehouse = self.context.stores.warehouse();
+            let (metadata, metadata_location) =
+                self.context.committer.stage_table(warehouse.store(), table).await?;
             warehouse.create_table_directories(metadata.location()).await?;
             Ok(Some(LoadedTable {
                 last_field_id: metadata.last_column_id(),
@@ -138,10 +133,10 @@ impl Engine {
 
     /// Checks a location that a client has chosen. The table's owner gets access to everything there.
     async fn free_directory(&self, rights: &Rights, database: &str, location: &str) -> Result<String> {
-        let warehouse = self.stores.warehouse();
+        let warehouse = self.context.stores.warehouse();
         let parent = warehouse.database_location(database);
         let hint = || format!("omit the location, or use an empty directory directly in '{parent}'");
-        let path = self.path_for_table(location).map_err(|e| e.hint(hint()))?;
+        let path = self.registrar.path_for_table(location).map_err(|e| e.hint(hint()))?;
         let directory = warehouse.store().uri(&path);
         let is_free = directory.rsplit_once('/').is_some_and(|(own, _)| own == parent)
             && external::tables_at(&**rights.view(), &format!("{directory}/"))?.is_empty()
@@ -160,7 +155,6 @@ impl Engine {
         Ok(directory)
     }
 
-    #[doc(hidden)]
     pub async fn register_catalog_table(
         &self,
         handle: &StatementHandle,
@@ -178,13 +172,12 @@ impl Engine {
             let Some(change) = self.authorize_change(handle, &needs(&statement), &mut entry).await? else {
                 return Ok(());
             };
-            self.register_table(&change.handle, &name.object(), false, location).await.map(drop)
+            self.registrar.register_table(&change.handle, &name.object(), false, location).await.map(drop)
         };
         let registered = registered.await;
         entry.end(registered)
     }
 
-    #[doc(hidden)]
     pub async fn rename_catalog_table(
         &self,
         handle: &StatementHandle,
@@ -203,14 +196,13 @@ impl Engine {
             let (TableName { database, name }, to) = (from.clone(), to.clone());
             let command =
                 Command::RenameTable { database, name, new_database: to.database, new_name: to.name };
-            self.propose_once(&change.handle, command).await.map(drop)
+            self.proposer.propose_once(&change.handle, command).await.map(drop)
         };
         let renamed = renamed.await;
         entry.end(renamed)
     }
 
     /// With `purge`, also deletes the table's directory.
-    #[doc(hidden)]
     pub async fn drop_catalog_table(
         &self,
         handle: &StatementHandle,
@@ -230,10 +222,12 @@ impl Engine {
                     Command::DropTable { database: name.database.clone(), name: table.name, if_exists: false }
                 }
             };
-            self.propose_once(&change.handle, command).await?;
+            self.proposer.propose_once(&change.handle, command).await?;
             if purge {
-                let (store, directory) =
-                    (self.stores.warehouse().store(), external::table_directory(&table.metadata_location));
+                let (store, directory) = (
+                    self.context.stores.warehouse().store(),
+                    external::table_directory(&table.metadata_location),
+                );
                 if let Err(error) = async { store.delete_folder(&store.path_of_uri(directory)?).await }.await
                 {
                     tracing::warn!(directory, %error, "files of a purged table were not deleted");

@@ -2,14 +2,17 @@
 //! coordinator can redeem it, and redeeming it twice runs the statement once.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use arrow::datatypes::{DataType, SchemaRef};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
+use stevedore_cluster::replica::Replica;
 use stevedore_parser::session::Session;
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::{Identity, Requester};
+use stevedore_state::view::ReadView;
 use stevedore_types::clock::Clock;
 use stevedore_types::ids::{TransactionId, derived_id};
 use stevedore_types::worker_group::WorkerGroup;
@@ -196,6 +199,15 @@ impl StatementHandle {
             what.extend_from_slice(field.as_bytes());
         }
         derived_id(Uuid::nil(), &what)
+    }
+
+    /// Returns a state that includes everything committed before the statement arrived. Contacts the leader once per statement.
+    pub(crate) async fn state(&self, replica: &Replica) -> Result<Arc<dyn ReadView>> {
+        // The statement may have begun its transaction since it caught up.
+        if self.is_caught_up && self.transaction.is_none() {
+            return Ok(replica.local());
+        }
+        replica.read().await
     }
 }
 

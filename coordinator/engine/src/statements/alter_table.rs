@@ -17,9 +17,10 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{ErrorKind, Result};
 
 use super::external_tables;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::external::ResolvedTable;
-use crate::names::view_of_name;
+use crate::names::{qualified, view_of_name};
 use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
@@ -99,7 +100,7 @@ impl Engine {
         name: &ObjectRef,
         if_exists: bool,
     ) -> Result<Option<ResolvedTable>> {
-        match self.resolve_table(&*self.replica.read().await?, handle, name).await {
+        match self.tables.resolve_table(&*self.replica.read().await?, handle, name).await {
             Err(error) if if_exists && error.kind() == ErrorKind::NotFound => Ok(None),
             table => table.map(Some),
         }
@@ -126,7 +127,7 @@ impl Engine {
         handle: &StatementHandle,
         table: &ObjectRef,
     ) -> Result<Execution> {
-        let table = self.resolve_table(&*self.replica.read().await?, handle, table).await?;
+        let table = self.tables.resolve_table(&*self.replica.read().await?, handle, table).await?;
         let edit = TableEdit::Truncate { id: handle.id.to_string(), now_ms: self.replica.now_ms() };
         self.change_table(handle, table, TableChangeKind::Truncate, edit).await
     }
@@ -176,16 +177,16 @@ impl Engine {
         if_exists: bool,
         to: ObjectRef,
     ) -> Result<Execution> {
-        if view_of_name(&*self.state_for(handle).await?, handle, table)?.is_some() {
+        if view_of_name(&*handle.state(&self.replica).await?, handle, table)?.is_some() {
             return self.rename_view(handle, table, to).await;
         }
         if self.table_to_alter(handle, table, if_exists).await?.is_none() {
             return Ok(Execution::nothing());
         }
-        let (database, name) = self.qualify(handle, table);
+        let (database, name) = qualified(handle, table);
         let new_database = to.database.unwrap_or_else(|| database.clone());
         let command = Command::RenameTable { database, name, new_database, new_name: to.name };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 
     pub(super) fn require_known_table_options(&self, options: &BTreeMap<String, String>) -> Result<()> {

@@ -6,7 +6,8 @@ use stevedore_state::external_catalogs;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
@@ -22,7 +23,7 @@ impl Engine {
         }
         let (if_not_exists, or_replace) = mode_flags(mode);
         let command = Command::CreateDatabase { name, if_not_exists, or_replace, comment: String::new() };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 
     pub(crate) async fn create_file_format(
@@ -37,7 +38,9 @@ impl Engine {
                 .hint("choose another name"));
         }
         let (if_not_exists, or_replace) = mode_flags(mode);
-        self.command(handle, Command::CreateFileFormat { name, format, if_not_exists, or_replace }).await
+        self.proposer
+            .command(handle, Command::CreateFileFormat { name, format, if_not_exists, or_replace })
+            .await
     }
 
     pub(crate) async fn drop_file_format(
@@ -49,6 +52,6 @@ impl Engine {
         if FormatKind::is_reserved_name(&name) {
             return Err(Error::invalid(format!("file format '{name}' is built in and cannot be dropped")));
         }
-        self.command(handle, Command::DropFileFormat { name, if_exists }).await
+        self.proposer.command(handle, Command::DropFileFormat { name, if_exists }).await
     }
 }

@@ -10,7 +10,8 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Result, connection_options};
 
 use crate::access::{Needs, On};
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
@@ -35,7 +36,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 
     pub(crate) async fn alter_connection(
@@ -55,7 +56,7 @@ impl Engine {
         if options.wants_machine_identity() && self.stores.allows_ambient_credentials() {
             let mut needs = Needs::default();
             needs.on(Privilege::CreateConnection, On::Everything);
-            self.require(handle, &needs, &mut Entry::default()).await?;
+            self.access.require(handle, &needs, &mut Entry::default()).await?;
         }
         let command = Command::AlterConnection {
             name: alter.name,
@@ -64,6 +65,6 @@ impl Engine {
             secrets: self.stores.seal_all(&owner, &options.secrets)?,
             params: options.params,
         };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 }

@@ -22,11 +22,12 @@ use uuid::Uuid;
 use super::external_tables::is_maintenance_option;
 use crate::access::{Need, Needs, On};
 use crate::columns::system::is_virtual_database;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::external::{ResolvedTable, external_name};
 use crate::jobs::query_job;
 use crate::listing::tables::partition_fields;
-use crate::names::mode_flags;
+use crate::names::{existing_database, mode_flags, qualified};
 use crate::query::query_plan;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
@@ -106,11 +107,11 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateTable,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, &create.table);
+        let (database, name) = qualified(handle, &create.table);
         let view = self.replica.read().await?;
         let external = external_name(&*view, handle, &create.table)?;
         if external.is_none() {
-            self.require_database(&*view, &database)?;
+            existing_database(&*view, &database)?;
         }
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         if catalog::table(&*view, &database, &name)?.is_some() && if_not_exists {
@@ -118,7 +119,7 @@ impl Engine {
         }
         let mut alike = match &create.like {
             Some(like) => {
-                Some(self.expand_like(&self.resolve_table(&*view, handle, like).await?, create).await?)
+                Some(self.expand_like(&self.tables.resolve_table(&*view, handle, like).await?, create).await?)
             }
             None => None,
         };
@@ -147,7 +148,7 @@ impl Engine {
             or_replace,
             contents: TableContents::default(),
         });
-        let proposal = self.submit_command(handle, 1, command).await;
+        let proposal = self.proposer.submit_command(handle, 1, command).await;
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[created.metadata_location]).await;
         }
@@ -157,7 +158,7 @@ impl Engine {
 
     /// Expands CREATE TABLE … LIKE with the definition of the other table.
     async fn expand_like(&self, like: &ResolvedTable, create: &CreateTable) -> Result<CreateTable> {
-        let metadata = self.metadata_of(like).await?;
+        let metadata = self.tables.metadata_of(like).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
         Ok(CreateTable {
             partition_by: partition_fields(&metadata, &columns),
@@ -172,7 +173,7 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateTable,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, &create.table);
+        let (database, name) = qualified(handle, &create.table);
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         // Release the view before waiting for the job.
         let (known, is_there) = {
@@ -210,10 +211,10 @@ impl Engine {
             return Err(Error::internal("CREATE TABLE without AS does not run as a job"));
         };
         let view = self.replica.read().await?;
-        let (database, name) = self.qualify(handle, &create.table);
+        let (database, name) = qualified(handle, &create.table);
         let external = external_name(&*view, handle, &create.table)?;
         if external.is_none() {
-            self.require_database(&*view, &database)?;
+            existing_database(&*view, &database)?;
         }
         let (schema, relations, _) = self.query_schema(handle, query).await?;
         let columns = columns_of_query(&schema, &create.columns)?;
@@ -223,7 +224,8 @@ impl Engine {
             }
             let table = self.create_external_table(handle, name, create, columns).await?;
             let table = ResolvedTable::external(&*view, table)?;
-            let field_ids = self.schema_of(&table).await?.columns.iter().map(|column| column.id).collect();
+            let field_ids =
+                self.tables.schema_of(&table).await?.columns.iter().map(|column| column.id).collect();
             let plan = query_plan(handle, query.sql.clone(), relations, field_ids, None);
             return self.insert_job(handle, &database, table, plan).await;
         }
@@ -246,7 +248,7 @@ impl Engine {
         if or_replace && handle.asked_by.is_some() {
             // The table may have been created while the query was planned.
             let needs = Needs(vec![Need::Replacing(Privilege::Drop, On::Relation(create.table.clone()))]);
-            self.require(handle, &needs, &mut Entry::default()).await?;
+            self.access.require(handle, &needs, &mut Entry::default()).await?;
         }
         Ok(JobSpec {
             table_name: format!("{database}.{name}"),

@@ -11,7 +11,8 @@ use stevedore_state::sealing::SecretLocation;
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::names::{mode_flags, require_integration};
 use crate::session::handle::StatementHandle;
 
@@ -70,7 +71,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        self.command(handle, Command::EventSource(command)).await
+        self.proposer.command(handle, Command::EventSource(command)).await
     }
 
     pub(crate) async fn alter_event_source(

@@ -12,7 +12,8 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
-use crate::core::{Engine, Execution, SessionChange};
+use crate::core::Engine;
+use crate::execution::{Execution, SessionChange};
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
@@ -32,21 +33,23 @@ impl Engine {
                 self.create_catalog(handle, name, mode, options).await
             }
             CatalogStatement::Drop { name, if_exists } => {
-                self.command(handle, Command::Catalog(CatalogCommand::Drop { name, if_exists })).await
+                self.proposer
+                    .command(handle, Command::Catalog(CatalogCommand::Drop { name, if_exists }))
+                    .await
             }
             CatalogStatement::Use { name } => {
                 if let Some(name) = &name {
-                    external_catalogs::require_catalog(&*self.seen(&handle.who).await?, name)?;
+                    external_catalogs::require_catalog(&*self.access.seen(&handle.who).await?, name)?;
                 }
                 Ok(Execution::changing(SessionChange::Database(first_database(name.as_deref()))))
             }
-            CatalogStatement::Show { like } => self.show_catalogs(handle, like.as_deref()).await,
-            CatalogStatement::ShowCreate { name } => self.show_create_catalog(&name).await,
+            CatalogStatement::Show { like } => self.listings.show_catalogs(handle, like.as_deref()).await,
+            CatalogStatement::ShowCreate { name } => self.listings.show_create_catalog(&name).await,
             CatalogStatement::ShowDatabases { catalog: None, like } => {
-                self.show_databases(handle, like.as_deref()).await
+                self.listings.show_databases(handle, like.as_deref()).await
             }
             CatalogStatement::ShowDatabases { catalog: Some(catalog), like } => {
-                self.show_external_databases(handle, &catalog, like.as_deref()).await
+                self.listings.show_external_databases(handle, &catalog, like.as_deref()).await
             }
             CatalogStatement::ResolveJob { id, is_committed } => {
                 self.resolve_job(handle, id, is_committed).await
@@ -85,7 +88,7 @@ impl Engine {
         let secrets = self.stores.seal_all(&secret_owner(&name), &options.secrets)?;
         let (params, writer) = (options.params, Uuid::new_v4());
         let create = CatalogCommand::Create { name, params, secrets, if_not_exists, or_replace, writer };
-        self.command(handle, Command::Catalog(create)).await
+        self.proposer.command(handle, Command::Catalog(create)).await
     }
 
     async fn resolve_job(
@@ -121,7 +124,7 @@ impl Engine {
         name: &ObjectRef,
         clears_ledger: bool,
     ) -> Result<Execution> {
-        let table = self.resolve_table(&*self.replica.read().await?, handle, name).await?;
+        let table = self.tables.resolve_table(&*self.replica.read().await?, handle, name).await?;
         let Some(table) = table.external else {
             let what = if clears_ledger { "CLEAR LOAD HISTORY" } else { "RESOLVE TABLE" };
             return Err(Error::not_supported(format!(
@@ -129,7 +132,7 @@ impl Engine {
             ))
             .hint("TRUNCATE TABLE deletes the rows and the load history; FORCE = TRUE loads files again"));
         };
-        let (link, writer) = self.link(&table).await?;
+        let (link, writer) = self.tables.link(&table).await?;
         // The table is loaded after the state, so a commit in between makes the command fail.
         let marker = marker_of(table.refreshed().await?.metadata(), writer);
         if !clears_ledger && RestCatalog::new(&self.context()).recover(&link, writer, marker).await? {
@@ -149,7 +152,9 @@ impl Engine {
         step: CommitStep,
         effect: LedgerEffect,
     ) -> Result<Execution> {
-        self.command(handle, Command::Catalog(CatalogCommand::Commit { table, number, step })).await?;
+        self.proposer
+            .command(handle, Command::Catalog(CatalogCommand::Commit { table, number, step }))
+            .await?;
         let record = async {
             let (link, writer) = require_link(&*self.replica.read().await?, table)?;
             // A load may have committed since. Its record follows this one, and has the newer markers.

@@ -12,7 +12,8 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::alter_table::TableEdit;
 use super::create_table::definition;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
 
 const MAX_CONFLICTS: u32 = 10;
@@ -44,7 +45,7 @@ impl Engine {
         if mode == CreateMode::OrReplace {
             return Err(unsupported("CREATE OR REPLACE DATABASE"));
         }
-        let client = self.catalog_client(catalog)?;
+        let client = self.tables.catalog_client(catalog)?;
         let is_new = !client.has_database(database).await?
             && match client.create_database(database).await {
                 Ok(()) => true,
@@ -77,8 +78,8 @@ impl Engine {
         check_options(&options)?;
         new.properties = as_properties(&options);
         new.properties.extend(create.comment.clone().map(|comment| (COMMENT.to_owned(), comment)));
-        self.require_external_database(&name.catalog, &name.database).await?;
-        match ExternalTable::create(self.catalog_client(&name.catalog)?, name, new, handle.id).await? {
+        self.tables.require_external_database(&name.catalog, &name.database).await?;
+        match ExternalTable::create(self.tables.catalog_client(&name.catalog)?, name, new, handle.id).await? {
             (table, true) => Ok(table),
             (table, false) => Err(Error::already_exists(format!("table '{}' already exists", table.name))
                 .about(table.name.table)),

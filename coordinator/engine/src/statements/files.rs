@@ -16,7 +16,8 @@ use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::columns::statements::PRESIGNED;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
 
 /// The owner that links are sealed for.

@@ -35,10 +35,12 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::create_table::columns_of_query;
 use crate::access::{Need, Needs, On};
+use crate::audited::begin_entry;
 use crate::class::Joins;
 use crate::core::Engine;
 use crate::external::external_name;
 use crate::jobs::query_job;
+use crate::names::{existing_database, existing_table, qualified};
 use crate::session::handle::StatementHandle;
 use crate::transactions;
 
@@ -126,7 +128,7 @@ impl Engine {
         rows: impl Stream<Item = Result<FlightData>> + Send,
     ) -> Result<u64> {
         metrics::counter!("stevedore_statements_total", "statement" => "bulk ingestion").increment(1);
-        let mut entry = self.entry(handle);
+        let mut entry = begin_entry(&self.audit, handle);
         entry.action("BULK INGESTION");
         entry.is_statement();
         entry.job(handle.id.to_string());
@@ -143,7 +145,7 @@ impl Engine {
         entry: &mut Entry,
     ) -> Result<u64> {
         let needs = self.needs_of_ingest(handle, request).await?;
-        let handle = &self.require(handle, &needs, entry).await?;
+        let handle = &self.access.require(handle, &needs, entry).await?;
         let (handle, request) = &self.join_ingest(handle, request, schema).await?;
         let rows = self.ingest_rows(handle, request, schema, rows).await;
         self.or_fail(handle, rows).await
@@ -152,7 +154,7 @@ impl Engine {
     /// A bulk ingestion requires the same privileges as the equivalent statements.
     async fn needs_of_ingest(&self, handle: &StatementHandle, request: &IngestRequest) -> Result<Needs> {
         let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
-        let (database, name) = self.qualify(handle, &table);
+        let (database, name) = qualified(handle, &table);
         let exists = catalog::table(&*self.replica.read().await?, &database, &name)?.is_some();
         let mut needs = Needs::default();
         needs.warehouse(handle.group()?.as_str());
@@ -212,7 +214,7 @@ impl Engine {
         let Some(transaction) = handle.transaction else { return Ok((handle.clone(), request.clone())) };
         let view = self.replica.read().await?;
         let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
-        let (database, name) = self.qualify(handle, &table);
+        let (database, name) = qualified(handle, &table);
         let exists = catalog::table(&*view, &database, &name)?.is_some();
         match request.mode {
             IngestMode::Replace | IngestMode::ReplaceExisting => {
@@ -243,7 +245,7 @@ impl Engine {
         let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
         self.wait_for_column_rewrite(handle, &table).await?;
         let view = self.replica.read().await?;
-        let (database, name) = self.qualify(handle, &table);
+        let (database, name) = qualified(handle, &table);
         if let Some(name) = external_name(&*view, handle, &table)? {
             return Err(Error::not_supported(format!(
                 "bulk ingestion in the external catalog '{}'",
@@ -251,7 +253,7 @@ impl Engine {
             ))
             .hint("use COPY INTO or INSERT"));
         }
-        self.require_database(&*view, &database)?;
+        existing_database(&*view, &database)?;
         let exists = catalog::table(&*view, &database, &name)?.is_some();
         let creates = match request.mode {
             IngestMode::Create if exists => {
@@ -262,7 +264,7 @@ impl Engine {
             IngestMode::CreateOrAppend => !exists,
             IngestMode::Create | IngestMode::Replace => true,
             IngestMode::ReplaceExisting => {
-                self.require_table(&*view, handle, &table)?;
+                existing_table(&*view, handle, &table)?;
                 true
             }
         };
@@ -297,8 +299,8 @@ impl Engine {
                 ..query_job(JobKind::CreateTableAs, handle, plan)?
             });
         }
-        let target = self.require_table(&*view, handle, &table)?;
-        let columns = self.schema_of_table(&target).await?;
+        let target = existing_table(&*view, handle, &table)?;
+        let columns = self.tables.schema_of_table(&target).await?;
         plan.field_ids = matched(schema, &columns, &format!("{database}.{name}"))?;
         let plan = JobPlan::Ingest(Box::new(plan)).store(JobId(handle.id), warehouse).await?;
         Ok(JobSpec {

@@ -8,10 +8,11 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::INSERT;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::external::ResolvedTable;
 use crate::jobs::query_job;
-use crate::names::target_columns;
+use crate::names::{qualified, target_columns};
 use crate::query::query_plan;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
@@ -28,10 +29,10 @@ impl Engine {
 
     pub(crate) async fn bind_insert(&self, handle: &StatementHandle, insert: &Insert) -> Result<JobSpec> {
         self.wait_for_column_rewrite(handle, &insert.table).await?;
-        let view = self.state_for(handle).await?;
-        let (database, _) = self.qualify(handle, &insert.table);
-        let table = self.resolve_table(&*view, handle, &insert.table).await?;
-        let schema = self.schema_of(&table).await?;
+        let view = handle.state(&self.replica).await?;
+        let (database, _) = qualified(handle, &insert.table);
+        let table = self.tables.resolve_table(&*view, handle, &insert.table).await?;
+        let schema = self.tables.schema_of(&table).await?;
         let columns = target_columns(&schema, insert.columns.as_deref(), &insert.table)?;
         let (given, relations) = match &insert.source {
             InsertSource::Values { width, query, .. } => (*width, self.plan_relations(handle, query).await?),
@@ -64,7 +65,7 @@ impl Engine {
         table: ResolvedTable,
         plan: QueryPlan,
     ) -> Result<JobSpec> {
-        let (table, consumes) = (self.open_for_load(table).await?, consumed(&plan.relations));
+        let (table, consumes) = (self.tables.open_for_load(table).await?, consumed(&plan.relations));
         let plan = self.store_plan(JobId(handle.id), JobPlan::Query(Box::new(plan))).await?;
         Ok(JobSpec {
             table: Some(table.id),
@@ -90,9 +91,9 @@ impl Engine {
         let InsertSource::Values { places, .. } = &insert.source else {
             return Ok(self.describe_query(handle, query, None).await?.parameters);
         };
-        let view = self.state_for(handle).await?;
-        let table = self.resolve_table(&*view, handle, &insert.table).await?;
-        let schema = self.schema_of(&table).await?;
+        let view = handle.state(&self.replica).await?;
+        let table = self.tables.resolve_table(&*view, handle, &insert.table).await?;
+        let schema = self.tables.schema_of(&table).await?;
         let columns = target_columns(&schema, insert.columns.as_deref(), &insert.table)?;
         let ty = |place: &Option<usize>| place.and_then(|place| columns.get(place));
         Ok(places

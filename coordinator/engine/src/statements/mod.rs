@@ -1,7 +1,6 @@
 //! The implementation of each statement, one file per kind. A statement is bound to the objects that it names, and becomes a
 //! job or a command.
 
-mod accounts;
 pub(crate) mod alter_table;
 mod catalog;
 mod connections;
@@ -19,14 +18,12 @@ pub(crate) mod notifications;
 mod optimize;
 mod pipes;
 mod processes;
-mod register_table;
 mod remove;
 mod revert;
 mod session;
 mod stages;
 mod streams;
 pub(crate) mod tasks;
-pub(crate) mod tokens;
 mod unload;
 mod verify;
 mod views;

@@ -13,8 +13,10 @@ use stevedore_types::{Error, Result};
 
 use super::alter_table::TableEdit;
 use crate::access::Needs;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::jobs::query_job;
+use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 
 const REWRITE: &str = "a type change that rewrites the table";
@@ -46,7 +48,7 @@ impl Engine {
         changes: &[ColumnChange],
     ) -> Result<Option<JobSpec>> {
         let Some(table) = self.table_to_alter(handle, name, if_exists).await? else { return Ok(None) };
-        let metadata = self.metadata_of(&table).await?;
+        let metadata = self.tables.metadata_of(&table).await?;
         let mut columns = converted_columns(&metadata, changes)?;
         if columns.is_empty() {
             return Ok(None);
@@ -60,7 +62,10 @@ impl Engine {
         // An error shows the value that does not fit.
         needs.relation(Privilege::Select, name);
         needs.warehouse(handle.group()?.as_str());
-        self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| error.context(REWRITE))?;
+        self.access
+            .require(handle, &needs, &mut Entry::default())
+            .await
+            .map_err(|error| error.context(REWRITE))?;
 
         let plan = ColumnRewritePlan {
             table: table.id,
@@ -76,7 +81,7 @@ impl Engine {
         let plan = self.store_plan(JobId(handle.id), JobPlan::ColumnRewrite(Box::new(plan))).await?;
         Ok(Some(JobSpec {
             table: Some(table.id),
-            table_name: format!("{}.{}", self.qualify(handle, name).0, table.name),
+            table_name: format!("{}.{}", qualified(handle, name).0, table.name),
             epoch: table.epoch,
             schema_id: table.schema_id,
             spec_id: table.spec_id,
@@ -91,7 +96,7 @@ impl Engine {
         handle: &StatementHandle,
         table: &ObjectRef,
     ) -> Result<()> {
-        let (database, name) = self.qualify(handle, table);
+        let (database, name) = qualified(handle, table);
         let Some(table) = catalog::table(&*self.replica.local(), &database, &name)? else { return Ok(()) };
         let live = jobs::live_jobs_of_table(&*self.replica.local(), table.id)?;
         for id in live {

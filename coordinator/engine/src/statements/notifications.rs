@@ -10,7 +10,8 @@ use stevedore_types::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::event_sources::{alter_command, type_mismatch};
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::names::{mode_flags, require_integration};
 use crate::session::handle::StatementHandle;
 
@@ -76,7 +77,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        self.command(handle, Command::Task(command)).await
+        self.proposer.command(handle, Command::Task(command)).await
     }
 
     pub(crate) async fn alter_notification(

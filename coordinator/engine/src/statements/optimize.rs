@@ -11,7 +11,9 @@ use stevedore_tables::context::Context;
 use stevedore_types::{ErrorKind, Result};
 
 use crate::columns::statements::OPTIMIZE_TABLE;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::names::{existing_table, qualified};
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -42,7 +44,7 @@ impl Engine {
         dry_run: bool,
     ) -> Result<Execution> {
         self.replica.require_level(1, "OPTIMIZE TABLE")?;
-        let (database, name) = self.qualify(handle, table);
+        let (database, name) = qualified(handle, table);
         let name = format!("{database}.{name}");
         let context = self.context();
         let mut rows = Vec::new();
@@ -50,16 +52,16 @@ impl Engine {
             rows.push(self.compact(handle, &context, table, &name, dry_run).await?);
         }
         if what != OptimizeWhat::Compact {
-            let table = self.require_table(&*self.replica.read().await?, handle, table)?;
+            let table = existing_table(&*self.replica.read().await?, handle, table)?;
             rows.extend(purge(&context, &table, dry_run).await?);
         }
-        self.save(handle, &rows).await?;
+        self.proposer.save(handle, &rows).await?;
         result_of(rows)
     }
 
     /// The result of an OPTIMIZE TABLE that has already run.
     pub(crate) async fn repeated_optimize(&self, handle: &StatementHandle) -> Result<Option<Execution>> {
-        self.saved(handle).await?.map(result_of).transpose()
+        self.proposer.saved(handle).await?.map(result_of).transpose()
     }
 
     async fn compact(
@@ -74,7 +76,7 @@ impl Engine {
         let mut tries = 0;
         let mut left = None;
         loop {
-            let table = self.require_table(&*self.replica.read().await?, handle, table)?;
+            let table = existing_table(&*self.replica.read().await?, handle, table)?;
             let candidates = Candidates::of(context, &table).await?;
             // Bound the work, which would never end if others keep writing.
             let left = left.get_or_insert(2 * candidates.count());

@@ -16,7 +16,8 @@ use super::copy::for_pipe::{pipe_scope, refresh_pipe, start_pipe};
 use crate::access::{Needs, On};
 use crate::audited::user_of;
 use crate::columns::pipes::FILES_QUEUED;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::listing::tasks::time_of_text;
 use crate::names::mode_flags;
 use crate::session::handle::{NO_SESSION, StatementHandle};
@@ -88,19 +89,19 @@ impl Engine {
                 self.alter_pipe(handle, name, *if_exists, options, warehouse).await
             }
             PipeStatement::Queue { name, if_exists, files } => {
-                let pipe = find_pipe(&*self.state_for(handle).await?, name, *if_exists)?;
+                let pipe = find_pipe(&*handle.state(&self.replica).await?, name, *if_exists)?;
                 if let Some(pipe) = pipe {
-                    self.save(handle, &self.queue_files(handle, &pipe, files).await?).await?;
+                    self.proposer.save(handle, &self.queue_files(handle, &pipe, files).await?).await?;
                 }
                 self.queued_files(handle).await
             }
             PipeStatement::Drop { name, if_exists } => {
                 self.replica.require_level(2, "DROP PIPE")?;
                 let drop = PipeCommand::Drop { name: name.clone(), if_exists: *if_exists };
-                self.command(handle, Command::Pipe(drop)).await
+                self.proposer.command(handle, Command::Pipe(drop)).await
             }
-            PipeStatement::Describe { name } => self.desc_pipe(handle, name).await,
-            PipeStatement::Show { like } => self.show_pipes(handle, like.as_deref()).await,
+            PipeStatement::Describe { name } => self.listings.desc_pipe(handle, name).await,
+            PipeStatement::Show { like } => self.listings.show_pipes(handle, like.as_deref()).await,
         }
     }
 
@@ -126,7 +127,7 @@ impl Engine {
         });
         definition.settings.retain(|name, _| KEPT_SETTINGS.contains(&name.as_str()));
         let (if_not_exists, or_replace) = mode_flags(create.mode);
-        let view = self.state_for(handle).await?;
+        let view = handle.state(&self.replica).await?;
         apply_options(&*view, &mut definition, &create.options)?;
         if if_not_exists && pipes::pipe(&*view, &create.name)?.is_some() {
             return Ok(Execution::nothing());
@@ -138,7 +139,7 @@ impl Engine {
         let (name, user) = (create.name.clone(), handle.user.clone());
         let command = PipeCommand::Create { name, user, definition, scope, if_not_exists, or_replace };
         if let CommandResult::Created { created: true, .. } =
-            self.propose_once(handle, Command::Pipe(command)).await?
+            self.proposer.propose_once(handle, Command::Pipe(command)).await?
         {
             start_pipe(&self.replica, &create.name).await?;
         }
@@ -176,7 +177,9 @@ impl Engine {
             apply_options(view, &mut pipe.definition, options)?;
             Ok(Some(pipe))
         };
-        let Some(pipe) = altered(&*self.state_for(handle).await?)? else { return Ok(Execution::nothing()) };
+        let Some(pipe) = altered(&*handle.state(&self.replica).await?)? else {
+            return Ok(Execution::nothing());
+        };
         if options.iter().any(|option| matches!(option, PipeOption::Integration(Some(_)))) {
             // Only some locations have events.
             pipe_scope(self, handle, &pipe.definition).await?;
@@ -200,7 +203,7 @@ impl Engine {
 
     /// The result of a REFRESH or RETRY that has run. No count was saved if IF EXISTS found no pipe.
     pub(crate) async fn queued_files(&self, handle: &StatementHandle) -> Result<Execution> {
-        let count: u64 = self.saved(handle).await?.unwrap_or_default();
+        let count: u64 = self.proposer.saved(handle).await?.unwrap_or_default();
         Ok(Execution::rows(FILES_QUEUED, &[vec![count.into()]])?.with_affected(count.cast_signed()))
     }
 
@@ -211,7 +214,7 @@ impl Engine {
         entry.action("INSERT FILES");
         let queued = async {
             let pipe = {
-                let rights = self.rights(who).await?;
+                let rights = self.access.rights(who).await?;
                 let seen = Seen::by(&rights);
                 let exists = |name: &str| pipes::pipe(&*seen, name).map(|pipe| pipe.is_some());
                 let name = GivenName::Text(pipe.to_owned()).resolve(exists)?;
@@ -223,7 +226,7 @@ impl Engine {
                     rights.name().into(),
                     String::new(),
                 );
-                self.require_of(&rights, &handle, &needs, &mut entry)?;
+                self.access.require_of(&rights, &handle, &needs, &mut entry)?;
                 require_pipe(&*seen, &name)?
             };
             intake::insert_files(&self.replica, &pipe, names).await

@@ -7,7 +7,8 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::PROCESSES;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::jobs::recorded_text;
 use crate::listing::jobs::{seen_job, user_value};
 use crate::listing::like::Like;
@@ -20,10 +21,10 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let mut rows: Vec<Vec<Value>> = Vec::new();
-        for listed in self.listed_jobs(&rights, &like, 0).await? {
+        for listed in self.listings.listed_jobs(&rights, &like, 0).await? {
             rows.push(vec![
                 listed.job.id.to_string().into(),
                 listed.job.kind.as_str().into(),
@@ -57,7 +58,7 @@ impl Engine {
         if self.cancel(id.0, &handle.who).await? {
             return Ok(Execution::nothing());
         }
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         let Some(job) = seen_job(&rights, id)? else {
             let hint = "SHOW PROCESSLIST lists the ids; a query is visible only while it runs, and only on its \
                  coordinator";

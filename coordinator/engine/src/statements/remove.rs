@@ -13,7 +13,8 @@ use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use crate::columns::statements::REMOVED;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -52,14 +53,14 @@ impl Engine {
             self.stores.resolve(&*view, &plan)?
         };
         let run = Uuid::new_v4();
-        let removal = match self.saved::<Removal>(handle).await? {
+        let removal = match self.proposer.saved::<Removal>(handle).await? {
             Some(removal) => removal,
             None => {
                 let files = source.list()?.map_ok(|file| (source.name_of(&file.path).to_owned(), file));
                 let own = Removal { listed_by: run, files: files.try_collect().await? };
-                self.save(handle, &own).await?;
+                self.proposer.save(handle, &own).await?;
                 // A concurrent run may have saved its list first.
-                self.saved(handle).await?.unwrap_or(own)
+                self.proposer.saved(handle).await?.unwrap_or(own)
             }
         };
         for (_, file) in &removal.files {
@@ -73,6 +74,6 @@ impl Engine {
 
     /// The rows of a REMOVE that has run.
     pub(crate) async fn repeated_remove(&self, handle: &StatementHandle) -> Result<Option<Execution>> {
-        self.saved(handle).await?.map(Removal::into_rows).transpose()
+        self.proposer.saved(handle).await?.map(Removal::into_rows).transpose()
     }
 }

@@ -16,9 +16,10 @@ use stevedore_types::{Error, Result};
 
 use crate::access::Needs;
 use crate::columns::statements::REVERT;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::jobs::query_job;
-use crate::names::location_of;
+use crate::names::{existing_table, location_of, qualified};
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -54,7 +55,7 @@ impl Engine {
         let (table, loads) = self.loads_to_revert(handle, revert).await?;
         let plan = RevertPlan { loads, options: revert.options, settings: handle.settings.clone() };
         let plan = self.store_plan(JobId(handle.id), JobPlan::Revert(Box::new(plan))).await?;
-        let (database, name) = self.qualify(handle, &revert.table);
+        let (database, name) = qualified(handle, &revert.table);
         Ok(JobSpec {
             table: Some(table.id),
             table_name: format!("{database}.{name}"),
@@ -71,7 +72,7 @@ impl Engine {
         revert: &Revert,
     ) -> Result<(Table, LoadsToRevert)> {
         self.replica.require_level(2, "REVERT")?;
-        let table = self.require_table(&*self.replica.read().await?, handle, &revert.table)?;
+        let table = existing_table(&*self.replica.read().await?, handle, &revert.table)?;
         let names = match &revert.target {
             RevertTarget::Job(job) => return Ok((table, LoadsToRevert::Job(*job))),
             RevertTarget::Files(names) => names,
@@ -89,7 +90,7 @@ impl Engine {
         } else if name.starts_with('@') && name.contains('/') {
             let (location, mut needs) = (location_of(name, None)?, Needs::default());
             needs.files(&location, Privilege::Read);
-            self.require(handle, &needs, &mut Entry::default()).await?;
+            self.access.require(handle, &needs, &mut Entry::default()).await?;
             let view = &*self.replica.local();
             let (plan, _) = self.stores.plan(view, &handle.user, &location, None, None)?;
             let source = self.stores.resolve(view, &plan)?;

@@ -2,10 +2,14 @@
 
 use futures::StreamExt;
 use stevedore_parser::ast::AnalyzedQuery;
-use stevedore_state::external_catalogs;
+use stevedore_state::accounts::Identity;
+use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution, SessionChange};
+use crate::columns::system::is_virtual_database;
+use crate::core::Engine;
+use crate::execution::{Execution, SessionChange};
+use crate::names::existing_database;
 use crate::session::handle::StatementHandle;
 use crate::session::settings;
 use crate::session::variables::literal;
@@ -17,8 +21,10 @@ impl Engine {
     pub(crate) async fn use_database(&self, database: String) -> Result<Execution> {
         let view = self.replica.read().await?;
         match external_catalogs::split(&*view, &database)? {
-            Some((catalog, database)) => self.require_external_database(&catalog.name, database).await?,
-            None => self.require_database(&*view, &database)?,
+            Some((catalog, database)) => {
+                self.tables.require_external_database(&catalog.name, database).await?
+            }
+            None => existing_database(&*view, &database)?,
         }
         Ok(Execution::changing(SessionChange::Database(database)))
     }
@@ -86,5 +92,23 @@ impl Engine {
             .hint("UNSET VARIABLE frees space; use a table for larger data"));
         }
         Ok(Execution::changing(SessionChange::Variables(set)))
+    }
+
+    /// Whether a database exists and is visible to the user. An external catalog is not asked.
+    ///
+    /// # Errors
+    /// Unauthenticated; unavailable.
+    pub async fn has_database(&self, who: &Identity, name: &str) -> Result<bool> {
+        if is_virtual_database(name) {
+            return Ok(true);
+        }
+        let view = self.access.seen(who).await?;
+        Ok(catalog::database(&*view, name)?.is_some() || external_catalogs::split(&*view, name)?.is_some())
+    }
+
+    /// Whether an external catalog exists and is visible to the user.
+    #[doc(hidden)]
+    pub async fn has_external_catalog(&self, who: &Identity, name: &str) -> Result<bool> {
+        Ok(external_catalogs::catalog(&*self.access.seen(who).await?, name)?.is_some())
     }
 }

@@ -19,8 +19,9 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use crate::access::Needs;
-use crate::core::{Engine, Execution};
-use crate::formats::option_pairs;
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::formats::{named_format, option_pairs, require_known_options};
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
@@ -80,24 +81,7 @@ impl Engine {
         let mut needs = Needs::default();
         needs.files(&location, Privilege::Read);
         needs.files(&location, Privilege::Write);
-        self.require(handle, &needs, &mut Entry::default()).await.map(drop)
-    }
-
-    fn stage_format(&self, view: &dyn ReadView, format: &FileFormatRef) -> Result<StageFormat> {
-        match format {
-            FileFormatRef::Named(name) => {
-                let format = self.named_format(view, name)?;
-                // The state knows only saved formats and reserved names.
-                let is_known =
-                    FormatKind::is_reserved_name(name) || catalog::file_format(view, name)?.is_some();
-                Ok(if is_known {
-                    StageFormat::Named(name.clone())
-                } else {
-                    StageFormat::Inline(Box::new(format))
-                })
-            }
-            FileFormatRef::Inline(format) => Ok(StageFormat::Inline(format.clone())),
-        }
+        self.access.require(handle, &needs, &mut Entry::default()).await.map(drop)
     }
 
     pub(crate) async fn create_stage(
@@ -120,8 +104,8 @@ impl Engine {
             Some(other) => return Err(Error::invalid(format!("a stage's URL cannot be {other}"))),
         };
         let file_format =
-            create.file_format.as_ref().map(|format| self.stage_format(&*view, format)).transpose()?;
-        self.require_known_options(&create.copy_options)?;
+            create.file_format.as_ref().map(|format| stage_format(&*view, format)).transpose()?;
+        require_known_options(&self.replica, &create.copy_options)?;
         let command = Command::CreateStage {
             name: create.name.clone(),
             kind,
@@ -132,7 +116,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 
     pub(crate) async fn alter_stage(
@@ -201,10 +185,10 @@ impl Engine {
             self.stores.check_source(&*view, &alter.name, url, source)?;
         }
         if let Some(format) = &alter.file_format {
-            changes.push(StageChange::SetFileFormat(self.stage_format(&*view, format)?));
+            changes.push(StageChange::SetFileFormat(stage_format(&*view, format)?));
         }
         if let Some(options) = &alter.copy_options {
-            self.require_known_options(options)?;
+            require_known_options(&self.replica, options)?;
             changes.push(StageChange::SetCopyOptions(option_pairs(options)));
         }
         if let Some(comment) = &alter.comment {
@@ -217,7 +201,7 @@ impl Engine {
             changes.push(StageChange::UnsetComment);
         }
         let command = Command::AlterStage { name: alter.name.clone(), if_exists: alter.if_exists, changes };
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 
     pub(crate) async fn drop_stage(
@@ -226,7 +210,7 @@ impl Engine {
         name: String,
         if_exists: bool,
     ) -> Result<Execution> {
-        let result = self.propose_once(handle, Command::DropStage { name, if_exists }).await?;
+        let result = self.proposer.propose_once(handle, Command::DropStage { name, if_exists }).await?;
         if let CommandResult::StageDropped { stage: Some(stage), internal: true } = result {
             // The stage is dropped even if deleting its files fails; any remaining files are unreachable.
             if let Err(error) = self.stores.delete_internal_stage(stage).await {
@@ -234,5 +218,21 @@ impl Engine {
             }
         }
         Ok(Execution::nothing())
+    }
+}
+
+fn stage_format(view: &dyn ReadView, format: &FileFormatRef) -> Result<StageFormat> {
+    match format {
+        FileFormatRef::Named(name) => {
+            let format = named_format(view, name)?;
+            // The state knows only saved formats and reserved names.
+            let is_known = FormatKind::is_reserved_name(name) || catalog::file_format(view, name)?.is_some();
+            Ok(if is_known {
+                StageFormat::Named(name.clone())
+            } else {
+                StageFormat::Inline(Box::new(format))
+            })
+        }
+        FileFormatRef::Inline(format) => Ok(StageFormat::Inline(format.clone())),
     }
 }

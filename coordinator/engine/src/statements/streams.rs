@@ -8,10 +8,11 @@ use stevedore_state::streams::{self, NewStream, StreamCommand};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::history::snapshots::{AT_TIME, shown};
 use crate::history::streams::between;
-use crate::names::mode_flags;
+use crate::names::{existing_database, existing_table, mode_flags, qualified, require_stream};
 use crate::query::streams::{consumed, consumption};
 use crate::session::handle::StatementHandle;
 
@@ -44,7 +45,7 @@ fn display_ref(object: &ObjectRef) -> String {
 impl Engine {
     /// Rejects a future timestamp, because the table's state at that time is not known yet.
     async fn check_has_come(&self, handle: &StatementHandle, time: &str) -> Result<()> {
-        let at_us = self.instant(handle, time, AT_TIME).await?;
+        let at_us = self.history.instant(handle, time, AT_TIME).await?;
         if at_us.div_euclid(1_000) <= self.replica.now_ms().saturating_add(CLOCKS_DIFFER_MS) {
             return Ok(());
         }
@@ -58,22 +59,22 @@ impl Engine {
         create: &CreateStream,
     ) -> Result<Execution> {
         let view = self.replica.read().await?;
-        let (database, name) = self.qualify(handle, &create.stream);
-        self.require_database(&*view, &database)?;
-        let table = self.require_table(&*view, handle, &create.table)?;
+        let (database, name) = qualified(handle, &create.stream);
+        existing_database(&*view, &database)?;
+        let table = existing_table(&*view, handle, &create.table)?;
         let metadata = self.committer.load(&table.metadata_location).await?;
         check_hides_nothing(&TableSchema::from_metadata(&metadata)?, &database, &name, &create.table)?;
         let offset = match &create.at {
             None => table.snapshot_id,
             Some(StreamStart::Table(at)) => {
-                let full_name = format!("{}.{}", self.qualify(handle, &create.table).0, table.name);
+                let full_name = format!("{}.{}", qualified(handle, &create.table).0, table.name);
                 if let TimeTravel::Timestamp(time) = at {
                     self.check_has_come(handle, time).await?;
                 }
-                Some(self.snapshot_at(handle, &metadata, &full_name, at).await?)
+                Some(self.history.snapshot_at(handle, &metadata, &full_name, at).await?)
             }
             Some(StreamStart::Stream(other)) => {
-                let (of, other) = self.require_stream(&*view, handle, other)?;
+                let (of, other) = require_stream(&*view, handle, other)?;
                 if other.table != table.id {
                     return Err(Error::invalid(format!(
                         "stream '{of}.{}' is not on table '{}'",
@@ -100,7 +101,7 @@ impl Engine {
             owner: handle.user.clone(),
         };
         let command = StreamCommand::Create { stream, if_not_exists, or_replace };
-        self.command(handle, Command::Stream(command)).await
+        self.proposer.command(handle, Command::Stream(command)).await
     }
 
     pub(crate) async fn drop_stream(
@@ -109,9 +110,9 @@ impl Engine {
         stream: &ObjectRef,
         if_exists: bool,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, stream);
+        let (database, name) = qualified(handle, stream);
         let command = StreamCommand::Drop { database, name, if_exists };
-        self.command(handle, Command::Stream(command)).await
+        self.proposer.command(handle, Command::Stream(command)).await
     }
 
     /// CONSUME STREAM: advances the stream's offset to now.
@@ -121,9 +122,9 @@ impl Engine {
         stream: &ObjectRef,
     ) -> Result<Execution> {
         let view = self.replica.read().await?;
-        let stream = self.require_stream(&*view, handle, stream)?;
+        let stream = require_stream(&*view, handle, stream)?;
         let target = self.plan_stream(&*view, handle, stream, StreamOptions::default()).await?;
         let relation = RelationPlan { name: String::new(), target };
-        self.command(handle, consumption(handle, consumed(&[relation]))).await
+        self.proposer.command(handle, consumption(handle, consumed(&[relation]))).await
     }
 }

@@ -16,7 +16,8 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 use crate::session::settings::{self, WAREHOUSE};
@@ -260,7 +261,7 @@ impl Engine {
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let (name, owner) = (create.name.clone(), handle.user.clone());
         let command = TaskCommand::Create { name, owner, definition, if_not_exists, or_replace };
-        self.command(handle, Command::Task(command)).await
+        self.proposer.command(handle, Command::Task(command)).await
     }
 
     /// Reads an object, changes it and proposes the change, retrying on concurrent modification.
@@ -274,7 +275,7 @@ impl Engine {
             let view = self.replica.read().await?;
             let Some(command) = command(&*view)? else { return Ok(Execution::nothing()) };
             drop(view);
-            match self.submit_command(handle, sequence, command.into()).await.into_result() {
+            match self.proposer.submit_command(handle, sequence, command.into()).await.into_result() {
                 Err(error) if error.is_lost_race() && sequence < TRIES => sequence += 1,
                 result => return result.map(|_| Execution::nothing()),
             }

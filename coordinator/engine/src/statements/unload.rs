@@ -16,7 +16,9 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::columns::statements::{UNLOADED, UNLOADED_FILES};
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::formats::resolve_format;
 use crate::jobs::query_job;
 use crate::query::query_plan;
 use crate::query::streams::consumed;
@@ -56,7 +58,7 @@ impl Engine {
     pub(crate) async fn bind_unload(&self, handle: &StatementHandle, unload: &Unload) -> Result<JobSpec> {
         let view = self.replica.read().await?;
         let (mut target, stage) = self.stores.plan(&*view, &handle.user, &unload.location, None, None)?;
-        let format = self.resolve_format(&*view, unload.file_format.as_ref(), stage.as_ref())?;
+        let format = resolve_format(&*view, unload.file_format.as_ref(), stage.as_ref())?;
         check_format(&format)?;
         if !unload.use_raw_path {
             as_folder(&mut target.path, &mut target.place, &unload.location);

@@ -23,7 +23,8 @@ use stevedore_types::location::is_hidden;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::VERIFY;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
@@ -54,7 +55,7 @@ impl Engine {
     ) -> Result<Execution> {
         self.replica.require_level(2, "VERIFY")?;
         let view = self.replica.read().await?;
-        let table = self.resolve_table(&*view, handle, name).await?.into_record();
+        let table = self.tables.resolve_table(&*view, handle, name).await?.into_record();
         let (plan, _) = self.stores.plan(&*view, &handle.user, &at.location, None, at.pattern.clone())?;
         let source = self.stores.resolve(&*view, &plan)?;
         drop(view);

@@ -10,8 +10,9 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::columns::system::is_virtual_database;
-use crate::core::{Engine, Execution};
-use crate::names::{mode_flags, view_of_name};
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::names::{existing_database, mode_flags, qualified, view_of_name};
 use crate::session::handle::StatementHandle;
 
 /// A view must fit in one command, together with its names.
@@ -23,23 +24,27 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateView,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, &create.view);
+        let (database, name) = qualified(handle, &create.view);
         if is_virtual_database(&database) {
             return Err(Error::denied(format!("database '{database}' is read-only")).about(database));
         }
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let view = ObjectRef { database: Some(database.clone()), name };
         let query = {
-            let state = self.state_for(handle).await?;
-            self.require_database(&*state, &database)?;
+            let state = handle.state(&self.replica).await?;
+            existing_database(&*state, &database)?;
             if if_not_exists && view_of_name(&*state, handle, &view)?.is_some() {
                 return Ok(Execution::nothing());
             }
             let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
-            let own = self.query_of_owner(&state, handle, owner, &database, &create.text)?;
+            let own = self.access.query_of_owner(&state, handle, owner, &database, &create.text)?;
             // Resolve the view as if it already existed, to detect cycles.
             select_all(view.clone(), &|name| {
-                if *name == view { Ok(Some(own.clone())) } else { self.query_of_view(&state, handle, name) }
+                if *name == view {
+                    Ok(Some(own.clone()))
+                } else {
+                    self.access.query_of_view(&state, handle, name)
+                }
             })?
         };
         let (schema, _, _) = self.query_schema(handle, &query).await?;
@@ -62,7 +67,7 @@ impl Engine {
         view: &ObjectRef,
         to: ObjectRef,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, view);
+        let (database, name) = qualified(handle, view);
         if let Some(other) = to.database.filter(|other| *other != database) {
             return Err(Error::not_supported(format!("moving view '{database}.{name}' to another database"))
                 .about(other)
@@ -77,10 +82,10 @@ impl Engine {
         view: &ObjectRef,
         change: ViewChange,
     ) -> Result<Execution> {
-        let (database, name) = self.qualify(handle, view);
+        let (database, name) = qualified(handle, view);
         let command = Command::View(ViewCommand { database, name, change });
         self.replica.require_level(command.level(), "a view")?;
-        self.command(handle, command).await
+        self.proposer.command(handle, command).await
     }
 }
 

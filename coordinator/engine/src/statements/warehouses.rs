@@ -10,7 +10,8 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::listing::warehouses::awaits;
 use crate::session::handle::StatementHandle;
 
@@ -35,7 +36,7 @@ impl Engine {
         let Some(group) = group.filter(|group| !group.is_default()) else { return Ok(None) };
         let view = self.replica.read().await?;
         let is_new = require_worker_group(&*view, &group).is_err();
-        let waits = is_new || self.awaited(&*view).await?.remark(&group).is_some();
+        let waits = is_new || self.listings.awaited(&*view).await?.remark(&group).is_some();
         Ok(waits.then(|| format!("{}: {subject} will wait for one", awaits(&group))))
     }
 
@@ -60,6 +61,8 @@ impl Engine {
         if !if_exists {
             require_worker_group(&*self.replica.read().await?, &group)?;
         }
-        self.command(handle, Command::ForgetWorkerGroup { group, unseen_since_ms: UnixMillis::MAX }).await
+        self.proposer
+            .command(handle, Command::ForgetWorkerGroup { group, unseen_since_ms: UnixMillis::MAX })
+            .await
     }
 }

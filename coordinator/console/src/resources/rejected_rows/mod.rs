@@ -106,7 +106,7 @@ pub(crate) async fn list(user: &User, id: JobId, filter: &RejectedRowFilter) -> 
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(Error::invalid(format!("limit must be from 1 to {MAX_LIMIT}, not {limit}")));
     }
-    let rejects = user.engine().load_rejects(&user.who(), id).await?;
+    let rejects = user.monitor().load_rejects(&user.who(), id).await?;
     let (source, table, reason) = match rejects.table {
         Ok(table) => (Source::RejectsTable, Some(table), None),
         Err(reason) => (Source::FirstErrors, None, Some(reason)),
@@ -137,7 +137,7 @@ async fn first_errors(
 ) -> Result<(Vec<RejectedRow>, Option<String>)> {
     let limit = Some(if filter.file.is_some() { MAX_SEARCHED_FILES } else { limit });
     let with_errors = LoadFileFilter { only_errors: true, page_token: filter.page_token.clone(), limit };
-    let mut page = user.engine().load_files(&user.who(), id, &with_errors).await?;
+    let mut page = user.monitor().load_files(&user.who(), id, &with_errors).await?;
     if let Some(name) = &filter.file {
         page.files.retain(|file| file.name == *name);
         page.next_page_token.take_if(|_| !page.files.is_empty());

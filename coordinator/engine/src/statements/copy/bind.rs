@@ -21,8 +21,8 @@ use super::load_options::{effective_options, manifest_scope};
 use crate::access::Needs;
 use crate::core::Engine;
 use crate::external::ResolvedTable;
-use crate::formats::{copy_options_of, with_name_matching};
-use crate::names::target_columns;
+use crate::formats::{copy_options_of, require_known_options, resolve_format, with_name_matching};
+use crate::names::{qualified, target_columns};
 use crate::session::handle::StatementHandle;
 use crate::session::settings::group_of;
 
@@ -57,9 +57,9 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
     ) -> Result<BoundCopy> {
-        let view = self.state_for(handle).await?;
-        let (database, _) = self.qualify(handle, &copy.table);
-        let table = self.resolve_table(&*view, handle, &copy.table).await?;
+        let view = handle.state(&self.replica).await?;
+        let (database, _) = qualified(handle, &copy.table);
+        let table = self.tables.resolve_table(&*view, handle, &copy.table).await?;
         let (mut source, stage) = self.stores.plan(
             &*view,
             &handle.user,
@@ -74,7 +74,7 @@ impl Engine {
         if options.purge() && !copy.options.purge() {
             let mut needs = Needs::default();
             needs.files(copy.location(), Privilege::Write);
-            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+            self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
                 error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
             })?;
         }
@@ -87,11 +87,11 @@ impl Engine {
                 .hint("omit PURGE: a table loads each file only once"));
             }
         }
-        self.require_known_options(&options)?;
+        require_known_options(&self.replica, &options)?;
         source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
-        let format = self.resolve_format(&*view, copy.file_format.as_ref(), stage.as_ref())?;
+        let format = resolve_format(&*view, copy.file_format.as_ref(), stage.as_ref())?;
         let format = with_name_matching(format, &options)?;
-        let schema = self.schema_of(&table).await?;
+        let schema = self.tables.schema_of(&table).await?;
         let columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
         let transform = match &copy.source {
             CopySource::Location(_) => None,
@@ -116,7 +116,7 @@ impl Engine {
             // Its files may add columns.
             let mut needs = Needs::default();
             needs.relation(Privilege::Alter, &copy.table);
-            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+            self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
                 error.context("schema evolution adds new columns from the files to the table")
             })?;
         }
@@ -136,7 +136,7 @@ impl Engine {
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
         let found = columns_of_files(&self.workers, &group, &source, &bound.plan, evolution, files).await?;
-        let metadata = self.metadata_of(&bound.table).await?;
+        let metadata = self.tables.metadata_of(&bound.table).await?;
         let mut columns = found.new_to(&TableSchema::from_metadata(&metadata)?)?;
         for column in &columns {
             if let Some(error) = streams::hides_column(&*self.replica.local(), bound.table.id, &column.name)?

@@ -34,9 +34,10 @@ use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
 use super::load_options::{effective_options, manifest_scope};
 use crate::columns::statements::EXPLAIN_COPY;
-use crate::core::{Engine, Execution};
-use crate::formats::{copy_options_of, with_name_matching};
-use crate::names::target_columns;
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::formats::{copy_options_of, resolve_format, with_name_matching};
+use crate::names::{qualified, target_columns};
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 use crate::session::settings::group_of;
@@ -125,9 +126,9 @@ impl Engine {
             report.problem("options", error);
         }
         let view = self.replica.read().await?;
-        let table = report.check("table", self.resolve_table(&*view, handle, &copy.table).await);
+        let table = report.check("table", self.tables.resolve_table(&*view, handle, &copy.table).await);
         let schema = match &table {
-            Some(table) => report.check("table", self.schema_of(table).await),
+            Some(table) => report.check("table", self.tables.schema_of(table).await),
             None => None,
         };
         let (files, pattern) = (copy.files.clone(), copy.pattern.clone());
@@ -137,12 +138,12 @@ impl Engine {
         let stage_options = stage.map(|stage| copy_options_of(&stage.copy_options)).transpose();
         let options =
             effective_options(copy, report.check("stage", stage_options).flatten().unwrap_or_default());
-        let format = self.resolve_format(&*view, copy.file_format.as_ref(), stage);
+        let format = resolve_format(&*view, copy.file_format.as_ref(), stage);
         let format =
             report.check("file format", format.and_then(|format| with_name_matching(format, &options)));
         let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy));
 
-        let (database, _) = self.qualify(handle, &copy.table);
+        let (database, _) = qualified(handle, &copy.table);
         report.fact("table", None, Some(format!("{database}.{}", copy.table.name)));
         if let Some((source, _)) = &planned {
             report.fact("location", None, Some(location_text(source)));
@@ -208,7 +209,7 @@ impl Engine {
             report.problem("files", &changed_error(name));
         }
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
-        let metadata = self.metadata_of(&bound.table).await;
+        let metadata = self.tables.metadata_of(&bound.table).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
         let for_load = |fleet| slots::for_table(fleet, &metadata);
         self.files_section(&mut report, &found, &group, for_load).await;

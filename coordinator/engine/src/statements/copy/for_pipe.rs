@@ -87,6 +87,7 @@ impl Binder for PipeBinder {
         if stage_of_copy(&engine.replica, &copy).is_err_and(is_missing) {
             StallCause::MissingStage
         } else if engine
+            .tables
             .resolve_table(&*engine.replica.local(), &handle, &copy.table)
             .await
             .is_err_and(is_missing)

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::access::{Needs, On};
 use crate::core::Engine;
 use crate::external::{ResolvedTable, external_name};
+use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 
 /// The statement's options, and those of its stage that apply to it.
@@ -87,7 +88,7 @@ impl Engine {
         if replaces && copy.options.on_change.is_none() {
             let mut needs = Needs::default();
             needs.relation(Privilege::Delete, &copy.table);
-            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+            self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
                 error.context("the stage's COPY_OPTIONS replace rows (ON_CHANGE = SKIP keeps them)")
             })?;
         }
@@ -100,7 +101,7 @@ impl Engine {
                 "REJECTS keeps no rows under ON_ERROR = ABORT, because the first bad row fails the load",
             )
             .hint("add ON_ERROR = CONTINUE or ON_ERROR = SKIP_FILE")),
-            Some(name) if self.qualify(handle, name) == self.qualify(handle, &copy.table) => {
+            Some(name) if qualified(handle, name) == qualified(handle, &copy.table) => {
                 Err(Error::invalid("REJECTS names the table that is loaded")
                     .hint("name another table; it is created if it is missing"))
             }
@@ -148,17 +149,17 @@ impl Engine {
         name: &ObjectRef,
         options: &CopyOptions,
     ) -> Result<Option<RejectsTable>> {
-        let rights = self.rights(&handle.who).await?;
-        let (database, table) = self.qualify(handle, name);
+        let rights = self.access.rights(&handle.who).await?;
+        let (database, table) = qualified(handle, name);
         let table = catalog::table(&**rights.view(), &database, &table)?;
         let mut needs = Needs::default();
         match table {
             Some(_) => needs.relation(Privilege::Insert, name),
             None => needs.on(Privilege::Create, On::DatabaseOf(name.clone())),
         }
-        self.require_of(&rights, handle, &needs, &mut Entry::default()).map_err(in_rejects)?;
+        self.access.require_of(&rights, handle, &needs, &mut Entry::default()).map_err(in_rejects)?;
         let Some(table) = table else { return Ok(None) };
-        let field_ids = field_ids(name, &self.schema_of_table(&table).await?)?;
+        let field_ids = field_ids(name, &self.tables.schema_of_table(&table).await?)?;
         let Table { id, uuid, schema_id, spec_id, .. } = table;
         Ok(Some(RejectsTable {
             table: id,

@@ -26,9 +26,9 @@ impl Engine {
         let name = stevedore_parser::parse_table_name(table)?;
         let mut needs = Needs::default();
         needs.relation(Privilege::Insert, &name);
-        self.require(handle, &needs, &mut Entry::default()).await?;
+        self.access.require(handle, &needs, &mut Entry::default()).await?;
         let view = &*self.replica.read().await?;
-        let table = self.resolve_table(view, handle, &name).await?;
+        let table = self.tables.resolve_table(view, handle, &name).await?;
         let uploads = StoreLedger::of_uploads(view, &table)?;
         let in_place = StoreLedger::open(view, &table, &[local_store()?])?;
         files.iter().map(|file| status(view, &uploads, &in_place, file)).collect()

@@ -19,7 +19,8 @@ use stevedore_types::{Error, Result};
 use self::bind::BoundCopy;
 use self::load_options::selection_options;
 use crate::columns::statements::INSERT;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::jobs::{recorded_session, recorded_text};
 use crate::session::handle::StatementHandle;
 
@@ -75,7 +76,7 @@ impl Engine {
             session: Some(recorded_session(handle)),
             ..selection_options(&options)
         };
-        let (table, on_error) = (self.open_for_load(table).await?, plan.on_error);
+        let (table, on_error) = (self.tables.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         let spec = JobSpec {
             kind: JobKind::Copy,

@@ -9,7 +9,8 @@ use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::COPY_INTO;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::listing::files::MAX_SORTED;
 use crate::results::{Value, batch_of, schema_of};
 

@@ -17,7 +17,8 @@ use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
 use super::load_options::selection_options;
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
@@ -64,7 +65,7 @@ impl Engine {
         columns: &[Column],
         question: CopyQuestion,
     ) -> Result<v1::QuerySpec> {
-        let metadata = self.metadata_of(&bound.table).await?;
+        let metadata = self.tables.metadata_of(&bound.table).await?;
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         copy_check(&source, &metadata, &bound.table_name, &bound.plan, files, columns, question)
     }

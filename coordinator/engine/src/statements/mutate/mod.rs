@@ -29,8 +29,11 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use self::changes_sql::{SourceRows, changes_sql};
 use crate::columns::statements::{mutation_actions, mutation_columns};
-use crate::core::{Engine, Execution};
+use crate::core::Engine;
+use crate::execution::Execution;
 use crate::jobs::{MAX_RUNS, job_of_run, query_job};
+use crate::names::{existing_table, qualified};
+use crate::query::relations::pins_of;
 use crate::query::streams::consumed;
 use crate::query::{check_parameters, query_plan};
 use crate::results::Value;
@@ -88,7 +91,7 @@ impl Engine {
         if handle.transaction_id().is_some() {
             return Ok(None);
         }
-        let table = self.require_table(&*self.replica.read().await?, handle, table)?.id;
+        let table = existing_table(&*self.replica.read().await?, handle, table)?.id;
         locks::after_row_changes(&self.context(), table).await.map(Some)
     }
 
@@ -134,8 +137,8 @@ impl Engine {
     /// Builds the query that returns one row per change to the target's current rows.
     async fn changes(&self, handle: &StatementHandle, mutation: &Mutation) -> Result<Changes> {
         let view = self.replica.read().await?;
-        let (database, _) = self.qualify(handle, &mutation.table);
-        let table = self.require_table(&*view, handle, &mutation.table)?;
+        let (database, _) = qualified(handle, &mutation.table);
+        let table = existing_table(&*view, handle, &mutation.table)?;
         let relations = self.plan_relations_of(handle, &mutation.relations).await?;
         // The rows, the columns and the snapshot all come from the same version of the table.
         let location = relations.iter().find_map(|relation| match relation {
@@ -164,7 +167,7 @@ impl Engine {
     ) -> Result<(QuerySpec, BTreeMap<String, String>)> {
         let Changes { spec, relations, .. } = self.changes(handle, mutation).await?;
         let sql = format!("EXPLAIN {}{}", if verbose { "VERBOSE " } else { "" }, spec.sql);
-        Ok((QuerySpec { sql, ..spec }, Self::pins_of(&relations)))
+        Ok((QuerySpec { sql, ..spec }, pins_of(&relations)))
     }
 
     /// The columns of EXPLAIN DELETE, UPDATE and MERGE INTO.

@@ -9,8 +9,9 @@ use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
 use stevedore_types::{Error, Result};
 
+use super::AccountStatements;
 use crate::columns::statements::NEW_TOKEN;
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
 use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
@@ -34,10 +35,10 @@ pub(crate) fn repeated_token(create: &CreateToken, first: &CommandResult) -> Res
     }
 }
 
-impl Engine {
+impl AccountStatements {
     /// The user whose token a statement refers to.
     async fn token_user(&self, handle: &StatementHandle, named: Option<String>) -> Result<String> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         if !rights.has_accounts() {
             return Err(Error::invalid("the cluster has no users, and tokens belong to users")
                 .hint("CREATE USER creates the first one"));
@@ -61,7 +62,7 @@ impl Engine {
             lives_ms: create.lives_for.unwrap_or(USUAL_LIFE).as_millis().try_into().unwrap_or(i64::MAX),
         };
         let command = AccountCommand::CreateToken { token, if_not_exists, or_replace };
-        let id = match self.propose_once(handle, Command::Account(command)).await? {
+        let id = match self.proposer.propose_once(handle, Command::Account(command)).await? {
             CommandResult::Created { id, created: true } => id,
             _ => return Execution::rows(NEW_TOKEN, &[]),
         };
@@ -86,6 +87,8 @@ impl Engine {
         if_exists: bool,
     ) -> Result<Execution> {
         let user = self.token_user(handle, user).await?;
-        self.command(handle, Command::Account(AccountCommand::DropToken { user, name, if_exists })).await
+        self.proposer
+            .command(handle, Command::Account(AccountCommand::DropToken { user, name, if_exists }))
+            .await
     }
 }

@@ -1,7 +1,11 @@
 //! Users, roles, GRANT and REVOKE, SET ROLE.
 
-use std::collections::BTreeSet;
+pub(crate) mod tokens;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::passwords;
 use stevedore_parser::ast::{AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified};
 use stevedore_state::accounts::{
@@ -10,12 +14,15 @@ use stevedore_state::accounts::{
 };
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
+use stevedore_tables::stores::Stores;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use crate::core::{Engine, Execution, SessionChange};
+use crate::access::{Authorizer, granted_object};
+use crate::execution::{Execution, SessionChange};
 use crate::names::{grantee_of, mode_flags};
 use crate::session::handle::StatementHandle;
+use crate::statement_results::Proposer;
 
 /// The privileges that a statement names for an object of this kind. ALL means those of the cluster's feature level.
 fn privileges_on(kind: Kind, named: &[Privilege], level: u32) -> Result<BTreeSet<Privilege>> {
@@ -57,9 +64,17 @@ fn check_way_to_sign_in(rights: &Rights, identified: &Identified) -> Result<()> 
     Err(Error::denied("only an administrator can change whether a user signs in with a password or a token"))
 }
 
-impl Engine {
+/// Runs the statements for users, roles, grants and tokens.
+pub(crate) struct AccountStatements {
+    pub(crate) replica: Replica,
+    pub(crate) stores: Arc<Stores>,
+    pub(crate) access: Arc<Authorizer>,
+    pub(crate) proposer: Arc<Proposer>,
+}
+
+impl AccountStatements {
     async fn account(&self, handle: &StatementHandle, command: AccountCommand) -> Result<Execution> {
-        self.command(handle, Command::Account(command)).await
+        self.proposer.command(handle, Command::Account(command)).await
     }
 
     /// Proposes a command that may drop or replace a user, and deletes the files in that user's `@~` if it did.
@@ -70,7 +85,7 @@ impl Engine {
         command: AccountCommand,
     ) -> Result<CommandResult> {
         let before = accounts::user(&*self.replica.read().await?, name)?;
-        let result = self.propose_once(handle, Command::Account(command)).await?;
+        let result = self.proposer.propose_once(handle, Command::Account(command)).await?;
         // The user is dropped even if deleting the files fails; any remaining files are unreachable.
         if let Some(before) = before
             && let Err(error) = self.delete_files_if_gone(&before).await
@@ -113,7 +128,7 @@ impl Engine {
     pub(crate) async fn alter_user(&self, handle: &StatementHandle, alter: &AlterUser) -> Result<Execution> {
         let name = match &alter.name {
             Some(name) => name.clone(),
-            None => match self.rights(&handle.who).await?.name() {
+            None => match self.access.rights(&handle.who).await?.name() {
                 "" => {
                     return Err(Error::invalid("USER() is undefined: the cluster has no users")
                         .hint("specify the user name"));
@@ -123,7 +138,7 @@ impl Engine {
         };
         let mut changes = Vec::new();
         if let Some(identified) = &alter.identified {
-            check_way_to_sign_in(&self.rights(&handle.who).await?, identified)?;
+            check_way_to_sign_in(&self.access.rights(&handle.who).await?, identified)?;
             changes.push(UserChange::Password(password_hash(identified).await?));
         }
         changes.extend(alter.default_role.clone().map(UserChange::DefaultRole));
@@ -201,11 +216,11 @@ impl Engine {
     }
 
     async fn object_of(&self, handle: &StatementHandle, on: &GrantedOn) -> Result<Object> {
-        self.granted_object(&*self.replica.read().await?, handle, on)
+        granted_object(&*self.replica.read().await?, handle, on)
     }
 
     pub(crate) async fn set_role(&self, handle: &StatementHandle, role: String) -> Result<Execution> {
-        let rights = self.rights(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
         // Roles that the user does not have are treated as nonexistent.
         if !rights.has_role(&role) || !role_exists(&**rights.view(), &role)? {
             return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists your roles"));

@@ -1,20 +1,35 @@
 //! CREATE TABLE … FROM ICEBERG: adds an existing Iceberg table to the catalog, without copying its files.
 
+use std::sync::Arc;
+
 use stevedore_cluster::proposal::Proposal;
+use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};
+use stevedore_tables::committer::Committer;
+use stevedore_tables::stores::Stores;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::core::{Engine, Execution};
+use crate::execution::Execution;
+use crate::names::{existing_database, qualified};
 use crate::session::handle::StatementHandle;
+use crate::statement_results::Proposer;
 
 /// The directories of the warehouse that hold the cluster's own files and internal stages.
 const RESERVED_DIRECTORIES: [&str; 2] = ["_stevedore", "stages"];
 
-impl Engine {
+/// Adds existing Iceberg tables to the catalog.
+pub(crate) struct TableRegistrar {
+    pub(crate) replica: Replica,
+    pub(crate) stores: Arc<Stores>,
+    pub(crate) committer: Committer,
+    pub(crate) proposer: Arc<Proposer>,
+}
+
+impl TableRegistrar {
     /// Returns the path in the warehouse of a table directory that a user has chosen.
     ///
     /// # Errors
@@ -51,9 +66,9 @@ impl Engine {
         location: &str,
     ) -> Result<Execution> {
         self.replica.require_level(2, "registering a table")?;
-        let (database, name) = self.qualify(handle, table);
+        let (database, name) = qualified(handle, table);
         let view = self.replica.read().await?;
-        self.require_database(&*view, &database)?;
+        existing_database(&*view, &database)?;
         match catalog::table(&*view, &database, &name)? {
             Some(_) if if_not_exists => return Ok(Execution::nothing()),
             Some(_) => {
@@ -92,8 +107,10 @@ impl Engine {
                 data_size: adopted.totals.bytes,
             },
         };
-        let proposal =
-            self.submit_command(handle, 1, Command::External(ExternalCommand::Register(table))).await;
+        let proposal = self
+            .proposer
+            .submit_command(handle, 1, Command::External(ExternalCommand::Register(table)))
+            .await;
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[adopted.metadata_location]).await;
         }
