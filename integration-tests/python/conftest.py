@@ -2,7 +2,7 @@ import itertools
 
 import pytest
 
-from load_fixture import Loads
+from support.load_fixture import Loads
 from stevedore_server import Server, run
 
 numbers = itertools.count(1)

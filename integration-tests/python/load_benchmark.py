@@ -36,7 +36,7 @@ import pyarrow as pa
 import pyarrow.compute
 import pyarrow.parquet
 
-import load_shapes
+from benchmarks import load_shapes
 from load_peers import COLUMNS
 from stevedore_server import Server, run
 

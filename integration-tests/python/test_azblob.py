@@ -13,7 +13,7 @@ import pytest
 from azure.storage.blob import BlobServiceClient
 
 import sample_rows
-from console_fixture import Api
+from support.console_fixture import Api
 from stevedore_server import error_of, free_port, run, send_presigned
 
 CONTAINER = "road-tests"

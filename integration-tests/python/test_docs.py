@@ -21,7 +21,7 @@ import pytest
 from moto.server import ThreadedMotoServer
 from pyiceberg.table import StaticTable
 
-import doc_output
+from support import doc_output
 import guide_files
 from stevedore_server import Server, binary, error_of, run
 

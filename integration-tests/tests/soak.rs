@@ -298,7 +298,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
 
 /// Counts the occurrences of each row.
 async fn read_by_pyiceberg(python: &str, location: &str) -> BTreeMap<(i64, i64), usize> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/numbered_rows.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/support/programs/numbered_rows.py");
     let output = tokio::process::Command::new(python).arg(script).arg(location).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let mut rows = BTreeMap::new();

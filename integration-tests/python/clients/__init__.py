@@ -1,0 +1,1 @@
+"""Databend's clients and protocol, and the examples for other clients."""

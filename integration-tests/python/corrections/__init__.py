@@ -1,0 +1,1 @@
+"""REVERT, ON_CHANGE, REJECTS and VERIFY."""

@@ -1,0 +1,227 @@
+"""Excel workbooks: cell values, the layouts of reports, and files that cannot be read."""
+
+import gzip
+import io
+import zipfile
+from datetime import date, datetime, time, timedelta, timezone
+
+import openpyxl
+import pytest
+from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH
+
+from stevedore_server import Server
+from support.data.archive_files import zip_of
+from support.load_fixture import Loads, hinted_flags
+
+HEADED = "TYPE = XLSX PARSE_HEADER = TRUE"
+COLUMNS = "id INT, item VARCHAR, day DATE"
+NAMES = ("id", "item", "day")
+ROWS = [(1, "bolt", date(2024, 5, 1)), (2, "nut", None)]
+TABLE = [NAMES, *ROWS]
+SHEET = "xl/worksheets/sheet1.xml"
+
+
+def workbook(prepare=None, **sheets):
+    book = openpyxl.Workbook()
+    book.remove(book.active)
+    for name, rows in sheets.items():
+        sheet = book.create_sheet(name)
+        for row in rows:
+            sheet.append(row)
+    if prepare:
+        prepare(book)
+    book.save(buffer := io.BytesIO())
+    return buffer.getvalue()
+
+
+def parts_of(rows):
+    with zipfile.ZipFile(io.BytesIO(workbook(Orders=rows))) as archive:
+        return {name: archive.read(name).decode() for name in archive.namelist()}
+
+
+def edited(old, new, part=SHEET, rows=TABLE):
+    parts = parts_of(rows)
+    assert old in parts[part]
+    return zip_of(parts | {part: parts[part].replace(old, new, 1)})
+
+
+def with_shared_strings(strings, rows=""):
+    sheet = f"<worksheet><sheetData>{rows}</sheetData></worksheet>"
+    return zip_of(parts_of([]) | {SHEET: sheet, "xl/sharedStrings.xml": f"<sst>{strings}</sst>"})
+
+
+@pytest.mark.parametrize(("epoch", "iso_dates"), [(WINDOWS_EPOCH, False), (MAC_EPOCH, False), (WINDOWS_EPOCH, True)])
+def test_cells_keep_their_values_and_types(loads, epoch, iso_dates):
+    def prepare(book):
+        book.epoch, book.iso_dates = epoch, iso_dates
+
+    at = datetime(2024, 5, 1, 23, 59, 59, 123000, timezone.utc)
+    same = {"n": 7, "code": "1.10", "ok": True, "day": date(1999, 12, 31), "text": ' "é",\tC:\\new\n', "mark": "\\N"}
+    cells = same | {"price": 4.35 * 3, "at": at.replace(tzinfo=None), "t": time(13, 45), "took": timedelta(hours=36)}
+    loads.write({"a.xlsx": workbook(prepare, Orders=[list(cells), list(cells.values())])})
+    loads.loaded()
+    assert loads.rows() == [(*same.values(), 13.05, at, "13:45:00", "36:00:00")]
+
+
+LAYOUTS = {
+    "title": ([["Orders of May"], [], *TABLE], "SKIP_HEADER = 2"),
+    "parameters": ([["Period:", "May"], ["Printed:", date(2024, 6, 1)], [], *TABLE], "RANGE = 'A4'"),
+    "subtitle": ([["Orders"], ["Printed", date(2024, 6, 1)], *TABLE], "SKIP_HEADER = 2"),
+    "margin": ([["Orders of May"], [], *[(None, None, *row) for row in TABLE]], "RANGE = 'C3:Z100'"),
+    "empty rows": ([[], NAMES, [], ROWS[0], ["", " "], ROWS[1], [None] * 5 + [" "]], ""),
+    "total": ([*TABLE, [], ["Total", "=COUNTA(B2:B3)"]], "SKIP_FOOTER = 1"),
+    "pages": ([NAMES, ROWS[0], NAMES, ROWS[1]], "SKIP_REPEATED_HEADERS = TRUE"),
+    "error": ([NAMES, ROWS[0], (2, "nut", "#N/A")], "NULL_IF = ('#N/A')"),
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_layouts_are_detected_or_declared(loads, layout):
+    rows, options = LAYOUTS[layout]
+    loads.write({"a.xlsx": workbook(Orders=rows)})
+    loads.loaded()
+    assert (tuple(loads.types()), loads.rows()) == (NAMES, ROWS)
+    loads.create(COLUMNS)
+    assert loads.copied(f"{HEADED} {options}") == ROWS
+
+
+@pytest.mark.parametrize(
+    ("names", "rows"),
+    [
+        (("region", date(2024, 1, 1), date(2024, 2, 1)), [("North", 1, 2), ("South", 3, 4)]),
+        (("name", "team"), [("Ann", "Red"), ("Bo", None), ("Cy", None)]),
+    ],
+)
+def test_unusual_headers_are_found_below_a_title(loads, names, rows):
+    loads.write({"a.xlsx": workbook(Report=[["Annual report"], [], names, *rows])})
+    loads.loaded()
+    assert (list(loads.types()), loads.rows()) == (list(map(str, names)), rows)
+
+
+def test_columns_by_position_do_not_shift_when_some_are_empty(loads):
+    loads.write({"a.xlsx": workbook(Orders=[NAMES, [None, "nut"]])})
+    for options in ["SKIP_HEADER = 1", "RANGE = 'A2:C2'"]:
+        loads.create(COLUMNS)
+        assert loads.copied(f"TYPE = EXCEL {options}") == [(None, "nut", None)]
+
+
+def test_totals_and_errors_are_found_beyond_the_sample(loads):
+    rows = [(n, n / 4) for n in range(1500)]
+    parts = parts_of([["Sales report"], ("id", "amount"), *rows, (1500, "#DIV/0!"), ("Total", 281062.5)])
+    loads.write({"export": zip_of({"xl/media/image1.png": bytes(300_000)} | parts, zipfile.ZIP_STORED)})
+    notes = loads.loaded()
+    assert loads.rows() == [*rows, (1500, None)]
+    assert all(text in notes for text in ["Sales report", "Total", "#DIV/0!"]), notes
+
+
+def test_cells_beside_the_table_are_not_dropped_silently(loads):
+    rows = [[None, "id"], *[[None, n] for n in range(1000)]]
+    for last, message in [(["x", 1], "cell A1002 is to the left"), ([None, 1, "x"], "expected 1 column, found 2")]:
+        loads.write({"a.xlsx": workbook(Orders=[*rows, last])})
+        loads.create("id INT")
+        assert message in loads.follow_copy_hint(HEADED)
+        assert len(loads.rows()) == 1001
+
+
+def test_sheets(loads):
+    def hide(book):
+        book["Old"].sheet_state = "hidden"
+        book.active = 2
+
+    loads.write({"a.xlsx": workbook(hide, Old=TABLE[:2], Empty=[], Orders=TABLE)})
+    notes = loads.loaded()
+    assert "only sheet 'Orders' is read, not Old;" in notes and loads.rows() == ROWS, notes
+    loads.create(COLUMNS)
+    loads.loaded(*hinted_flags(notes))
+    assert loads.rows() == ROWS[:1]
+    loads.create(COLUMNS)
+    assert loads.copied(f"{HEADED} SHEET = 'ORDERS'") == ROWS
+    loads.create(COLUMNS)
+    assert "which has: Empty, Orders, Old" in loads.follow_copy_hint(f"{HEADED} SHEET = 'June'")
+
+
+def test_a_cover_sheet_is_passed_over(loads):
+    loads.write({"a.xlsx": workbook(About=[["Exported from the shop"]], Orders=TABLE)})
+    assert "not About" in loads.loaded()
+    assert loads.rows() == ROWS
+
+
+def test_formulas_merged_cells_and_long_numbers_get_notes(loads):
+    rows = [("id", "n"), (1, "=A2*2"), (2, 2**53), (3,)]
+    loads.write(
+        {
+            "a.xlsx": workbook(lambda book: book["Orders"].merge_cells("B3:B4"), Orders=rows),
+            "b.xlsx": edited("<v>8</v>", "<f>A2*2</f><v>8</v>", rows=[rows[0], (4, 8)]),
+        }
+    )
+    notes = loads.loaded()
+    assert loads.rows() == [(1, None), (2, 2**53), (3, None), (4, 8)]
+    assert all(text in notes for text in ["result, such as B2", "such as B3 are exact", "such as B3:B4"]), notes
+
+
+def test_value_formats_apply_only_to_text_cells(loads):
+    loads.write({"a.xlsx": workbook(Orders=[(1.234, date(2024, 5, 1)), ("1.234,5", "02.05.2024")])})
+    loads.create("amount DOUBLE, day DATE")
+    rows = loads.copied("TYPE = XLSX DECIMAL_SEPARATOR = ',' DATE_FORMAT = 'DD.MM.YYYY'")
+    assert rows == [(1.234, date(2024, 5, 1)), (1234.5, date(2024, 5, 2))]
+
+
+def test_errors_name_the_sheet_and_its_row(loads):
+    loads.write({"a.xlsx": workbook(Orders=[[], NAMES, (1, "two\nlines"), [], ("#REF!", "nut")])})
+    loads.create(COLUMNS)
+    assert "row 5: sheet 'Orders': invalid value '#REF!'" in loads.copy_error(HEADED)
+    assert loads.copied(HEADED, "ON_ERROR = CONTINUE") == [(1, "two\nlines", None)]
+
+
+@pytest.mark.parametrize("file_format", ["TYPE = CSV SKIP_HEADER = 1", "TYPE = PARQUET"])
+def test_another_type_is_corrected_by_the_hint(loads, file_format):
+    loads.write({"a.xlsx": workbook(Orders=TABLE)})
+    loads.create(COLUMNS)
+    assert "TYPE = XLSX" in loads.follow_copy_hint(file_format)
+    assert loads.rows() == ROWS
+
+
+def test_declared_dimensions_are_ignored(loads):
+    loads.write({"a.xlsx": edited('"A1:C3"', '"A1:XFD1048576"'), "b.xlsx": edited('"A1:C3"', '"A1"')})
+    loads.create(COLUMNS)
+    assert loads.copied(HEADED) == [ROWS[0], ROWS[0], ROWS[1], ROWS[1]]
+
+
+def unreadable_files():
+    compound, good = bytes.fromhex("d0cf11e0a1b11ae1") + bytes(1016), zip_of(parts_of(TABLE), zipfile.ZIP_STORED)
+    long_string, cell = f"<si><t>{'x' * 1_000_000}</t></si>", '<c t="s"><v>0</v></c>'
+    font = f'<fonts><font><name val="{"x" * 1_000_000}"/></font></fonts>'
+    styles = "<cellXfs>" + '<xf fontId="0"/>' * 5000 + "</cellXfs>"
+    return [
+        ("it is an encrypted workbook", compound + "EncryptedPackage".encode("utf-16-le")),
+        ("(.xls), which", compound + "Workbook".encode("utf-16-le")),
+        ("(.xlsb)", zip_of({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
+        ("(.ods)", zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
+        ("not an Excel workbook", zip_of({"a.xlsx": good})),
+        ("not an Excel workbook", b"id,item\n1,bolt\n"),
+        ("gzip", gzip.compress(good)),
+        ("truncated", good[:-200]),
+        ("checksum", good.replace(b"<v>45413", b"<v>45414")),
+        ("xl/styles.xml", edited("<styleSheet", "<<", "xl/styles.xml")),
+        ("cell A1 is out of place", edited('r="A3"', 'r="A1"')),
+        ("after cell C2", edited('r="A3"', 'r="A99999999"')),
+        ("nested too deeply", edited("<sheetData>", "<a>" * 1000)),
+        ("a cell or tag is larger", edited("<v>2", "<v>" + "0" * 5_000_000)),
+        ("max_decompressed_bytes", edited("<sheetData>", " " * 21_000_000)),
+        ("max_record_bytes", with_shared_strings(long_string, f"<row>{cell * 1000}</row>")),
+        ("memory_budget", with_shared_strings(long_string * 18)),
+        ("memory_budget", zip_of(parts_of(TABLE) | {"xl/styles.xml": f"<styleSheet>{font}{styles}</styleSheet>"})),
+    ]
+
+
+def test_unreadable_files_fail_with_their_cause(tmp_path):
+    limits = ["--memory-budget", "64MiB", "--max-decompressed-bytes", "20000000"]
+    with Server(tmp_path / "data", allow_fs=[tmp_path], arguments=limits) as server, server.connect() as connection:
+        loads = Loads(server, connection, "default", tmp_path / "files")
+        loads.create(COLUMNS)
+        for cause, content in unreadable_files():
+            loads.write({"a.xlsx": content})
+            error = loads.copy_error(HEADED)
+            assert cause in error and "a.xlsx" in error, error
+        loads.write({"b.xlsx": workbook(Orders=TABLE)})
+        assert loads.copied(HEADED, "ON_ERROR = SKIP_FILE") == ROWS

@@ -1,0 +1,1 @@
+"""COPY INTO and `stevedore load`, in any format."""

@@ -1,0 +1,1 @@
+"""Installing, deploying, monitoring and restoring."""

@@ -1,0 +1,345 @@
+"""What users install: the wheel in an environment of its own, and what `deploy/release` makes of a program."""
+
+import fcntl
+import http.server
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import pytest
+
+from stevedore_server import Server, binary
+
+ROOT = Path(__file__).resolve().parents[3]
+VERSION = re.search(r'^version = "(.+)"$', (ROOT / "Cargo.toml").read_text("utf-8"), re.MULTILINE)[1]
+ENDS_WITHIN_SECONDS = 30
+
+
+def run(*command, **options):
+    """The output of a command that must succeed."""
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False, **options)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+    return ran.stdout
+
+
+@pytest.fixture(scope="module")
+def python(tmp_path_factory):
+    """The interpreter of a fresh environment that has the wheel of the program under test."""
+    folder = tmp_path_factory.mktemp("package")
+    program, environment = folder / "stevedore", folder / "environment"
+    run("strip", "-o", program, binary())
+    pip = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder]
+    run(*pip, ROOT, env={**os.environ, "STEVEDORE_BIN": str(program)})
+    (wheel,) = folder.glob("*.whl")
+    uv = [sys.executable, "-m", "uv"]
+    run(*uv, "venv", "--python", sys.executable, environment)
+    pinned = ["--constraints", Path(__file__).parents[1] / "requirements.txt"]
+    run(*uv, "pip", "install", "--python", environment / "bin/python", *pinned, f"{wheel}[pandas,polars]")
+    return environment / "bin/python"
+
+
+@pytest.fixture
+def script(python, tmp_path):
+    """Runs a script with the package, in a folder with a good and a bad file, and answers the JSON that it prints."""
+    (tmp_path / "orders.csv").write_text("id,customer\n1,Ada\n2,Grace\n")
+    (tmp_path / "bad.csv").write_text("id,customer\n3,Ada\nfour,Grace\n")
+
+    def answer(text):
+        return json.loads(run(python, "-c", f"import json, stevedore_load\n{text}", cwd=tmp_path))
+
+    return answer
+
+
+def test_the_wheel_brings_the_command(python):
+    assert run(python.with_name("stevedore"), "--version") == f"stevedore {VERSION}\n"
+
+
+def test_a_file_is_loaded_once_and_read_back_by_the_next_process_too(script):
+    load = """
+loaded = [stevedore_load.load("orders.csv", into="orders") for _ in range(2)]
+rows = stevedore_load.sql("SELECT customer FROM orders WHERE id = ?", [2]).rows()
+print(json.dumps([[(each.files, each.rows) for each in loaded], rows]))
+"""
+    assert script(load) == [[[1, 2], [0, 0]], [{"customer": "Grace"}]]
+    assert script(load) == [[[0, 0], [0, 0]], [{"customer": "Grace"}]]
+
+
+def test_the_example_of_the_guide_gives_rows_in_every_form(script):
+    page = (ROOT / "docs/guide/clients.md").read_text("utf-8")
+    example = re.search(r"^## stevedore_load .*?^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[1]
+    ids = script(f"""{example}
+frames = result.arrow(), result.pandas(), result.polars()
+print(json.dumps([[int(str(id)) for id in frame["id"]] for frame in frames]))
+""")
+    assert ids == [[1], [1], [1]]
+
+
+def test_errors_tell_code_place_and_hint(script):
+    told = script("""
+def error(call, *arguments):
+    try:
+        call(*arguments)
+    except stevedore_load.StevedoreError as error:
+        return [error.code, error.file, error.line, error.column, error.hint]
+
+stevedore_load.load("orders.csv", "orders")
+print(json.dumps([
+    error(stevedore_load.load, "bad.csv", "orders"),
+    error(stevedore_load.sql, "SELECT *\\nFROM missing"),
+]))
+""")
+    hint = 'if the value is correct, run this statement and load again: ALTER TABLE "orders" MODIFY COLUMN "id" VARCHAR'
+    assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
+
+
+def test_a_load_returns_notes_and_rejected_counts(script, tmp_path):
+    (tmp_path / "wide.csv").write_text("id,customer,vip\n5,Ada,yes\n")
+    for name in ("tolerated", "skipped"):
+        (tmp_path / f"{name}.csv").write_text("id,customer\n6,Ada\nseven,Grace\n")
+    (tmp_path / "many.csv").write_text("id,customer\n8,Ada\n" + "x,Grace\n" * 1200)
+    *counts, notes = script("""
+loads = [
+    stevedore_load.load(file, "orders", on_error=on_error)
+    for file, on_error in [
+        ("orders.csv", None), (["bad.csv", "many.csv"], "continue"), ("tolerated.csv", "abort_5"),
+        ("skipped.csv", "skip_file"), ("wide.csv", None),
+    ]
+]
+counts = [[each.rows, each.rejected_rows, each.rejected_files] for each in loads]
+print(json.dumps([*counts, [loads[0].notes, loads[-1].notes]]))
+""")
+    assert counts == [[2, 0, 0], [2, 1201, 0], [1, 1, 0], [0, 1, 1], [1, 0, 0]]
+    assert notes[0] == [] and any("vip" in note for note in notes[1]), notes
+
+
+def test_a_load_keeps_rejected_rows_and_replaces_a_corrected_delivery(script, tmp_path):
+    counts = script("""
+import pathlib, pyarrow as pa
+stevedore_load.load("orders.csv", "orders")
+loads = [
+    stevedore_load.load(pa.table({"id": ["3", "four"]}), "orders", name="monday", rejects=pathlib.Path("r.csv")),
+    stevedore_load.load(pa.table({"id": ["3", "4"]}), "orders", name="monday", on_change="replace"),
+    stevedore_load.load("orders.csv", "orders", on_change="replace", force=True),
+]
+print(json.dumps([[each.rows, each.rejected_rows, each.replaced_rows] for each in loads]))
+""")
+    assert counts == [[1, 1, 0], [2, 0, 1], [2, 0, 2]]
+    assert (tmp_path / "r.csv").read_text().splitlines()[1].startswith("monday,,2,id,invalid_value,")
+
+
+def test_the_header_can_be_stated(script, tmp_path):
+    (tmp_path / "words.csv").write_text("axle,Ulm\ncog,Rome\n")
+    assert script("""
+print(json.dumps([stevedore_load.load("words.csv", f"t{header}", header=header).rows for header in (True, False)]))
+""") == [1, 2]
+
+
+@pytest.fixture
+def refusing_s3():
+    """An endpoint that denies every request, and the access keys that it has seen."""
+    keys = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            keys.extend(re.findall(r"Credential=(\w+)/", self.headers.get("Authorization", "")))
+            self.send_error(403)
+
+        do_HEAD = do_GET
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as endpoint:
+        threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{endpoint.server_port}", keys
+        endpoint.shutdown()
+
+
+def test_each_load_uses_the_current_keys(script, server, refusing_s3):
+    endpoint, keys = refusing_s3
+    script(f"""
+import contextlib, os
+os.environ.update(STEVEDORE_ADDR="{server.address}", AWS_ENDPOINT_URL_S3="{endpoint}", AWS_REGION="us-east-1")
+os.environ.update(AWS_ACCESS_KEY_ID="stale", AWS_SECRET_ACCESS_KEY="secret")
+stevedore_load.sql("SELECT 1")
+connection = stevedore_load.connect()
+for key, load in [("first", stevedore_load.load), ("second", stevedore_load.load), ("third", connection.load)]:
+    os.environ["AWS_ACCESS_KEY_ID"] = key
+    with contextlib.suppress(stevedore_load.StevedoreError):
+        load("s3://bucket/rows.csv", "denied")
+print("null")
+""")
+    assert list(dict.fromkeys(keys)) == ["first", "second", "third"]
+
+
+def test_the_default_connection_follows_address_and_credentials(script, tmp_path):
+    (tmp_path / "password").write_text("first password")
+    with Server(tmp_path / "other", arguments=["--admin-password-file", tmp_path / "password"]) as other:
+        seen = script(f"""
+import contextlib, os
+def tables():
+    return [row["name"] for row in stevedore_load.sql("SELECT name FROM system.tables WHERE name LIKE 'on%'").rows()]
+
+stevedore_load.load("orders.csv", "on_local")
+os.environ.update(STEVEDORE_ADDR="{other.address}", STEVEDORE_USER="admin", STEVEDORE_PASSWORD="first password")
+stevedore_load.load("orders.csv", "on_other")
+connection = stevedore_load.connect()
+# This ends the session that it runs in.
+with contextlib.suppress(stevedore_load.StevedoreError):
+    stevedore_load.sql("ALTER USER admin IDENTIFIED BY 'second password'")
+os.environ["STEVEDORE_PASSWORD"] = "second password"
+seen = [tables(), connection.load("orders.csv", "rotated").rows]
+connection = stevedore_load.connect()
+for name in ("STEVEDORE_ADDR", "STEVEDORE_USER", "STEVEDORE_PASSWORD"):
+    del os.environ[name]
+print(json.dumps([*seen, connection.load("orders.csv", "kept_user").rows, tables()]))
+""")
+    assert seen == [["on_other"], 2, 2, ["on_local"]]
+
+
+def test_frames_of_every_kind_load_into_new_and_existing_tables(script):
+    loaded = script("""
+import pandas, polars, pyarrow as pa
+rows = {"id": [1, 2], "city": ["Oslo", None], "tags": [["a"], []], "place": [{"name": "x"}, None]}
+table = pa.table(rows)
+
+class OnlyTheInterface:
+    def __arrow_c_stream__(self, requested_schema=None):
+        return table.__arrow_c_stream__(requested_schema)
+
+def frames():
+    categories = polars.DataFrame(rows).cast({"city": polars.Categorical, "tags": polars.List(polars.Categorical)})
+    return [
+        table, table.to_batches()[0], table.to_reader(1), OnlyTheInterface(), polars.DataFrame(rows), categories,
+        pandas.DataFrame(rows, index=[7, 3]), pandas.DataFrame(rows).astype({"city": "category"}).set_index("id"),
+    ]
+
+loaded = []
+for number, (first, second) in enumerate(zip(frames(), frames())):
+    counts = [stevedore_load.load(frame, f"t{number}").rows for frame in (first, second)]
+    loaded.append([counts, stevedore_load.sql(f"SELECT * FROM t{number} ORDER BY id").rows()])
+print(json.dumps(loaded))
+""")
+    first = {"id": 1, "city": "Oslo", "tags": ["a"], "place": {"name": "x"}}
+    second = {"id": 2, "city": None, "tags": [], "place": None}
+    assert loaded == [[[2, 2], [first, first, second, second]]] * 8
+
+
+def test_a_named_frame_is_loaded_once_however_it_is_chunked(script):
+    counts, notes = script("""
+import pyarrow as pa
+table = pa.table({"id": range(20_000), "text": [f"t{n % 50}" if n % 3 else None for n in range(20_000)]})
+encoded = table.set_column(1, "text", table["text"].dictionary_encode())
+loads = [
+    stevedore_load.load(frame, "t", name=name)
+    for frame, name in [
+        (table, "monday"), (table.to_reader(777), "monday"), (encoded, "monday"), (table, "tuesday"),
+        (table.slice(1), "monday"), (table.slice(0, 0), None),
+    ]
+]
+print(json.dumps([[each.rows for each in loads], loads[4].notes]))
+""")
+    assert counts == [20_000, 0, 0, 20_000, 19_999, 0]
+    assert any("'monday' has changed" in note for note in notes), notes
+
+
+def test_bad_frames_are_rejected_or_load_nothing(script):
+    errors, rejected, rows = script("""
+import pandas, polars, pyarrow as pa
+def error(frame, **options):
+    try:
+        stevedore_load.load(frame, "orders", **options)
+    except Exception as error:
+        return f"{getattr(error, 'code', '')} {getattr(error, 'line', '')} {error}"
+
+def broken():
+    yield pa.record_batch({"id": [9]})
+    raise OSError("the source broke")
+
+stevedore_load.load(pandas.Series(["orders.csv"]), "orders")
+mixed = pa.table({"id": ["3", "four"]})
+errors = [
+    error(mixed),
+    error(pa.RecordBatchReader.from_batches(pa.schema({"id": pa.int64()}), broken())),
+    error(pandas.DataFrame({"id": [1, "two"]})),
+    error(pandas.DataFrame()),
+    error(pandas.DataFrame({"id": [1]}, index=pandas.period_range("2024-01", periods=1, freq="M", name="month"))),
+    error(polars.DataFrame({"id": polars.Series([object()], dtype=polars.Object)})),
+    error(polars.LazyFrame({"id": [1]})),
+    error(mixed, format="csv"),
+    error("orders.csv", name="orders"),
+]
+rejected = stevedore_load.load(mixed, "orders", on_error="continue").rejected_rows
+print(json.dumps([errors, rejected, stevedore_load.sql("SELECT id FROM orders ORDER BY id").rows()]))
+""")
+    expected = ["bad_data 2 ", "the source broke", "column id", "no columns", "'month' (period[M])", "'id' (Object)"]
+    expected += ["collect()", "for files", "for data frames"]
+    assert all(part in str(error) for part, error in zip(expected, errors, strict=True)), errors
+    assert (rejected, rows) == (1, [{"id": 1}, {"id": 2}, {"id": 3}])
+
+
+def test_processes_share_a_server_which_ends_with_the_one_that_started_it(python, tmp_path):
+    second = "import stevedore_load; stevedore_load.sql('INSERT INTO seen VALUES (1)')"
+    starts = f"""
+import os, signal, subprocess, stevedore_load
+stevedore_load.sql("CREATE TABLE seen (id INT)")
+subprocess.run([{str(python)!r}, "-c", {second!r}], check=True)
+print(stevedore_load.sql("SELECT * FROM seen").rows(), flush=True)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+    options = {"cwd": tmp_path, "capture_output": True, "text": True, "timeout": 120}
+    killed = subprocess.run([python, "-c", starts], **options, check=False)
+    assert (killed.stdout, killed.returncode) == ("[{'id': 1}]\n", -signal.SIGKILL), killed.stderr
+    deadline = time.monotonic() + ENDS_WITHIN_SECONDS
+    with open(tmp_path / "stevedore-data/server.log", "rb") as log:
+        while True:
+            try:
+                # Its server holds it.
+                return fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                assert time.monotonic() < deadline, "the server has outlived its process"
+                time.sleep(0.1)
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """What `deploy/release` makes of a small program that only tells its version."""
+    folder = tmp_path_factory.mktemp("release")
+    source = f'#include <stdio.h>\nint main(void) {{ puts("stevedore {VERSION}"); }}\n'
+    run("cc", "-x", "c", "-o", folder / "program", "-", input=source)
+    run(ROOT / "deploy/release", folder / "program", folder / "files", env={**os.environ, "PYTHON": sys.executable})
+    return folder / "files"
+
+
+def test_a_release_has_an_archive_a_debian_package_and_a_wheel(release):
+    run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=release)
+    listed = {line.split()[1] for line in (release / "SHA256SUMS").read_text().splitlines()}
+    assert listed == {file.name for file in release.iterdir()} - {"SHA256SUMS"}
+    assert {re.sub(r".*\.", "", name) for name in listed} == {"gz", "deb", "whl", "sh"}
+
+
+def test_the_debian_package_has_a_service_that_does_not_run_as_root(release, tmp_path):
+    (package,) = release.glob("*.deb")
+    assert run("dpkg-deb", "--field", package, "Package", "Version") == f"Package: stevedore\nVersion: {VERSION}\n"
+    run("dpkg-deb", "--extract", package, tmp_path)
+    service = (tmp_path / "usr/lib/systemd/system/stevedore.service").read_text()
+    command = re.search(r"^ExecStart=(\S+)", service, re.MULTILINE)[1]
+    assert run(tmp_path / command.lstrip("/")) == f"stevedore {VERSION}\n"
+    assert "\nUser=stevedore\n" in service
+
+
+def test_install_sh_installs_what_has_its_checksum(release, tmp_path):
+    files = shutil.copytree(release, tmp_path / "files")
+    install = ["sh", files / "install.sh", tmp_path / "bin"]
+    assert f"stevedore {VERSION} is in {tmp_path}/bin" in run(*install)
+    assert run(tmp_path / "bin/stevedore") == f"stevedore {VERSION}\n"
+    (tmp_path / "bin/stevedore").unlink()
+    with next(files.glob("*.tar.gz")).open("ab") as archive:
+        archive.write(b"x")
+    refused = subprocess.run(install, capture_output=True, text=True, timeout=60, check=False)
+    assert refused.returncode == 1 and "damaged" in refused.stderr
+    assert list((tmp_path / "bin").iterdir()) == []

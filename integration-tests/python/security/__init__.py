@@ -1,0 +1,1 @@
+"""Accounts, isolation between users, and resource limits."""

@@ -1,0 +1,1 @@
+"""Mock stores, queues and token services, and proxies that inject faults."""

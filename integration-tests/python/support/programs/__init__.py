@@ -1,0 +1,1 @@
+"""Third-party engines, catalogs and stores, each in its own process."""

@@ -1,0 +1,1 @@
+"""Iceberg tables, as Stevedore and other engines read and change them."""
