@@ -8,6 +8,7 @@
 Each file is loaded beside a good one, with ON_ERROR = CONTINUE and with ABORT, previewed, and asked for its schema.
 """
 
+import contextlib
 import os
 import re
 
@@ -73,39 +74,45 @@ def readable(text):
     assert len(text) < 3000, f"an error of {len(text)} characters: {text:.300}"
 
 
-def run(connection, sql):
+@contextlib.contextmanager
+def open_statement(server):
+    """One handle serves a whole test, because the driver collects its garbage whenever one is closed."""
+    with server.connect() as connection, adbc_driver_manager.AdbcStatement(connection.adbc_connection) as statement:
+        yield statement
+
+
+def run(statement, sql):
     """Does not prepare the statement as a cursor does, which would plan each of the thousands of statements again."""
-    with adbc_driver_manager.AdbcStatement(connection.adbc_connection) as statement:
-        statement.set_sql_query(sql)
-        stream, _ = statement.execute_query()
-        return pa.RecordBatchReader.from_stream(stream).read_all().to_pylist()
+    statement.set_sql_query(sql)
+    stream, _ = statement.execute_query()
+    return pa.RecordBatchReader.from_stream(stream).read_all().to_pylist()
 
 
-def outcome(connection, sql):
+def outcome(statement, sql):
     """Rows, or the text of the error."""
     try:
-        return run(connection, sql), None
+        return run(statement, sql), None
     except ERRORS as error:
         # The driver says INTERNAL where it has no word for the server's status.
         return None, re.sub(r"^[A-Z_]+: \[FlightSQL\] ", "", str(error))
 
 
-def load_beside_a_good_file(server, connection, bad, beside):
+def load_beside_a_good_file(server, statement, bad, beside):
     """Loads and previews a bad file; what it took of memory."""
     def count():
-        return run(connection, "SELECT count(*) AS n FROM t")[0]["n"]
+        return run(statement, "SELECT count(*) AS n FROM t")[0]["n"]
 
     before = forget_peak(server)
     assert before < BUDGET + KEPT, f"{before // MIB} MiB of memory between files"
     files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format}"
     new_table = f"CREATE OR REPLACE TABLE t ({bad_files.COLUMNS})"
-    run(connection, new_table)
-    _, aborted = outcome(connection, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
+    run(statement, new_table)
+    _, aborted = outcome(statement, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
     # After an aborted load, the next one uses the same table, and the final count shows any rows that were left.
     if not aborted:
         count_with_abort = count()
-        run(connection, new_table)
-    rows, error = outcome(connection, f"COPY INTO t FROM @bad {files} ON_ERROR = CONTINUE")
+        run(statement, new_table)
+    rows, error = outcome(statement, f"COPY INTO t FROM @bad {files} ON_ERROR = CONTINUE")
     assert error is None, f"ON_ERROR = CONTINUE fails: {error:.600}"
     told = {row["File"]: row for row in rows}
     good = told.pop(beside.name)
@@ -121,7 +128,7 @@ def load_beside_a_good_file(server, connection, bad, beside):
     assert bad.expect != "error" or errors, f"no error, {loaded} rows"
     assert bad.expect != "rows" or (loaded, errors) == (bad_files.ROWS, 0), f"{row}"
     if "truncated" in bad.name or "without" in bad.name:
-        seen = run(connection, "SELECT id, name, amount, note FROM t WHERE id < 1000000 ORDER BY id")
+        seen = run(statement, "SELECT id, name, amount, note FROM t WHERE id < 1000000 ORDER BY id")
         # Of text, the last row may have lost its end.
         kept = seen[:-1] if bad.kind in bad_files.TEXT else seen
         assert all(row == bad_files.GOOD[row["id"]] for row in kept), "other rows than the file's"
@@ -139,7 +146,7 @@ def load_beside_a_good_file(server, connection, bad, beside):
     # No decoder knows the name of its file: this condition is the engine's.
     for what, condition in ((fields, ""), (fields, "WHERE metadata$filename <> ''"), ("count(*)", "")):
         preview = f"SELECT {what} FROM @bad/{bad.path.name} (FILE_FORMAT => '{kind}') {condition} LIMIT 500"
-        _, error = outcome(connection, preview)
+        _, error = outcome(statement, preview)
         if error:
             readable(error)
             # A value that is larger than an answer may be.
@@ -149,7 +156,7 @@ def load_beside_a_good_file(server, connection, bad, beside):
     looks = [f"infer_schema(location => '@bad/{bad.path.name}', file_format => '{kind}')"]
     looks += [f"inspect_parquet('@bad/{bad.path.name}')"] if kind == "parquet" else []
     for look in looks:
-        _, error = outcome(connection, f"SELECT * FROM {look}")
+        _, error = outcome(statement, f"SELECT * FROM {look}")
         if error:
             readable(error)
             assert bad.path.name in error, f"the error of {look} does not name the file: {error:.300}"
@@ -169,10 +176,10 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
     path = folder / f"bad_{kind}"
     path.mkdir()
     failures, count, most, kept = [], 0, 0, 0
-    with budgeted.connect() as connection:
-        run(connection, f"CREATE DATABASE bad_{kind}")
-        run(connection, f"USE bad_{kind}")
-        run(connection, f"CREATE OR REPLACE STAGE bad URL = 'fs://{path}/'")
+    with open_statement(budgeted) as statement:
+        run(statement, f"CREATE DATABASE bad_{kind}")
+        run(statement, f"USE bad_{kind}")
+        run(statement, f"CREATE OR REPLACE STAGE bad URL = 'fs://{path}/'")
         beside = path / f"good.{kind}"
         rows = [{**row, "id": row["id"] + 1_000_000} for row in bad_files.GOOD]
         beside.write_bytes(bad_files.good(kind, rows))
@@ -181,7 +188,7 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
                 continue
             count += 1
             try:
-                taken, before = load_beside_a_good_file(budgeted, connection, bad, beside)
+                taken, before = load_beside_a_good_file(budgeted, statement, bad, beside)
                 most, kept = max(most, taken), max(kept, before)
             except (AssertionError, pytest.fail.Exception, *ERRORS) as error:
                 failures.append(f"{bad.path.name}: {str(error).partition(chr(10) + 'assert')[0]:.900}")
@@ -208,14 +215,14 @@ def test_short_rows_of_a_wide_table_take_no_more_memory_than_others(budgeted, fo
     data = b"[" + b",".join([b"{}"] * rows) + b"]" if kind == "json" else ROWS[kind] * rows
     (path / name).write_bytes(bad_files.COMPRESSED[".gz"](data) if name.endswith(".gz") else data)
     options = SHORT.get(kind, "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE")
-    with budgeted.connect() as connection:
+    with open_statement(budgeted) as statement:
         database = path.name.replace(".", "_")
-        run(connection, f"CREATE DATABASE {database}")
-        run(connection, f"USE {database}")
-        run(connection, f"CREATE STAGE bad URL = 'fs://{path}/'")
-        run(connection, f"CREATE TABLE t ({', '.join(f'c{n} BIGINT' for n in range(columns))})")
+        run(statement, f"CREATE DATABASE {database}")
+        run(statement, f"USE {database}")
+        run(statement, f"CREATE STAGE bad URL = 'fs://{path}/'")
+        run(statement, f"CREATE TABLE t ({', '.join(f'c{n} BIGINT' for n in range(columns))})")
         before = forget_peak(budgeted)
-        [told] = run(connection, f"COPY INTO t FROM @bad FILE_FORMAT = (TYPE = {kind} {options})")
+        [told] = run(statement, f"COPY INTO t FROM @bad FILE_FORMAT = (TYPE = {kind} {options})")
         assert (told["Rows_loaded"], told["Errors_seen"]) == (rows, 0), f"{told}"
         print(f"{name}: {memory_taken(budgeted, before, name) // MIB} MiB")
-        assert run(connection, "SELECT count(*) AS n, count(c999) AS values FROM t") == [{"n": rows, "values": 0}]
+        assert run(statement, "SELECT count(*) AS n, count(c999) AS values FROM t") == [{"n": rows, "values": 0}]
