@@ -10,7 +10,11 @@ numbers = itertools.count(1)
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """With `--dist loadgroup`, keeps a file's tests on one worker, where they share its servers."""
+    """With `--dist loadgroup`, keeps a file's tests on one worker, where they share its servers.
+
+    Tests that any worker may run come last, so that the workers finish together.
+    """
+    items.sort(key=lambda item: bool(item.get_closest_marker("own_server")))
     for item in items:
         if not item.get_closest_marker("own_server"):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
@@ -22,7 +26,7 @@ def folder(tmp_path_factory):
     return tmp_path_factory.mktemp("files").resolve()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def server(tmp_path_factory, folder):
     data_dir = tmp_path_factory.mktemp("server") / "data"
     with Server(data_dir, allow_fs=[folder], allow_private_network=True) as server:
