@@ -294,7 +294,7 @@ impl Coordinator {
         let sealing = Sealing::new(replica.clone(), keys.clone(), warehouse.clone(), own_key_file);
         let sealed_anew = sealing.clone().keep(shutdown.clone());
         let raised = members::level::keep_raised(replica.clone(), shutdown.clone());
-        let in_line = members::reconciler::keep_in_line(replica.clone(), shutdown.clone());
+        let in_line = members::reconciler::reconcile_while_leader(replica.clone(), shutdown.clone());
         let witness = members::cluster_marker::keep(
             replica.clone(),
             warehouse.clone(),
@@ -331,7 +331,7 @@ impl Coordinator {
         let addresses = config.join.as_ref().map(|joining| joining.addresses.clone()).unwrap_or_default();
         tasks.spawn(members::presence::keep(replica.clone(), addresses, shutdown.clone()));
         let readiness = Readiness::default();
-        let bootstrap = found_cluster(replica.clone(), stores.clone(), config.clone(), shutdown.clone());
+        let bootstrap = bootstrap_cluster(replica.clone(), stores.clone(), config.clone(), shutdown.clone());
         tasks.spawn({
             let readiness = readiness.clone();
             async move { bootstrap.await.inspect_err(|error| readiness.fail(error)) }
@@ -594,7 +594,7 @@ fn configured_placement(config: &CoordinatorConfig) -> Result<Placement> {
 }
 
 /// Bootstraps the catalog once. The first node's proposal wins and the others are rejected, then all continue.
-async fn found_cluster(
+async fn bootstrap_cluster(
     replica: Replica,
     stores: Arc<Stores>,
     config: Arc<CoordinatorConfig>,

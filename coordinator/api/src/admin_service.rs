@@ -37,7 +37,7 @@ pub struct Admin {
     replica: Replica,
     workers: Arc<Workers>,
     directory: Arc<WorkerDirectory>,
-    vitals: NodeStats,
+    node_stats: NodeStats,
     config: Arc<CoordinatorConfig>,
     backups: Backups,
     sealing: Sealing,
@@ -49,11 +49,11 @@ impl Admin {
         replica: Replica,
         workers: Arc<Workers>,
         directory: Arc<WorkerDirectory>,
-        vitals: NodeStats,
+        node_stats: NodeStats,
         config: Arc<CoordinatorConfig>,
         (backups, sealing, audit): (Backups, Sealing, AuditLog),
     ) -> Self {
-        Self { replica, workers, directory, vitals, config, backups, sealing, audit }
+        Self { replica, workers, directory, node_stats, config, backups, sealing, audit }
     }
 
     /// Checks that the caller may administer the cluster, and begins an audit log entry for `action`.
@@ -71,7 +71,7 @@ impl Admin {
     /// The status of the cluster, also while it has no leader. It checks no privilege.
     pub(crate) async fn status(&self, only_workers: bool) -> Result<v1::ClusterStatusResponse> {
         let status = self.replica.status().borrow().clone();
-        let (members, answers, workers) = match only_workers {
+        let (members, responses, workers) = match only_workers {
             // The caller is a coordinator that considers this one the leader, so no other node is queried.
             true => (Vec::new(), BTreeMap::new(), self.workers.statuses()),
             false => {
@@ -79,7 +79,7 @@ impl Admin {
                     members(&self.replica),
                     self.replica.peers().hello(),
                     self.directory.listed(),
-                    self.vitals.warehouse.check(Probe::Read)
+                    self.node_stats.warehouse.check(Probe::Read)
                 );
                 (all.0, all.1, all.2.unwrap_or_default())
             }
@@ -89,20 +89,22 @@ impl Admin {
             token_key: String::new(),
             ..worker
         });
-        let space = self.vitals.disk.space();
+        let space = self.node_stats.disk.space();
         let own = v1::HelloResponse {
             applied_index: status.applied,
             disk_free: space.map(|space| space.free),
-            trouble: self.vitals.trouble(),
+            trouble: self.node_stats.health_problem(),
             ..Default::default()
         };
-        let said = |id: NodeId| if id == self.replica.id() { Some(&own) } else { answers.get(&id) };
+        let reported = |id: NodeId| if id == self.replica.id() { Some(&own) } else { responses.get(&id) };
         let coordinators = members
             .into_iter()
             .map(|member| v1::CoordinatorStatus {
-                applied_index: said(member.peer.id).map_or(0, |said| said.applied_index),
-                disk_free: said(member.peer.id).and_then(|said| said.disk_free),
-                trouble: said(member.peer.id).map(|said| said.trouble.clone()).unwrap_or_default(),
+                applied_index: reported(member.peer.id).map_or(0, |reported| reported.applied_index),
+                disk_free: reported(member.peer.id).and_then(|reported| reported.disk_free),
+                trouble: reported(member.peer.id)
+                    .map(|reported| reported.trouble.clone())
+                    .unwrap_or_default(),
                 node_id: member.peer.id.0,
                 cluster_address: member.peer.cluster_address,
                 client_address: member.peer.client_address,
@@ -216,8 +218,8 @@ impl AdminService for Admin {
             let backup = v1::Backup { note: self.note(), ..self.described(&backup) };
             stream::iter([Ok(BackupPart::Backup(backup))]).boxed()
         };
-        let answer = |part| v1::CreateBackupResponse { part: Some(part) };
-        Ok(Response::new(parts.map(move |part| part.map(answer).map_err(status_of)).boxed()))
+        let response = |part| v1::CreateBackupResponse { part: Some(part) };
+        Ok(Response::new(parts.map(move |part| part.map(response).map_err(status_of)).boxed()))
     }
 
     async fn list_backups(

@@ -78,7 +78,7 @@ pub struct AuthLayer(pub Authenticator);
 /// A service that requires authentication.
 #[derive(Clone)]
 pub struct AuthService<S> {
-    porter: Authenticator,
+    authenticator: Authenticator,
     inner: S,
 }
 
@@ -86,7 +86,7 @@ impl<S> Layer<S> for AuthLayer {
     type Service = AuthService<S>;
 
     fn layer(&self, inner: S) -> AuthService<S> {
-        AuthService { porter: self.0.clone(), inner }
+        AuthService { authenticator: self.0.clone(), inner }
     }
 }
 
@@ -111,7 +111,7 @@ where
         // The call must go to the instance that was polled for readiness.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
-        let porter = self.porter.clone();
+        let authenticator = self.authenticator.clone();
         Box::pin(async move {
             if OPEN.iter().any(|open| request.uri().path().starts_with(open)) {
                 return inner.call(request).await;
@@ -120,12 +120,12 @@ where
                 request.headers().get(AUTHORIZATION).map(|value| value.to_str().unwrap_or("?").to_owned());
             let from = address(request.extensions());
             let begins_session = request.uri().path() == HANDSHAKE;
-            let caller = match porter.authenticate(shown.as_deref(), from, begins_session).await {
+            let caller = match authenticator.authenticate(shown.as_deref(), from, begins_session).await {
                 Ok(caller) => caller,
                 Err(error) => return Ok(status_of(error).into_http()),
             };
             let renewed = match &caller {
-                Caller::User { session: Some(session), .. } => porter.sign_in.renewed(session),
+                Caller::User { session: Some(session), .. } => authenticator.sign_in.renewed(session),
                 _ => None,
             };
             request.extensions_mut().insert(caller);

@@ -185,8 +185,8 @@ fn unknown(id: JobId) -> Error {
     Error::not_found(format!("job {id} not found"))
 }
 
-fn page_size(asked: u32, default: usize, most: usize) -> usize {
-    if asked == 0 { default } else { (asked as usize).min(most) }
+fn page_size(asked: u32, default: usize, max: usize) -> usize {
+    if asked == 0 { default } else { (asked as usize).min(max) }
 }
 
 fn token_number(token: &str) -> Result<Option<u64>> {

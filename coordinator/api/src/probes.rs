@@ -26,15 +26,15 @@ type ProbeResponse = std::result::Result<(), String>;
 pub struct Readiness(Arc<watch::Sender<State>>);
 
 struct State {
-    answer: ProbeResponse,
+    response: ProbeResponse,
     has_ended: bool,
     failure: Option<Error>,
 }
 
 impl Default for Readiness {
     fn default() -> Self {
-        let answer = Err("the coordinator is starting".to_owned());
-        Self(Arc::new(watch::Sender::new(State { answer, has_ended: false, failure: None })))
+        let response = Err("the coordinator is starting".to_owned());
+        Self(Arc::new(watch::Sender::new(State { response, has_ended: false, failure: None })))
     }
 }
 
@@ -44,9 +44,9 @@ impl Readiness {
     pub async fn reach(self, replica: Replica, needs_users: bool, shutdown: CancellationToken) -> Result<()> {
         let reached = async {
             loop {
-                let answer = has_caught_up(&replica, needs_users).await;
-                let is_ready = answer.is_ok();
-                self.note(answer);
+                let response = has_caught_up(&replica, needs_users).await;
+                let is_ready = response.is_ok();
+                self.note(response);
                 if is_ready {
                     return;
                 }
@@ -61,10 +61,10 @@ impl Readiness {
         Ok(())
     }
 
-    fn note(&self, answer: ProbeResponse) {
+    fn note(&self, response: ProbeResponse) {
         self.0.send_modify(|state| {
             if !state.has_ended {
-                state.answer = answer;
+                state.response = response;
             }
         });
     }
@@ -84,13 +84,13 @@ impl Readiness {
     /// Waits until the coordinator is ready.
     ///
     /// # Errors
-    /// The error that ended the start; unavailable, with the reason, if it takes longer than `patience`.
-    pub async fn wait(&self, patience: Duration) -> Result<()> {
+    /// The error that ended the start; unavailable, with the reason, if it takes longer than `max_wait`.
+    pub async fn wait(&self, max_wait: Duration) -> Result<()> {
         let mut changes = self.0.subscribe();
-        let decided = changes.wait_for(|state| state.answer.is_ok() || state.failure.is_some());
-        match tokio::time::timeout(patience, decided).await {
+        let decided = changes.wait_for(|state| state.response.is_ok() || state.failure.is_some());
+        match tokio::time::timeout(max_wait, decided).await {
             Ok(state) => state.ok().and_then(|state| state.failure.clone()).map_or(Ok(()), Err),
-            Err(_) => self.0.borrow().answer.clone().map_err(Error::unavailable),
+            Err(_) => self.0.borrow().response.clone().map_err(Error::unavailable),
         }
     }
 
@@ -111,7 +111,7 @@ impl Readiness {
                     false => Err("the coordinator does not belong to a cluster yet".to_owned()),
                 }
             }),
-            ready: Arc::new(move || ready.0.borrow().answer.clone()),
+            ready: Arc::new(move || ready.0.borrow().response.clone()),
         }
     }
 }

@@ -33,7 +33,7 @@ pub struct RaftMessages {
     progress: Arc<ProgressBoard>,
     cluster_id: String,
     sealing: Arc<KeyRing>,
-    vitals: NodeStats,
+    node_stats: NodeStats,
     audit: AuditLog,
     closing: CancellationToken,
 }
@@ -46,10 +46,10 @@ impl RaftMessages {
         progress: Arc<ProgressBoard>,
         cluster_id: String,
         sealing: Arc<KeyRing>,
-        (vitals, audit): (NodeStats, AuditLog),
+        (node_stats, audit): (NodeStats, AuditLog),
         closing: CancellationToken,
     ) -> Self {
-        Self { context, workers, progress, cluster_id, sealing, vitals, audit, closing }
+        Self { context, workers, progress, cluster_id, sealing, node_stats, audit, closing }
     }
 
     fn check_cluster(&self, cluster_id: &str) -> Result<()> {
@@ -224,9 +224,9 @@ impl RaftService for RaftMessages {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             removed,
             applied_index: self.context.replica.status().borrow().applied,
-            disk_free: self.vitals.disk.space().map(|space| space.free),
-            trouble: self.vitals.trouble(),
-            queries: self.vitals.queries.by_name(),
+            disk_free: self.node_stats.disk.space().map(|space| space.free),
+            trouble: self.node_stats.health_problem(),
+            queries: self.node_stats.queries.by_name(),
         }))
     }
 
@@ -236,7 +236,7 @@ impl RaftService for RaftMessages {
     ) -> std::result::Result<Response<v1::JoinResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id).map_err(status_of)?;
-        let answer = admit(&self.context.replica, &self.sealing, request).await;
-        answer.map(Response::new).map_err(status_of)
+        let response = admit(&self.context.replica, &self.sealing, request).await;
+        response.map(Response::new).map_err(status_of)
     }
 }

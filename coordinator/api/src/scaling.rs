@@ -20,30 +20,30 @@ use stevedore_types::worker_group::WorkerGroup;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `GET /scaling/<group>`.
-pub fn routes(replica: Replica, vitals: NodeStats) -> Router {
-    let answer = move |Path(name): Path<String>| {
-        let (replica, vitals) = (replica.clone(), vitals.clone());
+pub fn routes(replica: Replica, node_stats: NodeStats) -> Router {
+    let reply = move |Path(name): Path<String>| {
+        let (replica, node_stats) = (replica.clone(), node_stats.clone());
         async move {
             let group = WorkerGroup::parse(&name).map_err(|e| (StatusCode::BAD_REQUEST, format!("{e}\n")))?;
-            let wanted = slots_wanted(&replica, &vitals, &group).await;
+            let wanted = slots_wanted(&replica, &node_stats, &group).await;
             let wanted = wanted.map_err(|e| (StatusCode::SERVICE_UNAVAILABLE, format!("{e}\n")))?;
             let body = serde_json::json!({ "slots_wanted": wanted }).to_string();
             Ok::<_, (StatusCode, String)>(([(CONTENT_TYPE, "application/json")], body))
         }
     };
-    Router::new().route("/scaling/{group}", get(answer))
+    Router::new().route("/scaling/{group}", get(reply))
 }
 
 /// Counts waiting and running slices, and queries. An unknown group needs no slots.
-async fn slots_wanted(replica: &Replica, vitals: &NodeStats, group: &WorkerGroup) -> Result<u64> {
-    let (view, answers) =
+async fn slots_wanted(replica: &Replica, node_stats: &NodeStats, group: &WorkerGroup) -> Result<u64> {
+    let (view, responses) =
         tokio::join!(tokio::time::timeout(READ_TIMEOUT, replica.read()), replica.peers().hello());
     let view = match view {
         Ok(Ok(view)) => view,
         Ok(Err(_)) | Err(_) => replica.local(),
     };
     let slices = jobs::wanted_slots(&*view)?.get(group).copied().unwrap_or_default();
-    let own = vitals.queries.wanted().get(group).copied().unwrap_or_default();
-    let others = answers.values().filter_map(|answer| answer.queries.get(group.as_str()));
+    let own = node_stats.queries.wanted().get(group).copied().unwrap_or_default();
+    let others = responses.values().filter_map(|reply| reply.queries.get(group.as_str()));
     Ok(slices + u64::from(own) + others.copied().map(u64::from).sum::<u64>())
 }

@@ -58,7 +58,7 @@ struct Entry {
 #[derive(Debug)]
 pub struct Sessions {
     clock: Arc<dyn Clock>,
-    most: usize,
+    max_sessions: usize,
     idle_ms: i64,
     entries: Mutex<HashMap<String, Entry>>,
 }
@@ -127,9 +127,9 @@ fn key_of_comment(comment: &str) -> Option<&str> {
 }
 
 impl Sessions {
-    /// At most `most` sessions, each kept for `idle_ms` after its last use.
-    pub fn new(clock: Arc<dyn Clock>, most: usize, idle_ms: i64) -> Self {
-        Self { clock, most, idle_ms, entries: Mutex::new(HashMap::new()) }
+    /// At most `max_sessions` sessions, each kept for `idle_ms` after its last use.
+    pub fn new(clock: Arc<dyn Clock>, max_sessions: usize, idle_ms: i64) -> Self {
+        Self { clock, max_sessions, idle_ms, entries: Mutex::new(HashMap::new()) }
     }
 
     /// Returns the session that the call's metadata specifies, creating it if it is unknown, or a new session if none is
@@ -168,9 +168,9 @@ impl Sessions {
             entry.used_ms = now;
             return Ok(entry.session.clone());
         }
-        if entries.len() >= self.most {
+        if entries.len() >= self.max_sessions {
             entries.retain(|_, entry| now - entry.used_ms <= self.idle_ms);
-            if entries.len() >= self.most {
+            if entries.len() >= self.max_sessions {
                 // Sessions are only a convenience, so evict the least recently used one.
                 let oldest = entries.iter().min_by_key(|(_, entry)| entry.used_ms).map(|(id, _)| id.clone());
                 match oldest {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_whose_session_it_is() {
+    fn token_identifies_the_session_owner() {
         let sessions = Sessions::new(Arc::new(ManualClock::at(0)), 2, 1_000);
         assert_eq!(sessions.get_or_make(&new_token("Ada Ø")).unwrap().user, "Ada Ø");
         for id in ["plain", "a.zz", "a.", "a.ff"] {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_session_makes_room() {
+    fn least_recently_used_session_is_evicted() {
         let clock = ManualClock::at(0);
         let sessions = Sessions::new(Arc::new(clock.clone()), 2, 1_000);
         for id in ["a", "b"] {

@@ -35,11 +35,11 @@ impl Transfers {
     pub(crate) async fn begin(&self, user: Option<&str>) -> Transfer {
         let own = {
             let mut by_user = self.by_user.lock();
-            by_user.retain(|_, places| places.strong_count() > 0);
+            by_user.retain(|_, permits| permits.strong_count() > 0);
             let known = by_user.entry(user.unwrap_or_default().to_owned()).or_default();
-            let places = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(MAX_TRANSFERS_OF_USER)));
-            *known = Arc::downgrade(&places);
-            places
+            let permits = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(MAX_TRANSFERS_OF_USER)));
+            *known = Arc::downgrade(&permits);
+            permits
         };
         // The semaphores are never closed.
         Transfer { _permits: [own.acquire_owned().await.ok(), self.all.clone().acquire_owned().await.ok()] }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_user_who_has_all_own_places_leaves_some_to_others() {
+    async fn per_user_transfer_limit_leaves_capacity_for_others() {
         let transfers = Transfers::default();
         let mut held = Vec::new();
         for _ in 0..MAX_TRANSFERS_OF_USER {

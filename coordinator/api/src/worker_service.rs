@@ -196,8 +196,8 @@ impl WorkerSessions {
                 _ => revoked.push(slice),
             }
         }
-        let patience = self.scheduling.lease_ms / 2;
-        for attempt in self.workers.reconcile(worker, session, &running, self.replica.real_now_ms(), patience)
+        let max_wait = self.scheduling.lease_ms / 2;
+        for attempt in self.workers.reconcile(worker, session, &running, self.replica.real_now_ms(), max_wait)
         {
             tracing::warn!(%attempt, %worker, "a worker lost a slice");
             // This counts as a failure, so that a slice that always breaks the worker's session is not retried forever.
@@ -207,8 +207,8 @@ impl WorkerSessions {
                 tracing::debug!(%attempt, %error, "a failure was not recorded");
             }
         }
-        let answer = v1::HeartbeatAnswer { revoked };
-        send(outbox, coordinator_message::Message::HeartbeatAnswer(answer)).await;
+        let response = v1::HeartbeatAnswer { revoked };
+        send(outbox, coordinator_message::Message::HeartbeatAnswer(response)).await;
         Ok(())
     }
 
@@ -242,13 +242,13 @@ impl WorkerSessions {
             }
             self.driver.wake();
         }
-        let answer = v1::ReportAnswer {
+        let response = v1::ReportAnswer {
             slice: Some(slice),
             sequence,
             accepted: result.is_ok(),
             refused: result.err().as_ref().map(error_info),
         };
-        send(&outbox, coordinator_message::Message::ReportAnswer(answer)).await;
+        send(&outbox, coordinator_message::Message::ReportAnswer(response)).await;
     }
 
     async fn stage(&self, mut chunk: v1::ReportChunk) -> Result<()> {

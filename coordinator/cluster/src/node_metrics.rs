@@ -32,9 +32,9 @@ const COUNTERS: [&str; 11] = [
 ];
 
 /// Updates the metrics until shutdown.
-pub async fn keep(replica: Replica, vitals: NodeStats, data_dir: PathBuf, shutdown: CancellationToken) {
-    let _disk = AbortOnDropHandle::new(tokio::spawn(vitals.disk.clone().watch(data_dir)));
-    let warehouse = vitals.warehouse.clone();
+pub async fn keep(replica: Replica, node_stats: NodeStats, data_dir: PathBuf, shutdown: CancellationToken) {
+    let _disk = AbortOnDropHandle::new(tokio::spawn(node_stats.disk.clone().watch(data_dir)));
+    let warehouse = node_stats.warehouse.clone();
     let _warehouse = AbortOnDropHandle::new(tokio::spawn(async move { warehouse.watch().await }));
     for name in COUNTERS {
         counter!(name).increment(0);
@@ -59,12 +59,12 @@ pub async fn keep(replica: Replica, vitals: NodeStats, data_dir: PathBuf, shutdo
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
-            _ = rounds.tick() => set(&replica, &vitals),
+            _ = rounds.tick() => set(&replica, &node_stats),
         }
     }
 }
 
-fn set(replica: &Replica, vitals: &NodeStats) {
+fn set(replica: &Replica, node_stats: &NodeStats) {
     let status = replica.status().borrow().clone();
     let is = |fact: bool| f64::from(u8::from(fact));
     let level = KNOWN_LEVEL.to_string();
@@ -76,16 +76,16 @@ fn set(replica: &Replica, vitals: &NodeStats) {
     gauge!("stevedore_raft_commit_index").set(status.commit as f64);
     gauge!("stevedore_raft_applied_index").set(status.applied as f64);
     gauge!("stevedore_raft_log_entries").set(status.last_index.saturating_sub(status.first_index) as f64);
-    if let Some(space) = vitals.disk.space() {
+    if let Some(space) = node_stats.disk.space() {
         gauge!("stevedore_disk_free_bytes").set(space.free as f64);
         gauge!("stevedore_disk_size_bytes").set(space.size as f64);
     }
-    gauge!("stevedore_warehouse_available").set(is(vitals.warehouse.outage().is_none()));
-    if let Some((created_on_ms, size)) = vitals.backups.lock().newest {
+    gauge!("stevedore_warehouse_available").set(is(node_stats.warehouse.outage().is_none()));
+    if let Some((created_on_ms, size)) = node_stats.backups.lock().newest {
         gauge!("stevedore_last_backup_timestamp_seconds").set(created_on_ms as f64 / 1000.0);
         gauge!("stevedore_last_backup_bytes").set(size as f64);
     }
-    let mut queries = vitals.queries.wanted();
+    let mut queries = node_stats.queries.wanted();
     queries.entry(WorkerGroup::default()).or_default();
     for (group, wanted) in queries {
         gauge!("stevedore_queries", "warehouse" => group.to_string()).set(f64::from(wanted));

@@ -16,11 +16,11 @@ use stevedore_types::worker_group::WorkerGroup;
 use crate::warehouse_health::WarehouseHealth;
 
 /// A query that found no worker counts as demand for this long, because whatever starts workers polls only occasionally.
-const MISSED_FOR: Duration = Duration::from_secs(120);
+const UNSERVED_QUERY_WINDOW: Duration = Duration::from_secs(120);
 /// How often the disk is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A disk is nearly full below this many free bytes, or below a tenth of its size if that is less.
-const LITTLE: u64 = 10 << 30;
+const LOW_DISK_BYTES: u64 = 10 << 30;
 
 /// Clones share the same data.
 #[derive(Debug, Clone)]
@@ -51,8 +51,8 @@ impl NodeStats {
 
     /// The problems that need an operator, separated by semicolons; empty if there are none.
     #[doc(hidden)]
-    pub fn trouble(&self) -> String {
-        let disk = Some(self.disk.trouble()).filter(|trouble| !trouble.is_empty());
+    pub fn health_problem(&self) -> String {
+        let disk = Some(self.disk.health_problem()).filter(|trouble| !trouble.is_empty());
         let warehouse = self.warehouse.outage().map(|outage| {
             let seconds = self.warehouse.timer().elapsed(outage.since).as_secs();
             format!(
@@ -69,7 +69,7 @@ impl NodeStats {
 
 #[derive(Debug, Default)]
 struct Demand {
-    under_way: u32,
+    in_flight: u32,
     missed: Option<Instant>,
 }
 
@@ -87,7 +87,7 @@ pub struct QueryGuard {
 impl Drop for QueryGuard {
     fn drop(&mut self) {
         if let Some(demand) = self.queries.0.lock().get_mut(&self.group) {
-            demand.under_way = demand.under_way.saturating_sub(1);
+            demand.in_flight = demand.in_flight.saturating_sub(1);
         }
     }
 }
@@ -95,7 +95,7 @@ impl Drop for QueryGuard {
 impl Queries {
     /// Starts counting a query, including the time that it waits for a worker.
     pub fn begin(self: &Arc<Self>, group: &WorkerGroup) -> QueryGuard {
-        self.0.lock().entry(group.clone()).or_default().under_way += 1;
+        self.0.lock().entry(group.clone()).or_default().in_flight += 1;
         QueryGuard { queries: self.clone(), group: group.clone() }
     }
 
@@ -112,8 +112,8 @@ impl Queries {
     /// The number of worker slots that the queries need, by group.
     pub fn wanted(&self) -> BTreeMap<WorkerGroup, u32> {
         let wanted = |demand: &Demand| {
-            let is_missed = demand.missed.is_some_and(|missed| missed.elapsed() < MISSED_FOR);
-            demand.under_way.max(u32::from(is_missed))
+            let is_missed = demand.missed.is_some_and(|missed| missed.elapsed() < UNSERVED_QUERY_WINDOW);
+            demand.in_flight.max(u32::from(is_missed))
         };
         self.0.lock().iter().map(|(group, demand)| (group.clone(), wanted(demand))).collect()
     }
@@ -128,7 +128,7 @@ pub struct Space {
 
 impl Space {
     fn is_scarce(self) -> bool {
-        self.free < (self.size / 10).min(LITTLE)
+        self.free < (self.size / 10).min(LOW_DISK_BYTES)
     }
 }
 
@@ -143,7 +143,7 @@ impl Disk {
     }
 
     /// The problem that needs an operator; empty if there is none.
-    pub fn trouble(&self) -> String {
+    pub fn health_problem(&self) -> String {
         match self.space().filter(|space| space.is_scarce()) {
             Some(space) => {
                 format!("the disk of the data directory is nearly full, {} MiB are left", space.free >> 20)
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_count_while_they_are_under_way_and_one_without_a_worker_for_a_while_longer() {
+    fn demand_counts_running_and_recently_unserved_queries() {
         let queries = Arc::new(Queries::default());
         let etl = WorkerGroup::parse("etl").unwrap();
         let wanted = |group: &WorkerGroup| queries.wanted().get(group).copied().unwrap_or_default();
@@ -198,14 +198,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_of_a_small_disk_is_little_and_ten_gib_of_a_large_one() {
+    fn low_disk_threshold_is_a_tenth_capped_at_ten_gib() {
         let is_scarce = |free, size| Space { free, size }.is_scarce();
         assert!(is_scarce(99, 1_000) && !is_scarce(100, 1_000));
-        assert!(is_scarce(LITTLE - 1, 1 << 50) && !is_scarce(LITTLE, 1 << 50));
+        assert!(is_scarce(LOW_DISK_BYTES - 1, 1 << 50) && !is_scarce(LOW_DISK_BYTES, 1 << 50));
     }
 
     #[test]
-    fn a_disk_tells_its_space() {
+    fn disk_reports_its_space() {
         let space = measure_space(&std::env::temp_dir()).unwrap();
         assert!(space.size > 0 && space.free <= space.size);
         assert_eq!(measure_space(Path::new("/no/such/folder")), None);

@@ -236,10 +236,10 @@ impl Peers {
     }
 
     /// Sends Hello to these addresses, which finds the peers even if all of them have moved.
-    pub async fn look_for(&self, addresses: &[String]) {
+    pub async fn discover_at(&self, addresses: &[String]) {
         let asked = addresses.iter().map(|address| async move {
-            let answer = hello_to(&self.dialer, address, self.greeting()).await.ok()?;
-            Some((NodeId(answer.node_id), address))
+            let response = hello_to(&self.dialer, address, self.greeting()).await.ok()?;
+            Some((NodeId(response.node_id), address))
         });
         for (id, address) in futures::future::join_all(asked).await.into_iter().flatten() {
             if id != self.me.id {
@@ -253,10 +253,10 @@ impl Peers {
     /// # Errors
     /// The leader's rejection; unavailable if it does not respond.
     pub async fn join(&self, leader: NodeId, request: v1::JoinRequest) -> Result<v1::JoinResponse> {
-        let answer = tokio::time::timeout(PROPOSE_TIMEOUT, self.client(leader)?.join(request)).await;
-        let answer =
-            answer.map_err(|_| Error::unavailable(format!("the leader {leader} did not respond in time")))?;
-        Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
+        let response = tokio::time::timeout(PROPOSE_TIMEOUT, self.client(leader)?.join(request)).await;
+        let response = response
+            .map_err(|_| Error::unavailable(format!("the leader {leader} did not respond in time")))?;
+        Ok(response.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
     /// Sends Hello to the other coordinators, and returns the responses that arrive in time.
@@ -264,9 +264,9 @@ impl Peers {
         let ids: Vec<NodeId> = self.links.read().keys().copied().collect();
         let asked = ids.into_iter().map(|peer| async move {
             let mut client = self.client(peer).ok()?;
-            let answer =
+            let response =
                 tokio::time::timeout(HELLO_TIMEOUT, client.hello(self.greeting())).await.ok()?.ok()?;
-            Some((peer, answer.into_inner()))
+            Some((peer, response.into_inner()))
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
@@ -274,8 +274,8 @@ impl Peers {
     /// The ids of the sealing keys that each other coordinator needs, from those that respond in time. Older versions do not
     /// report them.
     pub async fn needed_sealing_keys(&self) -> Vec<Vec<String>> {
-        let answers = self.hello().await.into_values();
-        answers.map(|answer| answer.needed_sealing_keys).filter(|keys| !keys.is_empty()).collect()
+        let responses = self.hello().await.into_values();
+        responses.map(|response| response.needed_sealing_keys).filter(|keys| !keys.is_empty()).collect()
     }
 
     /// Forwards a proposal to another coordinator.
@@ -285,8 +285,8 @@ impl Peers {
     pub async fn propose(&self, to: NodeId, command: Bytes) -> Result<Bytes> {
         let mut client = self.client(to)?;
         let request = v1::ProposeRequest { cluster_id: self.cluster_id.clone(), command: command.into() };
-        let answer = match tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await {
-            Ok(Ok(answer)) => answer.into_inner(),
+        let response = match tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await {
+            Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
                 // The connection may have broken after the command was received.
                 return Err(Error::outcome_unknown(format!(
@@ -300,9 +300,9 @@ impl Peers {
                 )));
             }
         };
-        match answer.error {
+        match response.error {
             Some(info) => Err(error_of(&info)),
-            None => Ok(answer.result.into()),
+            None => Ok(response.result.into()),
         }
     }
 
@@ -313,12 +313,12 @@ impl Peers {
     pub async fn job_progress(&self, of: NodeId, job: JobId) -> Result<Progress> {
         let mut client = self.client(of)?;
         let request = v1::JobProgressRequest { cluster_id: self.cluster_id.clone(), job_id: job.to_string() };
-        let answer = tokio::time::timeout(PROGRESS_TIMEOUT, client.job_progress(request))
+        let response = tokio::time::timeout(PROGRESS_TIMEOUT, client.job_progress(request))
             .await
             .map_err(|_| Error::unavailable(format!("coordinator {of} did not respond in time")))?
             .map_err(|status| error_of_status(&status))?
             .into_inner();
-        let v1::JobProgressResponse { files, rows, bytes, errors, scanned } = answer;
+        let v1::JobProgressResponse { files, rows, bytes, errors, scanned } = response;
         Ok(Progress { files, rows, bytes, errors, scanned })
     }
 
@@ -328,8 +328,8 @@ impl Peers {
     /// Unavailable if it does not respond.
     pub async fn workers_of(&self, leader: NodeId) -> Result<Vec<v1::WorkerStatus>> {
         let request = v1::ListWorkersRequest { cluster_id: self.cluster_id.clone() };
-        let answer = self.client(leader)?.list_workers(request).await;
-        Ok(answer.map_err(|status| error_of_status(&status))?.into_inner().workers)
+        let response = self.client(leader)?.list_workers(request).await;
+        Ok(response.map_err(|status| error_of_status(&status))?.into_inner().workers)
     }
 
     /// Waits for a table's lock, which is held until the result is dropped.
@@ -349,8 +349,8 @@ impl Peers {
             purpose: purpose.into(),
             hold_ms: hold.as_millis() as u64,
         };
-        let answer = self.client(leader)?.take_turn(request).await;
-        Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
+        let response = self.client(leader)?.take_turn(request).await;
+        Ok(response.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
     /// The newest records of another coordinator's audit log, for one user or for all.
@@ -364,10 +364,10 @@ impl Peers {
     ) -> Result<v1::ListAuditRecordsResponse> {
         let mut client = self.client(of)?;
         let request = v1::ListAuditRecordsRequest { cluster_id: self.cluster_id.clone(), user };
-        let answer = tokio::time::timeout(AUDIT_TIMEOUT, client.list_audit_records(request)).await;
-        let answer =
-            answer.map_err(|_| Error::unavailable(format!("coordinator {of} did not respond in time")))?;
-        Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
+        let response = tokio::time::timeout(AUDIT_TIMEOUT, client.list_audit_records(request)).await;
+        let response =
+            response.map_err(|_| Error::unavailable(format!("coordinator {of} did not respond in time")))?;
+        Ok(response.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
     async fn deliver_snapshot(&self, to: NodeId, message: Bytes, file: std::fs::File) -> Result<()> {
@@ -445,24 +445,24 @@ pub async fn hello_to(
     greeting: v1::HelloRequest,
 ) -> Result<v1::HelloResponse> {
     let mut client = client_over(channel_to(dialer, address)?);
-    let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(greeting)).await;
-    let answer = answer.map_err(|_| Error::unavailable(format!("no response from {address}")))?;
-    Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
+    let response = tokio::time::timeout(HELLO_TIMEOUT, client.hello(greeting)).await;
+    let response = response.map_err(|_| Error::unavailable(format!("no response from {address}")))?;
+    Ok(response.map_err(|status| error_of_status(&status))?.into_inner())
 }
 
 /// Sends a join request to the coordinator at an address.
 ///
 /// # Errors
 /// Its rejection; unavailable.
-pub async fn ask_to_join(
+pub async fn request_join(
     dialer: &Dialer,
     address: &str,
     request: v1::JoinRequest,
 ) -> Result<v1::JoinResponse> {
     let mut client = client_over(channel_to(dialer, address)?);
-    let answer = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
-    let answer = answer.map_err(|_| Error::unavailable(format!("{address} did not respond in time")))?;
-    Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
+    let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
+    let response = response.map_err(|_| Error::unavailable(format!("{address} did not respond in time")))?;
+    Ok(response.map_err(|status| error_of_status(&status))?.into_inner())
 }
 
 /// Sends one peer's queued messages over a streaming call, and starts a new call whenever one ends.

@@ -32,11 +32,11 @@ use crate::peers::Peers;
 use crate::proposal::{Proposal, TypedResult, unexpected};
 
 /// How long a proposal is retried.
-const PROPOSE_FOR: Duration = Duration::from_secs(30);
+const PROPOSAL_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// While a job runs, the state is polled at this interval regardless of events.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a new job may take to appear in this node's state.
-const CATCH_UP_FOR: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -276,7 +276,7 @@ impl Replica {
                     }
                     return Ok(job);
                 }
-                None if created.elapsed() > CATCH_UP_FOR => {
+                None if created.elapsed() > CATCH_UP_TIMEOUT => {
                     return Err(Error::unavailable(format!(
                         "job {id} is not known here; this coordinator lags behind"
                     )));
@@ -363,7 +363,7 @@ fn needs_checkpoint(mut command: &Command) -> bool {
 
 /// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.
 async fn retry<F: Future<Output = Result<Bytes>>>(name: &str, attempt: impl Fn() -> F) -> Proposal {
-    let deadline = Instant::now() + PROPOSE_FOR;
+    let deadline = Instant::now() + PROPOSAL_RETRY_TIMEOUT;
     let mut in_doubt = false;
     loop {
         let error = match attempt().await.map(|bytes| CommandResult::decode(&bytes)) {

@@ -15,7 +15,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Requests that failed during an outage may be reported this long after its end.
-const AFTERMATH: Duration = Duration::from_secs(10);
+const OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// A period in which every probe has failed.
 #[derive(Debug, Clone)]
@@ -84,7 +84,7 @@ impl WarehouseHealth {
         ];
         let is_named = !root.authority().is_empty() && names.iter().any(|name| message.contains(name));
         (error.is_retryable() && is_named)
-            || self.state.lock().recovered_at.is_some_and(|at| self.timer.elapsed(at) < AFTERMATH)
+            || self.state.lock().recovered_at.is_some_and(|at| self.timer.elapsed(at) < OUTAGE_GRACE_PERIOD)
     }
 
     /// Probes periodically, until the future is dropped.

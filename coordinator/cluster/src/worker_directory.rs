@@ -43,7 +43,7 @@ use crate::security::flight_tokens::FlightTokens;
 use crate::workers::Workers;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const FRESH_FOR: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 /// How long a query waits for a first worker to appear.
 const WAIT_FOR_WORKERS: Duration = Duration::from_secs(10);
 /// A worker whose last heartbeat is this much older than another worker's has missed a heartbeat, and counts as silent.
@@ -111,7 +111,7 @@ impl WorkerDirectory {
             return Ok(self.sessions.statuses());
         }
         if let Some((at, known)) = &*self.known.lock()
-            && at.elapsed() < FRESH_FOR
+            && at.elapsed() < CACHE_TTL
         {
             return Ok(known.clone());
         }
@@ -153,8 +153,8 @@ impl WorkerDirectory {
         let address = &listed.flight_address;
         let mut client = self.client(listed)?.max_encoding_message_size(usize::MAX);
         let put = async {
-            let mut answers = client.do_put(messages).await?.into_inner();
-            while answers.message().await?.is_some() {}
+            let mut responses = client.do_put(messages).await?.into_inner();
+            while responses.message().await?.is_some() {}
             Ok(())
         };
         put.await.map_err(|status: Status| error_of_status(&status).context(format!("worker at {address}")))
@@ -231,8 +231,8 @@ impl WorkerDirectory {
             let mut asked = FuturesUnordered::new();
             while let Some(worker) = turns.next() {
                 let address = &worker.flight_address;
-                let answer = call(self.client(worker)?, worker.worker_id.clone());
-                asked.push(answer.map(move |answer| (address, answer)));
+                let response = call(self.client(worker)?, worker.worker_id.clone());
+                asked.push(response.map(move |response| (address, response)));
                 loop {
                     let is_last = turns.peek().is_none();
                     let answered = tokio::select! {
@@ -246,7 +246,7 @@ impl WorkerDirectory {
                                 break;
                             }
                         }
-                        Some((_, answer)) => return answer,
+                        Some((_, response)) => return response,
                         None => break,
                     }
                 }
@@ -316,7 +316,7 @@ impl WorkerDirectory {
         spec: &v1::QuerySpec,
         progress: &Arc<Mutex<v1::Progress>>,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
-        let under_way = self.queries.begin(group);
+        let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
         let (schema, batches) = self
             .with_worker(group, spec, |mut client, worker| {
@@ -327,8 +327,8 @@ impl WorkerDirectory {
                         client.do_get(ticket).await.map_err(|status| failure(status.into()))?.into_inner();
                     let data = data.try_filter(move |message| {
                         let is_progress = message.data_header.is_empty();
-                        if is_progress && let Ok(told) = v1::Progress::decode(&*message.app_metadata) {
-                            *progress.lock() = told;
+                        if is_progress && let Ok(reported) = v1::Progress::decode(&*message.app_metadata) {
+                            *progress.lock() = reported;
                         }
                         std::future::ready(!is_progress)
                     });
@@ -346,7 +346,7 @@ impl WorkerDirectory {
             .await?;
         // The query counts as running until its stream is fully read or dropped.
         let batches = batches.inspect(move |_| {
-            let _ = &under_way;
+            let _ = &in_flight;
         });
         Ok((schema, batches.boxed()))
     }
@@ -432,7 +432,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workers_take_turns_then_those_in_trouble_and_silent_ones_come_last() {
+    fn workers_rotate_with_degraded_and_unresponsive_ones_last() {
         let worker = |address: &str, last_heartbeat_ms, connected| v1::WorkerStatus {
             flight_address: address.to_owned(),
             last_heartbeat_ms,

@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_worker_loses_what_it_held() {
+    fn unresponsive_worker_loses_its_slices() {
         let workers = Workers::default();
         let (outbox, _inbox) = mpsc::channel(1);
         workers.register(info("a", "x"), outbox, 0);
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_registers_anew_is_believed_once_it_has_said_what_it_runs() {
+    fn reregistered_worker_is_trusted_after_reporting_its_slices() {
         let workers = Workers::default();
         let (outbox, _inbox) = mpsc::channel(1);
         let id = WorkerId("a".into());
@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_stops_gets_nothing_more_and_keeps_nothing_once_it_has_left() {
+    fn draining_worker_gets_no_slices_and_releases_all_on_exit() {
         let workers = Workers::default();
         let (outbox, _inbox) = mpsc::channel(1);
         let id = WorkerId("a".into());
@@ -606,7 +606,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_session_says_nothing_anymore() {
+    fn stale_session_is_ignored() {
         let workers = Workers::default();
         let (outbox, _inbox) = mpsc::channel(1);
         let (old, _) = workers.register(info("a", "x"), outbox.clone(), 0);

@@ -21,7 +21,7 @@ pub(crate) type Explain = Option<(bool, bool)>;
 #[derive(Debug, Clone)]
 pub(crate) struct Class<'a> {
     /// What it returns.
-    pub(crate) answer: ResultKind<'a>,
+    pub(crate) result_kind: ResultKind<'a>,
     /// Whether it runs as a job, whose id is the handle's.
     pub(crate) is_job: bool,
     /// How it interacts with transactions.
@@ -59,21 +59,21 @@ pub(crate) enum Joins {
 
 /// Returns rows that the coordinator produces itself.
 fn listing(columns: Columns) -> Class<'static> {
-    Class { answer: ResultKind::Rows(columns), is_job: false, joins: Joins::WithoutTables }
+    Class { result_kind: ResultKind::Rows(columns), is_job: false, joins: Joins::WithoutTables }
 }
 
 /// Changes something immediately.
-fn command(answer: ResultKind<'_>) -> Class<'_> {
-    Class { answer, is_job: false, joins: Joins::Never }
+fn command(result_kind: ResultKind<'_>) -> Class<'_> {
+    Class { result_kind, is_job: false, joins: Joins::Never }
 }
 
-fn job(answer: ResultKind<'_>, joins: Joins) -> Class<'_> {
-    Class { answer, is_job: true, joins }
+fn job(result_kind: ResultKind<'_>, joins: Joins) -> Class<'_> {
+    Class { result_kind, is_job: true, joins }
 }
 
 /// Reads tables.
-fn reading(answer: ResultKind<'_>) -> Class<'_> {
-    Class { answer, is_job: false, joins: Joins::WithTables }
+fn reading(result_kind: ResultKind<'_>) -> Class<'_> {
+    Class { result_kind, is_job: false, joins: Joins::WithTables }
 }
 
 impl<'a> Class<'a> {
@@ -131,11 +131,11 @@ impl<'a> Class<'a> {
             | Statement::Kill { .. }
             | Statement::Put(_)
             | Statement::Get(_) => {
-                Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
+                Class { result_kind: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
             }
             Statement::Catalog(statement) => match **statement {
                 CatalogStatement::Use { .. } => {
-                    Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
+                    Class { result_kind: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
                 }
                 CatalogStatement::Show { .. } => listing(CATALOGS),
                 CatalogStatement::ShowCreate { .. } => listing(SHOW_CREATE_CATALOG),
@@ -239,8 +239,8 @@ mod tests {
 
     fn class(sql: &str) -> (String, bool, Joins) {
         let statement = stevedore_parser::parse(sql).unwrap();
-        let Class { answer, is_job, joins } = Class::of(&statement);
-        let answer = match answer {
+        let Class { result_kind, is_job, joins } = Class::of(&statement);
+        let result_kind = match result_kind {
             ResultKind::Rows(columns) => format!("rows of {}", columns[0].0),
             ResultKind::RowsAndChanges(columns) => format!("changes, and rows of {}", columns[0].0),
             ResultKind::Counts(columns) => format!("counts of {}", columns[0].0),
@@ -249,24 +249,24 @@ mod tests {
             ResultKind::PlanOfChanges(_, verbose) => format!("plan of changes, verbose: {verbose}"),
             ResultKind::Validation(_) => "validation".to_owned(),
         };
-        (answer, is_job, joins)
+        (result_kind, is_job, joins)
     }
 
     #[test]
-    fn what_changes_rows_of_a_table_is_a_job_that_a_transaction_may_have() {
-        for (sql, answer) in [
+    fn row_changes_are_jobs_allowed_in_transactions() {
+        for (sql, result_kind) in [
             ("COPY INTO t FROM @s", "changes, and rows of File"),
             ("INSERT INTO t VALUES (1)", "counts of number of rows inserted"),
             ("DELETE FROM t", "counts of number of rows deleted"),
             ("UPDATE t SET a = 1", "counts of number of rows updated"),
         ] {
-            assert_eq!(class(sql), (answer.to_owned(), true, Joins::WithTables), "{sql}");
+            assert_eq!(class(sql), (result_kind.to_owned(), true, Joins::WithTables), "{sql}");
         }
     }
 
     #[test]
-    fn what_could_not_be_rolled_back_is_never_in_a_transaction() {
-        for (sql, answer, is_job) in [
+    fn irreversible_statements_are_not_allowed_in_transactions() {
+        for (sql, result_kind, is_job) in [
             ("COPY INTO @s FROM t", "changes, and rows of rows_unloaded", true),
             ("CREATE TABLE t AS SELECT 1 AS a", "nothing", true),
             ("CREATE TABLE t (a INT)", "nothing", false),
@@ -274,13 +274,13 @@ mod tests {
             ("REMOVE @s", "changes, and rows of name", false),
             ("OPTIMIZE TABLE t COMPACT", "changes, and rows of action", false),
         ] {
-            assert_eq!(class(sql), (answer.to_owned(), is_job, Joins::Never), "{sql}");
+            assert_eq!(class(sql), (result_kind.to_owned(), is_job, Joins::Never), "{sql}");
         }
     }
 
     #[test]
-    fn what_a_transaction_sees_is_fixed_by_the_first_statement_that_looks_at_tables() {
-        for (sql, answer, joins) in [
+    fn first_table_access_fixes_the_transaction_snapshot() {
+        for (sql, result_kind, joins) in [
             ("SELECT * FROM t", "query None", Joins::WithTables),
             ("EXPLAIN ANALYZE SELECT * FROM t", "query Some((true, false))", Joins::WithTables),
             ("EXPLAIN DELETE FROM t", "plan of changes, verbose: false", Joins::WithTables),
@@ -290,12 +290,12 @@ mod tests {
             ("LIST @s", "rows of name", Joins::WithoutTables),
             ("SET timezone = 'UTC'", "nothing", Joins::WithoutTables),
         ] {
-            assert_eq!(class(sql), (answer.to_owned(), false, joins), "{sql}");
+            assert_eq!(class(sql), (result_kind.to_owned(), false, joins), "{sql}");
         }
     }
 
     #[test]
-    fn settings_before_a_statement_change_nothing_of_what_it_is() {
+    fn settings_prefix_does_not_change_the_statement_class() {
         assert_eq!(class("SETTINGS (timezone = 'UTC') SHOW TABLES"), class("SHOW TABLES"));
     }
 }

@@ -132,9 +132,9 @@ impl Engine {
         }
     }
 
-    /// Waits up to `patience` for the job to end, and returns its progress.
-    pub async fn poll_job(&self, id: Uuid, patience: Duration) -> Result<JobProgress> {
-        match timeout(patience, self.replica.wait_for_job(JobId(id))).await {
+    /// Waits up to `max_wait` for the job to end, and returns its progress.
+    pub async fn poll_job(&self, id: Uuid, max_wait: Duration) -> Result<JobProgress> {
+        match timeout(max_wait, self.replica.wait_for_job(JobId(id))).await {
             Ok(job) => job.map(|_| JobProgress { ended: true, fraction: Some(1.0) }),
             Err(_) => {
                 let job = jobs::job(&*self.replica.local(), JobId(id))?;
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_of_a_statement_have_ids_that_can_be_told_again() {
+    fn statement_run_ids_are_reproducible() {
         let handle = Uuid::now_v7();
         assert_eq!(job_of_run(handle, 0), JobId(handle));
         assert_eq!(job_of_run(handle, 1), job_of_run(handle, 1));

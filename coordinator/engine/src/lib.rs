@@ -102,7 +102,7 @@ impl Engine {
         handle: &StatementHandle,
         statement: &Statement,
     ) -> Option<Arc<Schema>> {
-        if handle.transaction.is_some() || matches!(Class::of(statement).answer, ResultKind::Nothing) {
+        if handle.transaction.is_some() || matches!(Class::of(statement).result_kind, ResultKind::Nothing) {
             return None;
         }
         Some(self.describe(handle).await.ok()?.schema)
@@ -116,7 +116,8 @@ impl Engine {
         }
         let (statement, handle) = self.enter(handle, parsed).await?;
         let described = self.describe_statement(&handle, &statement).boxed().await;
-        let mut described = self.or_fail(&handle, described.map_err(|error| pointed(error, &handle))).await?;
+        let mut described =
+            self.or_fail(&handle, described.map_err(|error| with_name_position(error, &handle))).await?;
         described.notes = self.notes(&handle, &statement).await?;
         Ok(described)
     }
@@ -143,7 +144,7 @@ impl Engine {
         statement: &Statement,
     ) -> Result<Description> {
         let class = Class::of(statement);
-        let (kind, schema) = match class.answer {
+        let (kind, schema) = match class.result_kind {
             ResultKind::Query(query, explain) => return self.describe_query(handle, query, explain).await,
             ResultKind::PlanOfChanges(mutation, verbose) => {
                 return self.describe_changes(handle, mutation, verbose).await;
@@ -183,7 +184,7 @@ impl Engine {
         if let Some((statement, first)) = self.or_fail(handle, first).await? {
             let repeated = self.repeat(handle, &statement, first).boxed().await;
             return Ok((
-                self.or_fail(handle, repeated.map_err(|error| pointed(error, handle))).await?,
+                self.or_fail(handle, repeated.map_err(|error| with_name_position(error, handle))).await?,
                 false,
             ));
         }
@@ -194,7 +195,7 @@ impl Engine {
         let (statement, handle) = self.enter(handle, parsed).await?;
         let is_recorded = Class::has_recorded_result(&statement);
         let class = Class::of(&statement);
-        let is_read = matches!(class.answer, ResultKind::Query(..));
+        let is_read = matches!(class.result_kind, ResultKind::Query(..));
         if class.is_job {
             entry.job(handle.id.to_string());
         }
@@ -217,7 +218,7 @@ impl Engine {
         // Boxed, as below. Otherwise the compiler would process the code of all statements again for each service that runs
         // them.
         let running = self.dispatch(handle, statement).boxed();
-        let result = running.instrument(span).await.map_err(|error| pointed(error, handle));
+        let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
         tracing::info!(
             sql = %stevedore_parser::mask_for_record(&handle.sql),
             user = handle.user,
@@ -257,7 +258,7 @@ impl Engine {
 }
 
 /// Adds the position of a name in the statement to an error about that name.
-fn pointed(error: Error, handle: &StatementHandle) -> Error {
+fn with_name_position(error: Error, handle: &StatementHandle) -> Error {
     let place =
         error.subject().and_then(|name| stevedore_parser::script::position_of_name(&handle.sql, name));
     let error = with_quoting_hint(error, &handle.sql);

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_that_is_not_there_or_stands_twice_is_refused() {
+    fn unknown_or_duplicate_column_is_rejected() {
         let error = ids(Some(&["a", "x"])).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
         let text = error.to_string();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_names_a_stage_the_users_own_or_a_uri() {
+    fn location_parses_as_stage_user_stage_or_uri() {
         let of = |text: &str| location_of(text, None).unwrap();
         let stage = |name: &str, path: &str| LocationRef::Stage { name: name.into(), path: path.into() };
         assert_eq!(of("@Landing/a/B.csv"), stage("landing", "a/B.csv"));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_goes_with_a_uri_only() {
+    fn connection_requires_a_uri() {
         let with = |text: &str| location_of(text, Some("lake".to_owned()));
         let LocationRef::Uri { connection: Some(ConnectionRef::Named { name, .. }), .. } =
             with("s3://b/").unwrap()

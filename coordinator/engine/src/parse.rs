@@ -56,7 +56,7 @@ impl Engine {
                 external_catalogs::require_catalog(&*seen, &name).map_err(|error| {
                     // Not a missing table, which IF EXISTS and clients would take it for.
                     let error = Error::invalid(error.message()).about(name).hint("SHOW CATALOGS lists them");
-                    crate::pointed(error, &handle)
+                    crate::with_name_position(error, &handle)
                 })?;
             }
         }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use arrow::datatypes::{DataType, SchemaRef};
 use parking_lot::Mutex;
 
-const KEPT_FOR: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 const MAX_QUERIES: usize = 256;
 const MAX_KEY_BYTES: usize = 64 << 10;
 
@@ -26,7 +26,7 @@ impl ResultColumns {
         self.0
             .lock()
             .get(key)
-            .filter(|(at, _)| at.elapsed() < KEPT_FOR)
+            .filter(|(at, _)| at.elapsed() < CACHE_TTL)
             .map(|(_, described)| described.clone())
     }
 

@@ -38,19 +38,19 @@ pub(crate) struct RowBuffer {
     rows: Vec<Vec<Value>>,
     count: usize,
     bytes: usize,
-    most: usize,
+    max_rows: usize,
 }
 
 impl RowBuffer {
-    pub(crate) fn new(columns: Columns, most: usize) -> Self {
-        Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, most }
+    pub(crate) fn new(columns: Columns, max_rows: usize) -> Self {
+        Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, max_rows }
     }
 
     /// Returns false if the limit is reached.
     pub(crate) fn push(&mut self, row: Vec<Value>) -> Result<bool> {
         let text = |value: &Value| if let Value::Text(text) = value { text.len() } else { 8 };
         self.bytes += row.iter().map(text).sum::<usize>();
-        if self.count >= self.most || self.bytes > MAX_BYTES {
+        if self.count >= self.max_rows || self.bytes > MAX_BYTES {
             return Ok(false);
         }
         self.count += 1;

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_the_same_with_another_secret_and_another_in_another_database() {
+    fn request_identity_ignores_secrets_but_includes_the_database() {
         let copy = |key: &str| {
             handle(&format!("COPY INTO t FROM 's3://b/' CONNECTION = (secret_access_key = '{key}')"))
         };

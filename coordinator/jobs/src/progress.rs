@@ -21,7 +21,7 @@ use stevedore_types::ids::{AttemptKey, JobId};
 /// Each load is a separate metric series, so only the oldest long-running loads get one.
 const MEASURED_LOADS: usize = 20;
 const LONG_MS: i64 = 5_000;
-const ROUNDS_A_PAGE: u32 = 600;
+const ROUNDS_PER_PAGE: u32 = 600;
 
 /// Progress by attempt.
 #[derive(Debug, Default)]
@@ -115,7 +115,7 @@ pub async fn measure(live: LiveProgress, page: Metrics) {
     let mut rounds = tokio::time::interval(Duration::from_secs(1));
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        for _ in 0..ROUNDS_A_PAGE {
+        for _ in 0..ROUNDS_PER_PAGE {
             rounds.tick().await;
             for job in long_loads(&live.replica).unwrap_or_default() {
                 let ratio = live.totals(&job).await.fraction.unwrap_or_default();

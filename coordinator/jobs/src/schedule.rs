@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_schedule_says_why() {
+    fn invalid_schedule_error_states_the_reason() {
         let of = |expression: &str, timezone: &str| {
             let schedule = Schedule::Cron { expression: expression.into(), timezone: timezone.into() };
             Ticks::of(&schedule).and_then(|ticks| ticks.first(0)).unwrap_err().to_string()
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_year_ends_the_ticks() {
+    fn year_field_ends_the_schedule() {
         let ticks = cron("0 0 9 31 12 * 2026-2027", "UTC");
         assert_eq!(
             following(&ticks, "2026-01-01T00:00:00Z", 2),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_in_the_hour_that_does_not_exist_comes_at_its_end() {
+    fn tick_in_a_dst_gap_fires_at_its_end() {
         // Los Angeles goes from 2:00 to 3:00 on 2026-03-08, when it is 10:00 UTC.
         let daily = cron("0 30 2 * * *", "America/Los_Angeles");
         assert_eq!(
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_time_in_the_hour_that_comes_twice_ticks_once() {
+    fn fixed_time_in_a_dst_overlap_fires_once() {
         // Los Angeles goes from 2:00 back to 1:00 on 2026-11-01, when it is 9:00 UTC.
         let daily = cron("0 30 1 * * *", "America/Los_Angeles");
         assert_eq!(
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn each_quarter_of_an_hour_goes_on_over_both_changes() {
+    fn quarter_hour_schedule_continues_across_dst_changes() {
         for day in ["2026-03-08", "2026-11-01"] {
             let ticks = cron("0 */15 * * * *", "America/Los_Angeles");
             let start = ms(&format!("{day}T07:00:00Z"));

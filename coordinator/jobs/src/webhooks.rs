@@ -77,17 +77,17 @@ async fn send(
         request = request.header(reqwest::header::AUTHORIZATION, header.expose());
     }
     // The library's errors include the URL, which may contain a secret.
-    let answer = request.send().await.map_err(|error| {
+    let response = request.send().await.map_err(|error| {
         Error::unavailable(format!(
             "the webhook of '{}' cannot be reached: {}",
             integration.name,
             error.without_url()
         ))
     })?;
-    if answer.status().is_success() {
+    if response.status().is_success() {
         return Ok(());
     }
-    Err(Error::unavailable(format!("the webhook of '{}' returned {}", integration.name, answer.status())))
+    Err(Error::unavailable(format!("the webhook of '{}' returned {}", integration.name, response.status())))
 }
 
 pub fn timestamp(ms: Option<UnixMillis>) -> serde_json::Value {

@@ -50,7 +50,7 @@ impl Inspection {
         let selection = Selection::of(&self.bound.scope)?;
         let (files, others): (Vec<_>, Vec<_>) =
             due.into_iter().partition(|file| selection.is_data_file(&file.path));
-        let found = self.ask_store(files, replica.now_ms()).await;
+        let found = self.inspect_in_store(files, replica.now_ms()).await;
         if found.iter().any(|(_, found)| found.as_ref().is_err_and(is_store_error))
             && found.iter().all(|(_, found)| found.is_err())
         {
@@ -78,7 +78,11 @@ impl Inspection {
     }
 
     /// Stops early if the store appears to be down. The remaining files stay due.
-    async fn ask_store(&self, files: Vec<PipeFile>, now_ms: UnixMillis) -> Vec<(PipeFile, Result<Found>)> {
+    async fn inspect_in_store(
+        &self,
+        files: Vec<PipeFile>,
+        now_ms: UnixMillis,
+    ) -> Vec<(PipeFile, Result<Found>)> {
         // Markers come first, because a version that was read before its marker existed may be incomplete.
         let (mut markers, mut marked) = (self.bound.markers(), Vec::new());
         for file in files {
@@ -98,13 +102,13 @@ impl Inspection {
                     .await;
             (file, found)
         };
-        let mut answers = stream::iter(marked).map(ask).buffered(HEAD_CONCURRENCY);
+        let mut responses = stream::iter(marked).map(ask).buffered(HEAD_CONCURRENCY);
         let (mut found, mut errors) = (Vec::new(), 0);
         while errors < HEAD_CONCURRENCY
-            && let Some(answer) = answers.next().await
+            && let Some(response) = responses.next().await
         {
-            errors += usize::from(answer.1.as_ref().is_err_and(is_store_error));
-            found.push(answer);
+            errors += usize::from(response.1.as_ref().is_err_and(is_store_error));
+            found.push(response);
         }
         found
     }

@@ -69,7 +69,7 @@ async fn take(context: &Context, table: TableId, purpose: TurnPurpose, hold: Dur
 pub async fn take_here(context: &Context, table: TableId, purpose: TurnPurpose, hold: Duration) -> TableLock {
     let queue = context.queues.of(table);
     let changes_rows = purpose == TurnPurpose::ChangeRows;
-    let turn = if changes_rows { &queue.row_turn } else { &queue.turn }.clone().lock_owned().await;
+    let turn = if changes_rows { &queue.row_change_lock } else { &queue.turn }.clone().lock_owned().await;
     let context = context.clone();
     let holding = tokio::spawn(async move {
         let _held = (queue, turn);

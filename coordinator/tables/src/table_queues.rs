@@ -35,7 +35,7 @@ pub struct TableQueue {
     /// The commit lock, granted in request order.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
     /// The lock for statements that change rows, which they take before reading them.
-    pub(crate) row_turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) row_change_lock: Arc<tokio::sync::Mutex<()>>,
     /// The time until which the next group may wait for more jobs.
     gathers_until: Mutex<Option<Instant>>,
     appends: Mutex<Vec<QueuedAppend>>,
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_gather_only_after_a_group_while_others_are_on_their_way() {
+    fn commit_batching_waits_only_after_a_group_with_more_jobs_pending() {
         let (queue, start) = (TableQueue::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         queue.committed(1, at(0), at(10));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_whose_commit_was_given_up_and_begun_anew_is_in_one_group_once() {
+    fn retried_commit_joins_exactly_one_group() {
         let queue = TableQueue::default();
         let job = JobId::generate();
         let add = || {

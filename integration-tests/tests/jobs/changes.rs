@@ -96,7 +96,7 @@ async fn explain_says_which_files_would_be_looked_at_and_changes_nothing() {
 
 /// A stream's comparison needs one bit per row. A table of the changed keys would not fit in memory.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_tells_more_changes_than_their_keys_have_memory() {
+async fn stream_diff_stays_within_memory_budget() {
     let instance = TestInstance::start_with(|config| config.memory_budget = 16 << 20).await;
     let client = instance.client().await;
     run(&client, "CREATE TABLE t AS SELECT value AS id, 'some name' AS name FROM range(400000)").await;

@@ -54,7 +54,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
             .or_else(|| subquery(text))
             .or_else(|| ungrouped_column(text))
             .or_else(|| condition(text))
-            .unwrap_or_else(|| Error::invalid(tidy(text))),
+            .unwrap_or_else(|| Error::invalid(normalize_message(text))),
         DataFusionError::Configuration(text) => Error::invalid(text.clone()),
         DataFusionError::SchemaError(inner, _) => from_schema(inner),
         DataFusionError::Execution(text) => of_values(text),
@@ -216,19 +216,19 @@ pub(crate) fn division_by_zero() -> Error {
 
 /// Converts an error that was caused by data values.
 fn of_values(text: &str) -> Error {
-    regular_expression(text).unwrap_or_else(|| Error::invalid(tidy(text)))
+    regular_expression(text).unwrap_or_else(|| Error::invalid(normalize_message(text)))
 }
 
 /// An invalid regular expression is reported on several lines: the pattern, carets under the position, and `error: ` with the
 /// reason.
 fn regular_expression(text: &str) -> Option<Error> {
-    const PICTURE: &str = "regex parse error:\n";
+    const PARSE_ERROR_PREFIX: &str = "regex parse error:\n";
     const PLAIN: &str = "Regular expression did not compile: ";
     let wrong = |text: String| Some(Error::invalid(format!("invalid regular expression{text}")));
     if text.contains("Compiled regex exceeds size limit") || text.contains("CompiledTooBig(") {
         return wrong(": it is too large".to_owned());
     }
-    if let Some((_, picture)) = text.split_once(PICTURE) {
+    if let Some((_, picture)) = text.split_once(PARSE_ERROR_PREFIX) {
         let (shown, rest) = picture.rsplit_once("\nerror: ")?;
         let reason = rest.lines().next().unwrap_or_default();
         // A multi-line pattern is framed by dashes and line numbers.
@@ -312,9 +312,9 @@ fn sql_type(name: &str) -> String {
 }
 
 /// DataFusion's messages start with a capital letter and sometimes have a prefix.
-fn tidy(text: &str) -> String {
+fn normalize_message(text: &str) -> String {
     let text = text.strip_prefix("Error during planning: ").unwrap_or(text);
-    if let Some(text) = in_our_words(text) {
+    if let Some(text) = reword_value_error(text) {
         return text;
     }
     lower_first(text)
@@ -331,7 +331,7 @@ fn lower_first(text: &str) -> String {
 }
 
 /// Rewords DataFusion's and Arrow's value errors in the style of our dialect.
-fn in_our_words(text: &str) -> Option<String> {
+fn reword_value_error(text: &str) -> Option<String> {
     let of_type = |ty: &str| {
         let ty = ty.parse::<DataType>().ok()?;
         SqlType::from_arrow(&ty).ok().map(|ty| ty.to_string())
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_regular_expression_is_said_in_one_line() {
+    fn invalid_regex_error_is_one_line() {
         let picture = "regex parse error:\n    x(\n     ^\nerror: unclosed group";
         let expected = "invalid regular expression 'x(': unclosed group";
         let external = DataFusionError::External(picture.into());
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_over_values_are_in_words_of_the_dialect() {
+    fn value_errors_use_dialect_terms() {
         for (theirs, ours) in [
             (
                 "Cannot cast string 'ok' to value of Int64 type",

@@ -45,7 +45,8 @@ pub fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
             let array = if columns.is_empty() {
                 StructArray::new_empty_fields(source.len(), source.nulls().cloned())
             } else {
-                StructArray::try_new(fields.clone(), columns, source.nulls().cloned()).map_err(misfit)?
+                StructArray::try_new(fields.clone(), columns, source.nulls().cloned())
+                    .map_err(conversion_error)?
             };
             Ok(Arc::new(array))
         }
@@ -59,7 +60,7 @@ pub fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
                     values,
                     source.nulls().cloned(),
                 )
-                .map_err(misfit)?,
+                .map_err(conversion_error)?,
             ))
         }
         (DataType::LargeList(_), DataType::LargeList(item)) => {
@@ -72,7 +73,7 @@ pub fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
                     values,
                     source.nulls().cloned(),
                 )
-                .map_err(misfit)?,
+                .map_err(conversion_error)?,
             ))
         }
         (DataType::Map(..), DataType::Map(entries, ordered)) => {
@@ -87,7 +88,7 @@ pub fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
                     source.nulls().cloned(),
                     *ordered,
                 )
-                .map_err(misfit)?,
+                .map_err(conversion_error)?,
             ))
         }
         (DataType::FixedSizeList(_, n), DataType::FixedSizeList(item, m)) if n == m => {
@@ -118,10 +119,10 @@ pub fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
 
 fn plain_cast(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
     let options = CastOptions { safe: false, ..CastOptions::default() };
-    cast_with_options(array, target, &options).map_err(misfit)
+    cast_with_options(array, target, &options).map_err(conversion_error)
 }
 
-fn misfit(error: arrow::error::ArrowError) -> Error {
+fn conversion_error(error: arrow::error::ArrowError) -> Error {
     Error::bad_data(format!("a stored value does not fit its column's type: {error}"))
 }
 
@@ -144,7 +145,7 @@ fn rename_entries(entries: &ArrayRef, target: &FieldRef) -> Result<StructArray> 
         .zip(fields)
         .map(|(column, field)| convert(column, field.data_type()))
         .collect::<Result<Vec<_>>>()?;
-    StructArray::try_new(fields.clone(), columns, source.nulls().cloned()).map_err(misfit)
+    StructArray::try_new(fields.clone(), columns, source.nulls().cloned()).map_err(conversion_error)
 }
 
 fn vector(source: &ListArray, item: &FieldRef, n: i32) -> Result<ArrayRef> {
@@ -165,7 +166,7 @@ fn vector(source: &ListArray, item: &FieldRef, n: i32) -> Result<ArrayRef> {
         }
         indices.extend((start..end).map(Some));
     }
-    let values = take(&values, &arrow::array::UInt64Array::from(indices), None).map_err(misfit)?;
+    let values = take(&values, &arrow::array::UInt64Array::from(indices), None).map_err(conversion_error)?;
     fixed_size(item, n, values, source.nulls().cloned())
 }
 
@@ -175,7 +176,7 @@ fn fixed_size(
     values: ArrayRef,
     nulls: Option<arrow::buffer::NullBuffer>,
 ) -> Result<ArrayRef> {
-    Ok(Arc::new(FixedSizeListArray::try_new(Arc::clone(item), n, values, nulls).map_err(misfit)?))
+    Ok(Arc::new(FixedSizeListArray::try_new(Arc::clone(item), n, values, nulls).map_err(conversion_error)?))
 }
 
 fn uuid_text(array: &ArrayRef) -> Result<ArrayRef> {
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn struct_fields_go_by_name_and_new_ones_are_null() {
+    fn struct_fields_match_by_name_and_new_ones_are_null() {
         let source: ArrayRef = Arc::new(StructArray::from(vec![(
             Arc::new(arrow::datatypes::Field::new("B", DataType::Int32, true)),
             Arc::new(Int32Array::from(vec![1])) as ArrayRef,

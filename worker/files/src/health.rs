@@ -139,7 +139,7 @@ fn look(folder: &Path) -> WorkerHealth {
     let memory_free = free_memory();
     let trouble = match &disk_free {
         Err(error) => Some(unwritable(folder, error).to_string()),
-        Ok(free) => scarce(folder, *free, memory_free),
+        Ok(free) => resource_shortage(folder, *free, memory_free),
     };
     WorkerHealth { disk_free: disk_free.ok(), memory_free, trouble }
 }
@@ -150,7 +150,7 @@ fn try_to_write(folder: &Path) -> Result<(), IoError> {
     tempfile::tempfile_in(folder)?.write_all(&[0; 4096])
 }
 
-fn scarce(folder: &Path, disk: u64, memory: Option<u64>) -> Option<String> {
+fn resource_shortage(folder: &Path, disk: u64, memory: Option<u64>) -> Option<String> {
     let mib = |bytes: u64| bytes >> 20;
     if disk < MIN_DISK {
         let folder = folder.display();
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_folder_that_was_cleared_away_is_made_again_and_one_that_cannot_be_is_a_trouble() {
+    async fn deleted_directory_is_recreated_or_reported_as_degraded() {
         let root = tempfile::tempdir().unwrap();
         let folder = WorkFolder::new(root.path().join("spill"));
         folder.look().await;
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_killed_worker_left_goes_and_what_a_living_one_has_stays() {
+    async fn cleanup_removes_only_files_of_dead_workers() {
         let root = tempfile::tempdir().unwrap();
         let (first, second) = (WorkFolder::new(root.path().into()), WorkFolder::new(root.path().into()));
         let spilled = root.path().join("datafusion-x1/.tmp1");
@@ -261,8 +261,8 @@ mod tests {
     }
 
     #[test]
-    fn little_space_and_little_memory_are_troubles() {
-        let trouble = |disk, memory| scarce(Path::new("/data/spill"), disk, memory);
+    fn low_disk_or_memory_degrades_the_worker() {
+        let trouble = |disk, memory| resource_shortage(Path::new("/data/spill"), disk, memory);
         assert_eq!(trouble(MIN_DISK, Some(MIN_MEMORY)), None);
         assert_eq!(trouble(MIN_DISK, None), None);
         let disk = trouble(12 << 20, Some(0)).unwrap();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_said_with_its_folder_and_the_way_out() {
+    fn full_disk_error_names_the_directory_and_the_fix() {
         let error = unwritable(Path::new("/data/spill"), &IoError::from(IoKind::StorageFull));
         let text = "no space left in spill directory '/data/spill'; free space there, \
                     or set the worker's data_dir to a larger disk";
@@ -281,7 +281,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn the_system_says_what_memory_is_left() {
+    fn free_memory_is_read_from_the_system() {
         assert_eq!(number_behind("MemFree: 1 kB\nMemAvailable:   12345 kB\n", "MemAvailable:"), Some(12345));
         assert!(free_memory().is_some());
     }

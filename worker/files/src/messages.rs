@@ -34,12 +34,12 @@ pub fn batches(messages: BoxStream<'static, Result<FlightData>>) -> (FlightRecor
     let completion = Completion::default();
     let end = completion.clone();
     let data = messages.try_take_while(move |message| {
-        let goes_on = !message.data_header.is_empty();
-        if !goes_on {
+        let has_more = !message.data_header.is_empty();
+        if !has_more {
             // Only the first end marker counts.
             let _ = end.0.set(message.app_metadata.clone());
         }
-        futures::future::ready(Ok(goes_on))
+        futures::future::ready(Ok(has_more))
     });
     let data = data.map_err(|e| FlightError::Tonic(Box::new(status_of(e)))).boxed();
     (FlightRecordBatchStream::new_from_flight_data(data), completion)

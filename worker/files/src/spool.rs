@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn bytes_come_back_whether_they_fit_in_memory_or_not() {
+    async fn bytes_round_trip_in_memory_and_on_disk() {
         let (folder, budget) = (tempfile::tempdir().unwrap(), MemoryBudget::new(1 << 20));
         let mut spool = Spool::new(budget.clone(), folder.path());
         let mut held = Vec::new();

@@ -46,7 +46,7 @@ async fn check_dates(timezone: &str, table: &[(&str, &str)]) {
 }
 
 #[tokio::test]
-async fn dates_have_parts() {
+async fn date_part_extraction() {
     check_dates(
         "UTC",
         &[
@@ -119,7 +119,7 @@ async fn the_calendar_is_that_of_the_session() {
 }
 
 #[tokio::test]
-async fn dates_are_computed_with() {
+async fn date_arithmetic() {
     check_dates(
         "UTC",
         &[
@@ -253,7 +253,7 @@ async fn text_and_bytes_are_hashed() {
 }
 
 #[tokio::test]
-async fn text_is_cut_found_and_made() {
+async fn string_functions() {
     check(
         "UTC",
         &[
@@ -309,7 +309,7 @@ async fn text_is_cut_found_and_made() {
 }
 
 #[tokio::test]
-async fn variants_are_taken_apart_and_made() {
+async fn variant_access_and_construction() {
     let v = r#"parse_json('{"a":{"b":[10,20]},"B":"x","n":null,"t":true}')"#;
     let table: Vec<(String, &str)> = [
         ("get($v, 'B')", "\"x\""),
@@ -373,7 +373,7 @@ async fn variants_are_taken_apart_and_made() {
 }
 
 #[tokio::test]
-async fn types_and_arrays_are_looked_into() {
+async fn type_and_array_inspection() {
     check(
         "UTC",
         &[
@@ -582,7 +582,7 @@ async fn decimals_have_as_many_digits_as_their_type() {
 }
 
 #[tokio::test]
-async fn arguments_do_not_ask_for_more_than_a_batch_may_take() {
+async fn function_results_are_limited_to_the_batch_size() {
     const ONE: &str = "would take more than 64 MiB; request a smaller result";
     const ALL: &str = "would take more than 64 MiB for the rows of a batch; request a smaller result";
     let many = "FROM (SELECT value AS n FROM range(0, 100)) AS t";

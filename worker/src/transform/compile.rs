@@ -133,7 +133,7 @@ impl Transform {
             row_filter,
             spec: compiled.spec,
             file_columns: compiled.file_columns,
-            stand_ins: compiled.stand_ins,
+            path_fallbacks: compiled.path_fallbacks,
             input: compiled.input,
             filter: compiled.filter,
             levels: compiled.levels,
@@ -164,7 +164,7 @@ fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<u
 struct Compiled {
     spec: DecodeSpec,
     file_columns: Vec<FileColumn>,
-    stand_ins: Vec<PathFallback>,
+    path_fallbacks: Vec<PathFallback>,
     input: SchemaRef,
     filter: Option<Arc<dyn PhysicalExpr>>,
     levels: Vec<Level>,
@@ -204,7 +204,7 @@ fn by_match(
 ) -> Result<Compiled> {
     let positional = request.format.is_positional();
     let mut columns: Vec<OutputColumn> = Vec::new();
-    let (mut file_columns, mut stand_ins) = (Vec::new(), Vec::new());
+    let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
     let (mut decoded, mut of_file) = (Vec::new(), Vec::new());
     for (index, column) in targets.iter().enumerate() {
         let folder =
@@ -221,7 +221,7 @@ fn by_match(
             }
             // Positional records with a field for every column contain the partition columns too.
             if !positional {
-                stand_ins.push(PathFallback { column: columns.len(), folder });
+                path_fallbacks.push(PathFallback { column: columns.len(), folder });
             }
         }
         columns.push(OutputColumn {
@@ -265,12 +265,12 @@ fn by_match(
         let names = request.table.columns.iter().map(|column| column.name.clone());
         spec.table = Some(Arc::new(names.collect()));
     }
-    mark_path_fallbacks(&mut spec, &stand_ins);
+    mark_path_fallbacks(&mut spec, &path_fallbacks);
     let decoded_for = decoded.into_iter().map(Some).collect();
     Ok(Compiled {
         spec,
         file_columns,
-        stand_ins,
+        path_fallbacks,
         input,
         filter: None,
         levels: Vec::new(),
@@ -280,9 +280,9 @@ fn by_match(
 }
 
 /// Makes the decoder mark rows that lack a column whose value can come from the path.
-fn mark_path_fallbacks(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
-    for stand_in in stand_ins {
-        if let Some(column) = spec.columns.get_mut(stand_in.column) {
+fn mark_path_fallbacks(spec: &mut DecodeSpec, path_fallbacks: &[PathFallback]) {
+    for fallback in path_fallbacks {
+        if let Some(column) = spec.columns.get_mut(fallback.column) {
             column.has_default = true;
             spec.said_elsewhere.push(column.name.clone());
         }
@@ -422,7 +422,7 @@ async fn by_select(
     let mut columns = Vec::new();
     let (mut column_numbers, mut decoded_for) = (Vec::new(), Vec::new());
     let mut own_types = false;
-    let (mut file_columns, mut stand_ins) = (Vec::new(), Vec::new());
+    let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
     let mut kept = Vec::new();
     for pass_file in [false, true] {
         for (index, (name, source)) in sources.iter().enumerate() {
@@ -435,11 +435,11 @@ async fn by_select(
                     let column_number = numbers.get(name).copied().unwrap_or(columns.len());
                     column_numbers.push(column_number);
                     decoded_for.push(numbers.get(name).map(|number| number - 1));
-                    if let Some(folder) = sources.stand_ins.get(name) {
+                    if let Some(folder) = sources.path_fallbacks.get(name) {
                         let context = CastContext { column_number, column_name: column.name.clone() };
                         let folder =
                             HivePartitionColumn { folder: folder.clone(), ty: source.sql_type(), context };
-                        stand_ins.push(PathFallback { column: columns.len() - 1, folder });
+                        path_fallbacks.push(PathFallback { column: columns.len() - 1, folder });
                     }
                     kept.push((name.clone(), source.sql_type()));
                 }
@@ -472,11 +472,11 @@ async fn by_select(
     if let Some(width) = star_width.filter(|_| request.format.kind.is_text()) {
         star::check_other_fields(&mut spec, width, request.table);
     }
-    mark_path_fallbacks(&mut spec, &stand_ins);
+    mark_path_fallbacks(&mut spec, &path_fallbacks);
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
     }
-    Ok(Compiled { spec, file_columns, stand_ins, input, filter, levels, sources, decoded_for })
+    Ok(Compiled { spec, file_columns, path_fallbacks, input, filter, levels, sources, decoded_for })
 }
 
 /// The source columns in order, keyed by their names in the SELECT.
@@ -486,7 +486,7 @@ struct Sources {
     /// The names of columns that the file lacks, which * does not expand to.
     lacking: HashSet<String>,
     /// By column name, the Hive partition key that provides the value when a record lacks the column.
-    stand_ins: HashMap<String, String>,
+    path_fallbacks: HashMap<String, String>,
 }
 
 impl Sources {
@@ -502,7 +502,7 @@ impl Sources {
     fn add_field(&mut self, name: &str, ty: SqlType, folders: &HivePartitions) {
         self.add(name, name, ty, ColumnSource::Name(name.to_owned()));
         let folder = folders.names.iter().find(|folder| is_same_name(folder, name));
-        self.stand_ins.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
+        self.path_fallbacks.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
     }
 
     fn add(&mut self, planned: &str, name: &str, ty: SqlType, source: ColumnSource) {

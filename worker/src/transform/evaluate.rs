@@ -268,20 +268,20 @@ fn input_batch<'a>(
 ) -> Result<RecordBatch> {
     let expected = transform.input.fields().len();
     let mut columns = batch.columns().to_vec();
-    for stand_in in &transform.stand_ins {
-        let marked = defaulted.get_mut(stand_in.column);
-        if let (Some(values), Some(marked)) = (columns.get_mut(stand_in.column), marked) {
-            fill_from_folder(transform, &stand_in.folder, values, marked, file, rejects)?;
+    for fallback in &transform.path_fallbacks {
+        let marked = defaulted.get_mut(fallback.column);
+        if let (Some(values), Some(marked)) = (columns.get_mut(fallback.column), marked) {
+            fill_from_folder(transform, &fallback.folder, values, marked, file, rejects)?;
         }
     }
     for column in &transform.file_columns {
         let values = column.values(file, row_numbers, transform.scan_start_us, &transform.cast)?;
         columns.push(match values {
-            HivePartitionValues::Said(values) => values,
+            HivePartitionValues::Present(values) => values,
             other => {
                 let all = 0..row_numbers.len();
                 match (other, column) {
-                    (HivePartitionValues::Unfit(why), FileColumn::Folder(folder)) => {
+                    (HivePartitionValues::Invalid(why), FileColumn::Folder(folder)) => {
                         reject_all(all, folder, RejectCode::InvalidValue, &why, rejects)
                     }
                     (_, FileColumn::Folder(folder)) if is_required(transform) => {
@@ -317,9 +317,9 @@ fn fill_from_folder<'a>(
     let Some(mask) = marked.take_if(|mask| mask.true_count() > 0) else { return Ok(()) };
     let lacking = || (0..mask.len()).filter(|row| mask.is_valid(*row) && mask.value(*row));
     match folder.values(file, mask.len(), &transform.cast)? {
-        HivePartitionValues::Said(said) if mask.true_count() == mask.len() => *values = said,
-        HivePartitionValues::Said(said) => *values = zip(&mask, &said, &*values)?,
-        HivePartitionValues::Unfit(why) => {
+        HivePartitionValues::Present(from_path) if mask.true_count() == mask.len() => *values = from_path,
+        HivePartitionValues::Present(from_path) => *values = zip(&mask, &from_path, &*values)?,
+        HivePartitionValues::Invalid(why) => {
             reject_all(lacking(), folder, RejectCode::InvalidValue, &why, rejects)
         }
         HivePartitionValues::Absent if is_required(transform) => {

@@ -104,7 +104,7 @@ pub struct Transform {
     spec: DecodeSpec,
     /// Appended to the decoded columns, in order.
     file_columns: Vec<FileColumn>,
-    stand_ins: Vec<PathFallback>,
+    path_fallbacks: Vec<PathFallback>,
     /// The schema that expressions see: the decoded columns followed by the per-file columns.
     input: SchemaRef,
     filter: Option<Arc<dyn PhysicalExpr>>,
@@ -277,7 +277,7 @@ impl Transform {
         let of_file = |file: &Arc<StageFile>| -> Arc<dyn ColumnDefaults> {
             Arc::new(OfFile { transform: Arc::clone(transform), file: Arc::clone(file) })
         };
-        (!transform.stand_ins.is_empty()).then(|| FileDefaults(files.iter().map(of_file).collect()))
+        (!transform.path_fallbacks.is_empty()).then(|| FileDefaults(files.iter().map(of_file).collect()))
     }
 
     fn output(&self, column: usize) -> Result<&Output> {
@@ -287,7 +287,7 @@ impl Transform {
 
     fn path_fallback(&self, output: &Output) -> Option<&HivePartitionColumn> {
         let OutputSource::Expression { direct: Some(column), .. } = output.source else { return None };
-        self.stand_ins.iter().find(|stand_in| stand_in.column == column).map(|stand_in| &stand_in.folder)
+        self.path_fallbacks.iter().find(|fallback| fallback.column == column).map(|fallback| &fallback.folder)
     }
 }
 
@@ -315,7 +315,7 @@ impl ColumnDefaults for OfFile {
             return evaluate::default_values(output, rows);
         };
         match folder.values(&self.file, rows, &self.transform.cast)? {
-            HivePartitionValues::Said(values) if output.column.nullable || values.null_count() == 0 => {
+            HivePartitionValues::Present(values) if output.column.nullable || values.null_count() == 0 => {
                 Ok(values)
             }
             _ => Err(Error::bad_data(format!(

@@ -26,7 +26,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The unused intervals that can be saved up for a burst of commits.
 const BURST: Duration = Duration::from_secs(8);
 /// The pause after reading the catalog, as a multiple of the time that took.
-const REST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 /// A checkpoint without changes still proves that older uncommitted versions have failed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -155,7 +155,7 @@ impl Writer {
         });
         let (new, bytes, took) =
             read.await.map_err(|e| Error::internal(format!("taking a checkpoint: {e}")))??;
-        let (now, pause) = (Instant::now(), MIN_INTERVAL.max(took * REST));
+        let (now, pause) = (Instant::now(), MIN_INTERVAL.max(took * PAUSE_FACTOR));
         self.next_write = self.next_write.clamp(now.checked_sub(BURST).unwrap_or(now), now) + pause;
         if self.written.as_ref().is_some_and(|old| old.tables == new.tables && old.streams == new.streams) {
             return Ok(true);

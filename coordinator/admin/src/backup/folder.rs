@@ -62,8 +62,8 @@ pub async fn list(warehouse: &Store) -> Result<Vec<Backup>> {
 
 /// Returns the backups that are past retention. `backups` must be sorted newest first.
 pub fn outdated<'a>(schedule: &BackupSchedule, backups: &'a [Backup], now_ms: UnixMillis) -> Vec<&'a Backup> {
-    let is_over = |(place, backup): &(usize, &Backup)| {
-        *place > 0 && (*place >= schedule.keep || backup.created_on_ms < now_ms - schedule.keep_ms)
+    let is_over = |(index, backup): &(usize, &Backup)| {
+        *index > 0 && (*index >= schedule.keep || backup.created_on_ms < now_ms - schedule.keep_ms)
     };
     backups.iter().enumerate().filter(is_over).map(|(_, backup)| backup).collect()
 }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_go_by_number_and_age_but_never_the_last_one() {
+    fn backups_expire_by_count_and_age_except_the_last() {
         let backups: Vec<Backup> = [50, 40, 30, 20].map(backup).into();
         let times = |keep, keep_ms, now_ms| -> Vec<UnixMillis> {
             let schedule = BackupSchedule { every_ms: 1, keep, keep_ms };

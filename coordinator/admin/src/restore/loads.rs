@@ -22,7 +22,7 @@ use super::progress::Progress;
 /// Records read concurrently, across all tables.
 const CONCURRENCY: usize = 64;
 /// Allows for clock skew between coordinators. Replaying a load that is already in the backup has no further effect.
-const CLOCKS_DIFFER_MS: i64 = 3_600_000;
+const MAX_CLOCK_SKEW_MS: i64 = 3_600_000;
 /// Files recorded per batch.
 const BATCH: usize = 1_000;
 
@@ -68,7 +68,7 @@ impl<'a> RecordReader<'a> {
         if next.is_none() {
             return Ok(records);
         }
-        let since_ms = self.backup_ms - CLOCKS_DIFFER_MS;
+        let since_ms = self.backup_ms - MAX_CLOCK_SKEW_MS;
         let mut stored = self.read_since(metadata, since_ms).await?;
         while let Some(name) = next.take() {
             let on_ms = written_ms(&name)

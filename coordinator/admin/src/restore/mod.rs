@@ -129,20 +129,20 @@ pub async fn restore_with(
         .hint("set `join` instead of `peers` and `node_id`: the other coordinators then join the first"));
     }
     std::fs::create_dir_all(&config.data_dir)?;
-    let place = config.data_dir.join("raft");
-    if place.exists() {
-        return Err(Error::already_exists(format!("'{}' already contains a store", place.display()))
+    let raft_dir = config.data_dir.join("raft");
+    if raft_dir.exists() {
+        return Err(Error::already_exists(format!("'{}' already contains a store", raft_dir.display()))
             .hint("restore into an empty data directory; to keep using this one, start the coordinator"));
     }
     let warehouse = stores::connect_warehouse(config).await?;
-    let (seed, backup) = opening::open(config, warehouse.store(), source, &place).await?;
+    let (seed, backup) = opening::open(config, warehouse.store(), source, &raft_dir).await?;
     let old = members::members(&seed.view())?;
-    check_is_gone(config, &backup.cluster_id, &old).await?;
+    check_old_cluster_stopped(config, &backup.cluster_id, &old).await?;
     let voters = seed.view().meta().membership.voters.clone();
 
     let (committer, warehouse) = (&Committer::new(warehouse.file_io()), warehouse.store());
-    let witness = ClusterMarker::read(warehouse).await?;
-    let (checkpoint, has_checkpoint) = newest_checkpoint(warehouse, witness.as_ref(), &seed, &backup).await?;
+    let marker = ClusterMarker::read(warehouse).await?;
+    let (checkpoint, has_checkpoint) = newest_checkpoint(warehouse, marker.as_ref(), &seed, &backup).await?;
     let (checkpoint, now_ms) = (&checkpoint, SystemClock.now_ms());
     seed.write(&stevedore_state::restore::begin(&seed.view(), now_ms, &config.cluster_id)?)?;
     let streams_before = streams::remove_all(&seed, now_ms)?;
@@ -173,13 +173,13 @@ pub async fn restore_with(
     let take_over = async {
         // Written before the cluster marker points to its directory, so that a second restore never finds the directory empty.
         warehouse.put(&checkpoint::path(&founder, 0), first_checkpoint).await?;
-        ClusterMarker::succeeding(witness.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
+        ClusterMarker::succeeding(marker.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
     };
     if let Err(error) = take_over.await {
-        std::fs::remove_dir_all(&place)?;
+        std::fs::remove_dir_all(&raft_dir)?;
         return Err(error);
     }
-    if let Some(lost) = witness
+    if let Some(lost) = marker
         && let Err(error) = warehouse.delete_folder(&checkpoint::folder(&lost.founder)).await
     {
         tracing::debug!(%error, "the checkpoints of the lost cluster were not deleted");
@@ -190,12 +190,12 @@ pub async fn restore_with(
 /// The newer of the backup's state and the warehouse's checkpoint, and whether the warehouse has one.
 async fn newest_checkpoint(
     warehouse: &Store,
-    witness: Option<&ClusterMarker>,
+    marker: Option<&ClusterMarker>,
     seed: &Seed,
     backup: &Header,
 ) -> Result<(Checkpoint, bool)> {
     let own = Checkpoint::of(&seed.view(), backup.created_on_ms - CLOCK_SKEW_MS)?;
-    let Some(ClusterMarker { founder, .. }) = witness else { return Ok((own, false)) };
+    let Some(ClusterMarker { founder, .. }) = marker else { return Ok((own, false)) };
     let stored = Checkpoint::read_newest(warehouse, founder).await?;
     let Some((applied, stored)) =
         stored.filter(|(_, stored)| stored.catalog_created_on_ms == own.catalog_created_on_ms)
@@ -212,7 +212,11 @@ async fn newest_checkpoint(
 }
 
 /// Two clusters on one warehouse would each load files that the other one has loaded.
-async fn check_is_gone(config: &CoordinatorConfig, cluster_id: &str, old: &[members::Member]) -> Result<()> {
+async fn check_old_cluster_stopped(
+    config: &CoordinatorConfig,
+    cluster_id: &str,
+    old: &[members::Member],
+) -> Result<()> {
     let dialer = Dialer::new(config.cluster_tls.as_ref())?;
     for member in old.iter().filter(|member| member.removed_on_ms.is_none()) {
         let address = &member.description.cluster_address;

@@ -23,7 +23,7 @@ pub(super) async fn open(
     config: &CoordinatorConfig,
     warehouse: &Store,
     source: &BackupSource,
-    place: &Path,
+    raft_dir: &Path,
 ) -> Result<(Seed, Header)> {
     let keys = sealing::existing_keys(config)?.ok_or_else(|| {
         Error::invalid(
@@ -44,9 +44,9 @@ pub(super) async fn open(
             (download(warehouse, &folder::path_of(&name), &path).await?, Some(path))
         }
     };
-    let place = place.to_owned();
+    let raft_dir = raft_dir.to_owned();
     let planted = tokio::task::spawn_blocking(move || {
-        plant(&place, &keys, file).map_err(|error| error.context(format!("backup '{name}'")))
+        plant(&raft_dir, &keys, file).map_err(|error| error.context(format!("backup '{name}'")))
     })
     .await;
     if let Some(path) = copy {
@@ -84,7 +84,7 @@ async fn download(store: &Store, from: &str, to: &Path) -> Result<File> {
     copy.await.map_err(|e| e.context(format!("reading the backup {}", store.uri(from))))
 }
 
-fn plant(place: &Path, keys: &[SealingKey], file: File) -> Result<(Seed, Header)> {
+fn plant(raft_dir: &Path, keys: &[SealingKey], file: File) -> Result<(Seed, Header)> {
     let mut input = BufReader::with_capacity(1 << 20, file);
     let (header, head) = read_header(&mut input)?;
     let key = keys.iter().find(|key| key.id() == header.key_id).ok_or_else(|| {
@@ -99,7 +99,7 @@ fn plant(place: &Path, keys: &[SealingKey], file: File) -> Result<(Seed, Header)
         )
     })?;
     let mut state = read_state(key, &head, input)?;
-    let seed = Seed::plant(place, &mut state)?;
+    let seed = Seed::plant(raft_dir, &mut state)?;
     level::require_known_level(&seed.view())?;
     Ok((seed, header))
 }

@@ -13,7 +13,7 @@ use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 /// The delay between rounds of requests, until a majority has responded.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const REQUEST_ROUND_DELAY: Duration = Duration::from_secs(1);
 
 /// Asks the other coordinators which keys they need. Returns true if this coordinator has the keys that a majority
 /// (including itself) needs, and false if too few have responded.
@@ -22,10 +22,10 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Invalid input if a majority needs a key that this coordinator lacks.
 pub async fn agrees(peers: &Peers, own: &KeyRing) -> Result<bool> {
     let needed = peers.needed_sealing_keys().await;
-    judge(&own.ids(), &needed, peers.majority())
+    check_key_agreement(&own.ids(), &needed, peers.majority())
 }
 
-fn judge(own: &[String], needed: &[Vec<String>], majority: usize) -> Result<bool> {
+fn check_key_agreement(own: &[String], needed: &[Vec<String>], majority: usize) -> Result<bool> {
     let mut missing: BTreeMap<&String, usize> = BTreeMap::new();
     let mut alike = 1;
     for keys in needed {
@@ -52,7 +52,7 @@ fn judge(own: &[String], needed: &[Vec<String>], majority: usize) -> Result<bool
 pub async fn agree(peers: Arc<Peers>, own: Arc<KeyRing>, shutdown: CancellationToken) -> Result<()> {
     let agreed = async {
         while !agrees(&peers, &own).await? {
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            tokio::time::sleep(REQUEST_ROUND_DELAY).await;
         }
         std::future::pending().await
     };
@@ -69,11 +69,11 @@ mod tests {
 
     fn judged(own: &str, needed: &[&str], majority: usize) -> Result<bool> {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        judge(&words(own), &needed.iter().map(|keys| words(keys)).collect::<Vec<_>>(), majority)
+        check_key_agreement(&words(own), &needed.iter().map(|keys| words(keys)).collect::<Vec<_>>(), majority)
     }
 
     #[test]
-    fn the_keys_of_the_majority_are_the_clusters() {
+    fn cluster_uses_the_keys_of_the_majority() {
         assert!(judged("own", &[], 1).unwrap());
         assert!(!judged("own", &[], 2).unwrap());
         assert!(judged("own", &["own", "other"], 2).unwrap());

@@ -60,13 +60,13 @@ impl Sealing {
 
     async fn coordinators(&self) -> Vec<v1::CoordinatorKeys> {
         let peers = self.replica.peers();
-        let mut answers = peers.hello().await;
+        let mut responses = peers.hello().await;
         let mut all = peers.all();
         all.sort_by_key(|peer| peer.id);
         let of = |peer: stevedore_cluster::config::Peer| {
-            let keys = match answers.remove(&peer.id) {
+            let keys = match responses.remove(&peer.id) {
                 _ if peer.id == self.replica.id() => Some(self.keys.ids()),
-                answer => answer.map(|answer| answer.sealing_keys),
+                response => response.map(|response| response.sealing_keys),
             };
             v1::CoordinatorKeys {
                 name: peer.name,

@@ -27,7 +27,7 @@ use super::{POLL_INTERVAL, changed, take_over};
 /// The feature level from which the state records the active key.
 const LEVEL: u32 = 1;
 /// The delay between rounds while work remains.
-const GO_ON_AFTER: Duration = Duration::from_millis(500);
+const NEXT_ROUND_DELAY: Duration = Duration::from_millis(500);
 /// Statements that were in flight when the key changed have reached the state after this long.
 const SETTLED_AFTER_MS: i64 = 2_000;
 
@@ -45,7 +45,7 @@ pub struct Sealing {
 
 /// What is still encrypted with older keys.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Left {
+struct PendingRotation {
     /// Running jobs have secrets that use them.
     jobs: bool,
     /// In-flight statements may add more such secrets.
@@ -111,22 +111,22 @@ impl Sealing {
     async fn newest_of_all(&self) -> Result<String> {
         let own = self.keys.ids();
         let peers = self.replica.peers();
-        let answers = peers.hello().await;
+        let responses = peers.hello().await;
         for peer in peers.all().into_iter().filter(|peer| peer.id != self.replica.id()) {
-            let Some(answer) = answers.get(&peer.id) else {
+            let Some(response) = responses.get(&peer.id) else {
                 return Err(Error::unavailable(format!(
                     "coordinator '{}' does not respond, and must have the new sealing key",
                     peer.name
                 ))
                 .hint("start it, or remove it from the cluster: stevedore member remove"));
             };
-            if answer.sealing_keys.first() != own.first() {
+            if response.sealing_keys.first() != own.first() {
                 return Err(Error::conflict(format!(
                     "the newest sealing key is not the same everywhere: coordinator '{}' has {}, and '{}' has {}",
                     peers.me().name,
                     own.join(", "),
                     peer.name,
-                    answer.sealing_keys.join(", ")
+                    response.sealing_keys.join(", ")
                 ))
                 .hint("start each with the new key before the old one: --sealing-key 'NEW OLD'"));
             }
@@ -151,24 +151,24 @@ impl Sealing {
 
     async fn lead(&self) {
         let mut events = self.replica.events();
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         loop {
             let pause = match self.reseal().await {
-                Ok(Left { jobs: false, settling: false, lost }) => {
-                    if !lost.is_empty() && lost != told {
+                Ok(PendingRotation { jobs: false, settling: false, lost }) => {
+                    if !lost.is_empty() && lost != reported {
                         let objects = Vec::from_iter(lost.iter().map(String::as_str)).join(", ");
                         tracing::warn!(
                             "secrets are encrypted with a sealing key that this coordinator does not have: \
                              {objects}; {MISSING_KEY}"
                         );
                     }
-                    told = lost;
+                    reported = lost;
                     POLL_INTERVAL
                 }
-                Ok(_) => GO_ON_AFTER,
+                Ok(_) => NEXT_ROUND_DELAY,
                 Err(error) => {
                     tracing::debug!(%error, "could not re-encrypt secrets yet");
-                    GO_ON_AFTER
+                    NEXT_ROUND_DELAY
                 }
             };
             changed(&mut events, pause).await;
@@ -176,16 +176,16 @@ impl Sealing {
     }
 
     /// Re-encrypts what it can now, and returns what remains.
-    async fn reseal(&self) -> Result<Left> {
+    async fn reseal(&self) -> Result<PendingRotation> {
         if self.replica.level()? < LEVEL {
-            return Ok(Left::default());
+            return Ok(PendingRotation::default());
         }
         let used = self.used().await?;
         if used.older.is_empty() {
-            return Ok(Left::default());
+            return Ok(PendingRotation::default());
         }
         take_over(&self.replica, &self.keys)?;
-        let mut left = Left::default();
+        let mut left = PendingRotation::default();
         let mut needed = BTreeSet::new();
         for (place, sealed) in secrets(&*self.replica.local())? {
             if sealed.key_id == used.key_id {

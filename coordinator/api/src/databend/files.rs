@@ -143,9 +143,9 @@ impl AppState {
         }
         let session = statement.session_to_send(loaded.is_ok()).await;
         let header = session.map(|session| [(QUERY_CONTEXT, URL_SAFE.encode(session.to_string()))]);
-        let answer =
+        let response =
             loaded.map(|rows| json_response(&json!({"id": id, "stats": {"rows": rows, "bytes": bytes}})));
-        Ok((header, answer.map_err(ApiError::from)).into_response())
+        Ok((header, response.map_err(ApiError::from)).into_response())
     }
 }
 
@@ -166,9 +166,9 @@ pub(super) async fn upload_to_stage(
     body: Body,
 ) -> ApiResult {
     let mut body = body.into_data_stream();
-    let answer = app.put_all(&call, &mut body).await;
+    let response = app.put_all(&call, &mut body).await;
     discard(&mut body).await;
-    answer
+    response
 }
 
 pub(super) async fn streaming_load(
@@ -179,9 +179,9 @@ pub(super) async fn streaming_load(
     // Run as a task, so that the file is removed even if the client disconnects.
     let loading = call.clone().spawn(async move {
         let mut body = body.into_data_stream();
-        let answer = app.load(&call, &mut body).await;
+        let response = app.load(&call, &mut body).await;
         discard(&mut body).await;
-        answer
+        response
     });
     loading.await.map_err(task_failed)?
 }

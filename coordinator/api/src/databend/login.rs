@@ -37,7 +37,7 @@ pub(super) async fn login(
         ErrorKind::NotFound => ApiError::from(error).with_status(StatusCode::BAD_REQUEST),
         _ => error.into(),
     })?;
-    let mut answer = json!({"version": DATABEND_VERSION, "session_id": session.id});
+    let mut response = json!({"version": DATABEND_VERSION, "session_id": session.id});
     let wants_tokens =
         !uri.query().unwrap_or_default().split('&').any(|pair| pair == "disable_session_token=true");
     if wants_tokens && let Caller::User { name, session, credential } = call.caller {
@@ -45,10 +45,10 @@ pub(super) async fn login(
             Some(session) => session,
             None => app.authenticator.sign_in.new_session(&name, credential).await?,
         };
-        answer["tokens"] = tokens(&app, &session)?;
+        response["tokens"] = tokens(&app, &session)?;
     }
     let headers = [("set-cookie", session.cookie()), ("x-databend-session-id", session.id)];
-    Ok((headers, json_response(&answer)).into_response())
+    Ok((headers, json_response(&response)).into_response())
 }
 
 /// Detects a mistake in the DSN now, before a statement runs with an unintended role.
@@ -83,9 +83,9 @@ pub(super) async fn refresh(State(app): State<Arc<AppState>>, Extension(call): E
             .into());
     };
     // Some drivers expect the tokens at the top level, others in `tokens`.
-    let mut answer = tokens(&app, session)?;
-    answer["tokens"] = answer.clone();
-    Ok(json_response(&answer))
+    let mut response = tokens(&app, session)?;
+    response["tokens"] = response.clone();
+    Ok(json_response(&response))
 }
 
 pub(super) async fn logout(State(app): State<Arc<AppState>>, Extension(call): Extension<Call>) -> ApiResult {

@@ -240,11 +240,11 @@ impl Query {
             content.warnings = std::mem::take(&mut statement.warnings);
             let Execution { schema, batches, affected, session_change: _ } = execution?;
             let mut progress = self.progress.lock();
-            let told = std::mem::replace(&mut progress.columns, sent(&schema));
+            let announced = std::mem::replace(&mut progress.columns, sent(&schema));
             // Drivers would decode the rows with the types that were reported first.
             let types =
                 |fields: &Fields| fields.iter().map(|field| field.data_type().clone()).collect::<Vec<_>>();
-            if affected.is_none() && !told.is_empty() && types(&told) != types(&progress.columns) {
+            if affected.is_none() && !announced.is_empty() && types(&announced) != types(&progress.columns) {
                 return Err(
                     Error::conflict("the columns of the query changed while it ran").hint("run it again")
                 );

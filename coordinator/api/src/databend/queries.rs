@@ -25,9 +25,9 @@ use super::session::{SentSession, Session};
 use super::statement::Statement;
 use crate::http::{Call, JSON, json_response, read_json, task_failed};
 
-const USUAL_WAIT_SECONDS: u64 = 10;
+const DEFAULT_WAIT_SECONDS: u64 = 10;
 const MAX_WAIT_SECONDS: u64 = 600;
-const USUAL_PAGE_ROWS: usize = 10_000;
+const DEFAULT_PAGE_ROWS: usize = 10_000;
 
 #[derive(Deserialize)]
 struct QueryRequest {
@@ -51,10 +51,10 @@ impl Pagination {
         let limit = |rows: Option<usize>, usual| rows.filter(|rows| *rows > 0).unwrap_or(usual);
         Paging {
             wait: Duration::from_secs(
-                self.wait_time_secs.unwrap_or(USUAL_WAIT_SECONDS).min(MAX_WAIT_SECONDS),
+                self.wait_time_secs.unwrap_or(DEFAULT_WAIT_SECONDS).min(MAX_WAIT_SECONDS),
             ),
             // The page is the only buffer.
-            rows: limit(self.max_rows_per_page, USUAL_PAGE_ROWS)
+            rows: limit(self.max_rows_per_page, DEFAULT_PAGE_ROWS)
                 .min(limit(self.max_rows_in_buffer, usize::MAX)),
             as_arrow,
         }

@@ -92,7 +92,7 @@ impl Session {
         if warehouse_header != internal.warehouse_header {
             settings.extend(warehouse_header.clone().map(|name| (WAREHOUSE.to_owned(), name)));
         }
-        let fails_on_null = call.header("user-agent").is_some_and(reads_only_texts);
+        let fails_on_null = call.header("user-agent").is_some_and(rejects_json_null);
         Ok(Self {
             client: ClientSession {
                 id: own_session_id(&call.user, &id),
@@ -199,7 +199,7 @@ impl Internal {
 }
 
 /// Whether the client with this `User-Agent` fails on JSON null. databend-py does, as do drivers before 0.20.
-fn reads_only_texts(agent: &str) -> bool {
+fn rejects_json_null(agent: &str) -> bool {
     let Some((name, version)) = agent.split_once('/') else { return false };
     let minor = version.strip_prefix("0.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
     let is_driver = name == "bendsql" || name.starts_with("databend-driver-");

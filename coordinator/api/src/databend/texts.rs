@@ -74,13 +74,15 @@ impl TextStyle {
     /// Returns the writer for non-NULL values.
     fn writer(self, array: &dyn Array) -> Result<Writer<'_>> {
         Ok(match array.data_type() {
-            DataType::Boolean => from_texts(|row| Ok(if array.as_boolean().value(row) { "1" } else { "0" })),
+            DataType::Boolean => {
+                from_strings(|row| Ok(if array.as_boolean().value(row) { "1" } else { "0" }))
+            }
             variant if *variant == VARIANT => {
-                from_texts(|row| Ok(String::from_utf8_lossy(array.as_binary::<i64>().value(row))))
+                from_strings(|row| Ok(String::from_utf8_lossy(array.as_binary::<i64>().value(row))))
             }
-            DataType::Timestamp(..) => {
-                from_texts(move |row| self.time(array.as_primitive::<TimestampMicrosecondType>().value(row)))
-            }
+            DataType::Timestamp(..) => from_strings(move |row| {
+                self.time(array.as_primitive::<TimestampMicrosecondType>().value(row))
+            }),
             DataType::FixedSizeList(_, size) => {
                 let (item, size) = (self.inner_writer(array.as_fixed_size_list().values())?, *size as usize);
                 Box::new(move |row, out| enclosed(['[', ']'], row * size..(row + 1) * size, out, &item))
@@ -140,7 +142,7 @@ impl TextStyle {
     }
 }
 
-fn from_texts<'a, T: AsRef<str>>(text: impl Fn(usize) -> Result<T> + 'a) -> Writer<'a> {
+fn from_strings<'a, T: AsRef<str>>(text: impl Fn(usize) -> Result<T> + 'a) -> Writer<'a> {
     Box::new(move |row, out| text(row).map(|text| out.push_str(text.as_ref())))
 }
 

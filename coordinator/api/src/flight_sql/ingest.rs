@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_says_where_its_rows_go() {
+    fn request_specifies_its_load_target() {
         let append = command(TableNotExistOption::Fail, TableExistsOption::Append);
         let named = CommandStatementIngest {
             schema: Some("roads".into()),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_open_is_an_error_that_names_it() {
+    fn incomplete_request_error_names_the_missing_part() {
         let open = command(TableNotExistOption::Unspecified, TableExistsOption::Append);
         assert!(request_of(&open).unwrap_err().to_string().contains("if_not_exist"));
         let open = command(TableNotExistOption::Create, TableExistsOption::Unspecified);

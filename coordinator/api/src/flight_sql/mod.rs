@@ -251,18 +251,18 @@ pub const DEFERRED: &str = "x-stevedore-deferred";
 /// The action that takes the `FlightInfo` of a running query and returns its `stevedore.v1.Progress`.
 pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
 /// Marks a call whose client specified no session.
-const GIVEN_SESSION: &str = "x-stevedore-given-session";
+const ASSIGNED_SESSION: &str = "x-stevedore-given-session";
 
 /// Assigns a session to a call that has none, so that every handler finds one in the request.
-fn give_session<T>(request: &mut Request<T>) -> Option<AsciiMetadataValue> {
-    request.metadata_mut().remove(GIVEN_SESSION);
+fn assign_session<T>(request: &mut Request<T>) -> Option<AsciiMetadataValue> {
+    request.metadata_mut().remove(ASSIGNED_SESSION);
     if session_id(request.metadata(), &caller_of(request.extensions())).is_some() {
         return None;
     }
     let cookie = format!("{SESSION_COOKIE}={}", Uuid::new_v4().simple());
     let value = cookie.parse().ok()?;
     request.metadata_mut().append("cookie", value);
-    request.metadata_mut().insert(GIVEN_SESSION, AsciiMetadataValue::from_static("true"));
+    request.metadata_mut().insert(ASSIGNED_SESSION, AsciiMetadataValue::from_static("true"));
     format!("{cookie}; Path=/").parse().ok()
 }
 
@@ -315,7 +315,7 @@ impl FlightSql {
         descriptor: FlightDescriptor,
     ) -> std::result::Result<FlightInfo, Status> {
         if description.kind != StatementKind::Query && !metadata.contains_key(DEFERRED) {
-            let given = metadata.contains_key(GIVEN_SESSION);
+            let given = metadata.contains_key(ASSIGNED_SESSION);
             check_begin(handle, session_id(metadata, caller), given).map_err(status_of)?;
             let execution = self.run(handle).await?;
             let mut handle = handle.clone();

@@ -43,8 +43,8 @@ use super::extensions::{
 use super::metadata::TypeCase;
 use super::prepared::{parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
-    CATALOG, DEFERRED, DoGetStream, FlightSql, GET_QUERY_PROGRESS, GIVEN_SESSION, advertised_schema,
-    check_begin, command_of, encode, give_session, info_of, metadata, named_transaction, one_batch,
+    ASSIGNED_SESSION, CATALOG, DEFERRED, DoGetStream, FlightSql, GET_QUERY_PROGRESS, advertised_schema,
+    assign_session, check_begin, command_of, encode, info_of, metadata, named_transaction, one_batch,
     statement_info, unsupported, with_cookie, with_key,
 };
 use crate::auth::caller_of;
@@ -85,9 +85,9 @@ impl FlightSql {
     }
 
     /// The handshake response: the token that identifies the client's session from now on.
-    fn welcome(&self, token: &str) -> Result<Response<Welcome>> {
-        let answer = HandshakeResponse { protocol_version: 0, payload: token.to_owned().into() };
-        let mut response = Response::new(futures::stream::iter([Ok(answer)]).boxed() as Welcome);
+    fn handshake_response(&self, token: &str) -> Result<Response<Welcome>> {
+        let reply = HandshakeResponse { protocol_version: 0, payload: token.to_owned().into() };
+        let mut response = Response::new(futures::stream::iter([Ok(reply)]).boxed() as Welcome);
         if let Ok(value) = format!("Bearer {token}").parse() {
             response.metadata_mut().insert("authorization", value);
         }
@@ -169,14 +169,15 @@ impl FlightSqlService for FlightSql {
         let token = bearer_token(request.metadata());
         if let Caller::User { name, session, credential } = caller_of(request.extensions()) {
             return match token.filter(|_| session.is_some()) {
-                Some(token) => self.welcome(&token),
-                None => self.welcome(&ok_or_status(self.sign_in.begin_session(&name, credential).await)?),
+                Some(token) => self.handshake_response(&token),
+                None => self
+                    .handshake_response(&ok_or_status(self.sign_in.begin_session(&name, credential).await)?),
             };
         }
         // Without accounts, any name is accepted and gets its own session, and a token already identifies a session.
         if let Some(token) = token {
             ok_or_status(self.sessions.get_or_make(&token))?;
-            return self.welcome(&token);
+            return self.handshake_response(&token);
         }
         let basic = request
             .metadata()
@@ -196,7 +197,7 @@ impl FlightSqlService for FlightSql {
         }
         let token = new_token(user);
         ok_or_status(self.sessions.get_or_make(&token))?;
-        self.welcome(&token)
+        self.handshake_response(&token)
     }
 
     async fn get_flight_info_statement(
@@ -425,7 +426,7 @@ impl FlightSqlService for FlightSql {
     ) -> Result<i64> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
         let handle = self.handle(&session, ticket.query, ticket.transaction_id.as_deref()).await?;
-        let given = request.metadata().contains_key(GIVEN_SESSION);
+        let given = request.metadata().contains_key(ASSIGNED_SESSION);
         ok_or_status(check_begin(&handle, Some(session.id), given))?;
         self.run_update(&handle).await
     }
@@ -471,7 +472,7 @@ impl FlightSqlService for FlightSql {
         let caller = caller_of(request.extensions());
         let handle = ok_or_status(self.returned(&query.prepared_statement_handle, &caller))?;
         let handle = self.in_session(with_key(handle, request.metadata())).await?;
-        let given = request.metadata().contains_key(GIVEN_SESSION);
+        let given = request.metadata().contains_key(ASSIGNED_SESSION);
         ok_or_status(check_begin(&handle, session_id(request.metadata(), &caller), given))?;
         let batches = read_parameters(request).await?;
         match batches.iter().map(|batch| batch.num_rows()).sum::<usize>() {
@@ -593,7 +594,7 @@ impl FlightSqlService for FlightSql {
     ) -> Result<Response<<Self as FlightService>::DoActionStream>> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
         let action = request.into_inner();
-        let answer = match action.r#type.as_str() {
+        let response = match action.r#type.as_str() {
             CANCEL_FLIGHT_INFO => {
                 let request: CancelFlightInfoRequest = unpack(&action.body)?;
                 let info = request
@@ -632,7 +633,7 @@ impl FlightSqlService for FlightSql {
             }
             other => return Err(status_of(Error::invalid(format!("unknown action '{other}'")))),
         };
-        Ok(action_response(answer))
+        Ok(action_response(response))
     }
 
     async fn register_sql_info(&self, _id: i32, _result: &SqlInfo) {}
@@ -741,23 +742,23 @@ impl FlightService for FlightSqlServer {
     }
 
     async fn get_flight_info(&self, mut r: Request<FlightDescriptor>) -> Result<Response<FlightInfo>> {
-        let given = give_session(&mut r);
+        let given = assign_session(&mut r);
         let session = session_id(r.metadata(), &caller_of(r.extensions()));
         let info = FlightService::get_flight_info(&self.0, r).await?.map(|info| self.located(info));
-        let mut answer = with_cookie(info, given);
+        let mut response = with_cookie(info, given);
         if let Some(session) = session
             && let Some(shown) = self.0.first_user_credential(&session).await
         {
-            answer.metadata_mut().insert("authorization", shown);
+            response.metadata_mut().insert("authorization", shown);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn poll_flight_info(&self, mut r: Request<FlightDescriptor>) -> Result<Response<PollInfo>> {
-        let given = give_session(&mut r);
-        let answer = self.poll(r).await?;
-        let info = answer.info.map(|info| self.located(info));
-        Ok(with_cookie(Response::new(PollInfo { info, ..answer }), given))
+        let given = assign_session(&mut r);
+        let response = self.poll(r).await?;
+        let info = response.info.map(|info| self.located(info));
+        Ok(with_cookie(Response::new(PollInfo { info, ..response }), given))
     }
 
     async fn get_schema(&self, mut r: Request<FlightDescriptor>) -> Result<Response<SchemaResult>> {
@@ -772,7 +773,7 @@ impl FlightService for FlightSqlServer {
     }
 
     async fn do_put(&self, mut r: Request<Streaming<FlightData>>) -> Result<Response<Self::DoPutStream>> {
-        let given = give_session(&mut r);
+        let given = assign_session(&mut r);
         Ok(with_cookie(FlightService::do_put(&self.0, r).await?.map(StreamExt::boxed), given))
     }
 
@@ -781,7 +782,7 @@ impl FlightService for FlightSqlServer {
     }
 
     async fn do_action(&self, mut r: Request<Action>) -> Result<Response<Self::DoActionStream>> {
-        let given = give_session(&mut r);
+        let given = assign_session(&mut r);
         Ok(with_cookie(FlightService::do_action(&self.0, r).await?.map(StreamExt::boxed), given))
     }
 

@@ -18,7 +18,7 @@ use super::{HttpError, task_failed};
 pub(crate) const JSON: &str = "application/json";
 /// A client that sends no body data for this long is disconnected.
 const MAX_SILENCE: Duration = Duration::from_secs(60);
-const DISCARD_FOR: Duration = Duration::from_secs(10);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn json_response(value: &Value) -> Response {
     ([("content-type", JSON)], value.to_string()).into_response()
@@ -34,7 +34,7 @@ pub(crate) async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes
 /// Reads and discards the body for a while. Otherwise a client that is still sending would see a broken connection instead of
 /// the response.
 pub(crate) async fn discard(body: &mut BodyDataStream) {
-    let _ = timeout(DISCARD_FOR, async { while let Some(Ok(_)) = body.next().await {} }).await;
+    let _ = timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = body.next().await {} }).await;
 }
 
 pub(crate) async fn read_bytes(body: Body, max_bytes: usize) -> Result<Vec<u8>, HttpError> {

@@ -63,8 +63,8 @@ impl Context {
     }
 
     /// Java clients encode a space as `+`.
-    fn segment(&self, place: usize) -> String {
-        let segment = self.uri.path().split('/').nth(place).unwrap_or_default().replace('+', " ");
+    fn segment(&self, index: usize) -> String {
+        let segment = self.uri.path().split('/').nth(index).unwrap_or_default().replace('+', " ");
         percent_decode_str(&segment).decode_utf8_lossy().into_owned()
     }
 

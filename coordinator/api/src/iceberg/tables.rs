@@ -109,7 +109,7 @@ impl AppState {
     }
 
     /// A client that asks for credentials and receives none uses its own keys.
-    async fn vend_if_asked(
+    async fn vend_if_requested(
         &self,
         context: &Context,
         table: &LoadedTable,
@@ -122,7 +122,7 @@ impl AppState {
 
     /// Responds to a request that has created a table, and so must not fail.
     async fn created(&self, context: &Context, name: &TableName, table: LoadedTable) -> ApiResult {
-        let credentials = self.vend_if_asked(context, &table).await.unwrap_or_else(|error| {
+        let credentials = self.vend_if_requested(context, &table).await.unwrap_or_else(|error| {
             tracing::warn!(table = %name, %error, "a new table was returned without credentials");
             None
         });
@@ -151,7 +151,7 @@ pub(super) async fn load(State(app): App, Extension(context): Extension<Context>
     };
     let name = context.table();
     let table = app.catalog.load_table(&context.handle, &name).await?;
-    let credentials = app.vend_if_asked(&context, &table).await?;
+    let credentials = app.vend_if_requested(&context, &table).await?;
     let response = TableResponse { credentials, only_refs, ..TableResponse::of(&name, table) };
     let (etag, known) = (response.etag(), context.call.header("if-none-match").unwrap_or_default());
     if known.split(',').any(|known| known.trim().trim_start_matches("W/") == etag) {
@@ -196,7 +196,7 @@ pub(super) async fn create(
     if !is_staged {
         return app.created(&context, &name, table).await;
     }
-    let credentials = app.vend_if_asked(&context, &table).await.map_err(ApiError::of_change)?;
+    let credentials = app.vend_if_requested(&context, &table).await.map_err(ApiError::of_change)?;
     app.metadata.respond(TableResponse { credentials, is_staged, ..TableResponse::of(&name, table) }).await
 }
 

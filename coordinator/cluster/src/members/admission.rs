@@ -94,8 +94,8 @@ async fn still_responds(replica: &Replica, holder: &Member) -> bool {
         return true;
     }
     let greeting = replica.peers().greeting();
-    let answer = hello_to(replica.peers().dialer(), &holder.description.cluster_address, greeting).await;
-    answer.is_ok_and(|answer| answer.incarnation == holder.description.incarnation)
+    let response = hello_to(replica.peers().dialer(), &holder.description.cluster_address, greeting).await;
+    response.is_ok_and(|response| response.incarnation == holder.description.incarnation)
 }
 
 /// Removes a coordinator by name or id, and waits until it has left the group.
@@ -129,7 +129,7 @@ pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
 /// Whether a coordinator has left the Raft group. The removed coordinator itself can only learn this from the others.
 async fn is_gone(replica: &Replica, id: NodeId) -> bool {
     if id == replica.id() {
-        return replica.peers().hello().await.values().any(|answer| answer.removed);
+        return replica.peers().hello().await.values().any(|response| response.removed);
     }
     !replica.status().borrow().membership.has(id.0)
 }
@@ -206,21 +206,21 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_leaves_a_majority_that_answers() {
+    fn removal_requires_a_reachable_majority() {
         check(&[], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
         // The lost coordinator can be removed.
         check(&[], &[1, 2, 3], &[1, 2], 3).unwrap();
-        let told = check(&[], &[1, 2, 3], &[1, 2], 2).unwrap_err();
-        assert!(told.contains("1 of the 2 remaining voters can be reached"), "{told}");
+        let message = check(&[], &[1, 2, 3], &[1, 2], 2).unwrap_err();
+        assert!(message.contains("1 of the 2 remaining voters can be reached"), "{message}");
         // Removing a learner does not affect the quorum.
         check(&[], &[1, 2, 3], &[1], 4).unwrap();
         check(&[], &[1, 2], &[1], 1).unwrap_err();
     }
 
     #[test]
-    fn one_is_removed_at_a_time() {
-        let told = check(&[3], &[1, 2, 3], &[1, 2, 3], 2).unwrap_err();
-        assert!(told.contains("'c3' is still being removed"), "{told}");
+    fn members_are_removed_one_at_a_time() {
+        let message = check(&[3], &[1, 2, 3], &[1, 2, 3], 2).unwrap_err();
+        assert!(message.contains("'c3' is still being removed"), "{message}");
         // A repeated request, and a member that was removed long ago.
         check(&[3], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
         check(&[4], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
@@ -231,7 +231,7 @@ mod tests {
         let known = [member(1, false), member(2, true)];
         assert_eq!(find(&known, "c1").unwrap().id, NodeId(1));
         assert_eq!(find(&known, "1").unwrap().id, NodeId(1));
-        let told = find(&known, "c2").unwrap_err().to_string();
-        assert!(told.contains("its coordinators are c1"), "{told}");
+        let message = find(&known, "c2").unwrap_err().to_string();
+        assert!(message.contains("its coordinators are c1"), "{message}");
     }
 }

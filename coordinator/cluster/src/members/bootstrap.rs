@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 use super::cluster_marker::ClusterMarker;
 use crate::config::{CoordinatorConfig, Joining, Peer};
-use crate::peers::{ask_to_join, hello_to};
+use crate::peers::{hello_to, request_join};
 
 /// The delay between rounds of requests.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const REQUEST_ROUND_DELAY: Duration = Duration::from_secs(1);
 /// Holds the founder's incarnation between the creation of the cluster marker and the creation of the store.
-const FOUNDING_FILE: &str = "founding";
+const BOOTSTRAP_FILE: &str = "founding";
 
 /// A coordinator's identity and role at startup.
 #[derive(Debug)]
@@ -51,8 +51,8 @@ pub async fn find_placement(
     let stored = stored_in(raft.clone()).await?;
     if let Some(identity) = stored {
         let me = Peer { id: NodeId(identity.node_id), ..joining.me.clone() };
-        let answers = hello(config, joining, dialer, Some(&identity)).await;
-        if !answers.iter().any(|(_, answer)| answer.removed) {
+        let responses = hello(config, joining, dialer, Some(&identity)).await;
+        if !responses.iter().any(|(_, response)| response.removed) {
             return Ok(Placement { me, start: Start::Open, incarnation: None, others: Vec::new() });
         }
         let aside = set_aside(&raft, me.id)?;
@@ -72,7 +72,7 @@ pub async fn find_placement(
 
 /// Call this once the store exists. From then on, only the store identifies this coordinator.
 pub fn is_founded(data_dir: &Path) -> Result<()> {
-    match std::fs::remove_file(data_dir.join(FOUNDING_FILE)) {
+    match std::fs::remove_file(data_dir.join(BOOTSTRAP_FILE)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
     }
@@ -86,7 +86,7 @@ async fn stored_in(folder: PathBuf) -> Result<Option<Identity>> {
 
 /// The incarnation to use if this coordinator bootstraps a cluster. It stays the same until bootstrapping is complete.
 fn founder(data_dir: &Path) -> Result<String> {
-    let path = data_dir.join(FOUNDING_FILE);
+    let path = data_dir.join(BOOTSTRAP_FILE);
     match std::fs::read_to_string(&path) {
         Ok(name) if !name.is_empty() => return Ok(name),
         Ok(_) => {}
@@ -101,7 +101,7 @@ fn founder(data_dir: &Path) -> Result<String> {
     Ok(name)
 }
 
-/// Like [`founds`], but false if another coordinator responds. Waits while the warehouse is unavailable or denies access.
+/// Like [`should_bootstrap`], but false if another coordinator responds. Waits while the warehouse is unavailable or denies access.
 async fn is_founder(
     config: &CoordinatorConfig,
     joining: &Joining,
@@ -112,7 +112,7 @@ async fn is_founder(
     // A response proves that the cluster exists, whatever the warehouse contains: older versions write no cluster marker.
     while hello(config, joining, dialer, None).await.is_empty() {
         founder(&config.data_dir)?;
-        match founds(config, warehouse).await {
+        match should_bootstrap(config, warehouse).await {
             Err(error) if error.is_retryable() || error.kind() == ErrorKind::PermissionDenied => {
                 if logged != error.to_string() {
                     logged = error.to_string();
@@ -121,16 +121,16 @@ async fn is_founder(
             }
             result => return result,
         }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        tokio::time::sleep(REQUEST_ROUND_DELAY).await;
     }
     Ok(false)
 }
 
 /// Whether this coordinator is the one that bootstraps the warehouse's cluster.
-async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
+async fn should_bootstrap(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
     let own = ClusterMarker::new(&config.cluster_id, &founder(&config.data_dir)?);
-    let said = match ClusterMarker::read(warehouse).await? {
-        Some(said) => said,
+    let reported = match ClusterMarker::read(warehouse).await? {
+        Some(reported) => reported,
         None if config.bootstrap => {
             own.replace(warehouse).await?;
             return Ok(true);
@@ -144,10 +144,10 @@ async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
             Err(error) => return Err(error),
         },
     };
-    if said.cluster_id != own.cluster_id {
-        return Err(said.refusal(warehouse));
+    if reported.cluster_id != own.cluster_id {
+        return Err(reported.refusal(warehouse));
     }
-    Ok(said.founder == own.founder)
+    Ok(reported.founder == own.founder)
 }
 
 /// Sends Hello to every address but its own, with its stored identity if it has one. Returns the responses by address.
@@ -200,7 +200,7 @@ async fn join(
         sealing_keys: sealing_keys.to_vec(),
         feature_level: KNOWN_LEVEL,
     };
-    let mut said = String::new();
+    let mut reported = String::new();
     loop {
         let mut waits_for = format!(
             "none of its coordinators responds at {}; if all of them have lost their disks, run `stevedore \
@@ -208,11 +208,11 @@ async fn join(
             joining.addresses.join(", ")
         );
         for (address, _) in hello(config, joining, dialer, None).await {
-            match ask_to_join(dialer, address, request.clone()).await {
-                Ok(answer) => {
-                    let me = Peer { id: NodeId(answer.node_id), ..joining.me.clone() };
+            match request_join(dialer, address, request.clone()).await {
+                Ok(response) => {
+                    let me = Peer { id: NodeId(response.node_id), ..joining.me.clone() };
                     tracing::info!(id = me.id.0, cluster = config.cluster_id, "joining the cluster");
-                    let others = answer.members.into_iter().map(peer_of).collect();
+                    let others = response.members.into_iter().map(peer_of).collect();
                     return Ok(Placement { me, start: Start::Join, incarnation: Some(incarnation), others });
                 }
                 Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
@@ -221,11 +221,11 @@ async fn join(
                 Err(error) => waits_for = error.to_string(),
             }
         }
-        if said != waits_for {
+        if reported != waits_for {
             tracing::warn!(cluster = config.cluster_id, "waiting to join the cluster: {waits_for}");
-            said = waits_for;
+            reported = waits_for;
         }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        tokio::time::sleep(REQUEST_ROUND_DELAY).await;
     }
 }
 

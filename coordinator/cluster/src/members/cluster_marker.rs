@@ -86,8 +86,8 @@ impl ClusterMarker {
             Err(error) => return Err(failed(error)),
         };
         let bytes = file.read_all(file.size()).await.map_err(failed)?;
-        let witness = serde_json::from_slice(&bytes).map_err(|e| failed(Error::bad_data(e.to_string())))?;
-        Ok(Some(witness))
+        let marker = serde_json::from_slice(&bytes).map_err(|e| failed(Error::bad_data(e.to_string())))?;
+        Ok(Some(marker))
     }
 
     /// Creates the file. Returns whether it now holds this marker: another coordinator may have created it first.
@@ -157,8 +157,8 @@ pub async fn own_founder(replica: &Replica, warehouse: &Store) -> Result<Option<
     let known = members(&*replica.local())?;
     Ok(ClusterMarker::read(warehouse)
         .await?
-        .filter(|witness| witness.is_of(&known))
-        .map(|witness| witness.founder))
+        .filter(|marker| marker.is_of(&known))
+        .map(|marker| marker.founder))
 }
 
 /// Checks the file at startup, whenever this node becomes leader, and while there is no leader. The leader creates a
@@ -220,11 +220,11 @@ async fn check(replica: &Replica, warehouse: &Store, cluster_id: &str, leads: bo
         return Err(Error::unavailable("this coordinator is not registered yet"));
     }
     match ClusterMarker::read(warehouse).await? {
-        Some(witness) if witness.has_replaced(&known) => return Ok(MarkerStatus::Replaced),
-        Some(witness) if leads && !witness.is_of(&known) => {
+        Some(marker) if marker.has_replaced(&known) => return Ok(MarkerStatus::Replaced),
+        Some(marker) if leads && !marker.is_of(&known) => {
             tracing::error!(
                 "{}: two clusters write to it, and neither knows what the other has loaded",
-                witness.refusal(warehouse)
+                marker.refusal(warehouse)
             );
         }
         None if leads => {

@@ -64,9 +64,9 @@ async fn try_to_raise(replica: &Replica) -> Result<bool> {
 /// The highest level that every member of the group supports.
 async fn level_of_all(replica: &Replica) -> u32 {
     let members = replica.status().borrow().membership.clone();
-    let answers = replica.peers().hello().await;
+    let responses = replica.peers().hello().await;
     let others =
         members.voters.into_iter().chain(members.learners).map(NodeId).filter(|id| *id != replica.id());
-    let known = others.map(|id| answers.get(&id).map_or(0, |answer| answer.feature_level));
+    let known = others.map(|id| responses.get(&id).map_or(0, |response| response.feature_level));
     known.min().unwrap_or(KNOWN_LEVEL).min(KNOWN_LEVEL)
 }

@@ -32,10 +32,10 @@ pub struct Member {
 /// Returns all coordinators, sorted by id. If one does not respond, this takes until the request times out.
 pub async fn members(replica: &Replica) -> Vec<Member> {
     presence::follow(replica);
-    let answers = replica.peers().hello().await;
+    let responses = replica.peers().hello().await;
     let status = replica.status().borrow().clone();
     let member = |peer: Peer| {
-        let answer = answers.get(&peer.id);
+        let response = responses.get(&peer.id);
         let is_self = peer.id == replica.id();
         Member {
             role: match () {
@@ -46,10 +46,10 @@ pub async fn members(replica: &Replica) -> Vec<Member> {
             },
             version: match is_self {
                 true => env!("CARGO_PKG_VERSION").to_owned(),
-                false => answer.map(|answer| answer.version.clone()).unwrap_or_default(),
+                false => response.map(|response| response.version.clone()).unwrap_or_default(),
             },
-            level: if is_self { KNOWN_LEVEL } else { answer.map_or(0, |answer| answer.feature_level) },
-            is_reachable: is_self || answer.is_some(),
+            level: if is_self { KNOWN_LEVEL } else { response.map_or(0, |response| response.feature_level) },
+            is_reachable: is_self || response.is_some(),
             peer,
         }
     };

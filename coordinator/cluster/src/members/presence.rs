@@ -51,8 +51,8 @@ async fn poll_membership(replica: &Replica, addresses: &[String]) -> Result<()> 
     if status.leader.is_some() {
         return announce(replica, own).await;
     }
-    replica.peers().look_for(addresses).await;
-    if replica.peers().hello().await.values().any(|answer| answer.removed) {
+    replica.peers().discover_at(addresses).await;
+    if replica.peers().hello().await.values().any(|response| response.removed) {
         let me = replica.peers().me();
         return Err(members::removed(me.id, &me.name));
     }

@@ -34,7 +34,7 @@ enum Step {
 }
 
 /// Reconciles the group whenever this node is the leader, until shutdown.
-pub async fn keep_in_line(replica: Replica, shutdown: CancellationToken) {
+pub async fn reconcile_while_leader(replica: Replica, shutdown: CancellationToken) {
     let status = replica.status();
     while_leading(status, shutdown, move |term| reconcile_group(replica.clone(), term)).await;
 }
@@ -75,12 +75,12 @@ async fn take_step(replica: &Replica) -> Result<bool> {
     if next_step(&known, &group, replica.id(), &known.iter().map(|member| member.id).collect()).is_none() {
         return Ok(true);
     }
-    let answers = replica.peers().hello().await;
+    let responses = replica.peers().hello().await;
     let is_there = |member: &&Member| {
         member.id == replica.id()
-            || answers
+            || responses
                 .get(&member.id)
-                .is_some_and(|answer| answer.incarnation == member.description.incarnation)
+                .is_some_and(|response| response.incarnation == member.description.incarnation)
     };
     let answering = known.iter().filter(is_there).map(|member| member.id).collect();
     match next_step(&known, &group, replica.id(), &answering) {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_removed_whose_vote_is_needed() {
+    fn voter_needed_for_quorum_is_not_removed() {
         let (taken, group) = steps(&[1, 2, 4], &[3], &[1, 2, 3], &[2, 3]);
         assert_eq!((taken, group.voters), (vec![Step::Wait], vec![1, 2, 3]));
     }

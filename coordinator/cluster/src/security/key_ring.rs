@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clusters_key_seals_and_all_open() {
+    fn current_key_encrypts_and_all_keys_decrypt() {
         let (new, old) = (key(), key());
         let ids =
             |keys: &[&SealingKey]| -> Vec<String> { keys.iter().map(|key| key.id().to_owned()).collect() };
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_hears_of_another_key() {
+    async fn key_change_wakes_waiters() {
         let old = key();
         let ring = KeyRing::new(vec![old.clone()]).unwrap();
         let new = key();

@@ -572,7 +572,7 @@ fn every_statement_has_an_example() {
 }
 
 #[test]
-fn the_guide_has_the_table_that_comes_out_here() {
+fn documented_privilege_table_matches_the_generated_one() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/accounts.md");
     let guide = std::fs::read_to_string(path).unwrap();
     let (before, rest) = guide.split_once("<!-- privileges -->\n").unwrap();
@@ -587,7 +587,7 @@ fn the_guide_has_the_table_that_comes_out_here() {
 
 /// A user without privileges gets the same errors for existing and missing objects.
 #[test]
-fn errors_do_not_tell_what_there_is() {
+fn errors_do_not_reveal_whether_objects_exist() {
     let world = World::new();
     let named = [
         ("SELECT * FROM {}", "t"),
@@ -622,13 +622,13 @@ fn errors_do_not_tell_what_there_is() {
         ("SET warehouse = '{}'", "default"),
     ];
     for (sql, name) in named {
-        let said = |name: &str| {
+        let error_for = |name: &str| {
             let error = world.ask(&sql.replace("{}", name)).unwrap_err();
             let replaced = |text: String, [before, after]: [&str; 2]| {
                 text.replace(&format!("{before}{name}{after}"), &format!("{before}…{after}"))
             };
             [["'", "'"], [".", "'"], ["'", "."], [" ", " "]].into_iter().fold(error, replaced)
         };
-        assert_eq!(said(name), said("nope"), "{sql}");
+        assert_eq!(error_for(name), error_for("nope"), "{sql}");
     }
 }

@@ -61,7 +61,7 @@ fn runs_on_workers(statement: &Statement) -> bool {
     }
     let class = Class::of(statement);
     let asks = matches!(
-        class.answer,
+        class.result_kind,
         ResultKind::Query(..) | ResultKind::PlanOfChanges(..) | ResultKind::Validation(_)
     );
     class.is_job
@@ -434,7 +434,7 @@ impl Authorizer {
         match self.check(&rights, handle).all(&needs, entry) {
             Ok(Verdict::Allowed) => Ok(statement),
             Ok(Verdict::NothingToDo) => Ok(nothing()),
-            Err(error) => Err(crate::pointed(error, handle)),
+            Err(error) => Err(crate::with_name_position(error, handle)),
         }
     }
 

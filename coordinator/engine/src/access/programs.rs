@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_signs_in_with_is_changed_by_who_has_signed_in() {
+    fn changing_credentials_requires_a_direct_sign_in() {
         let ada = Principal::User("ada".into());
         let by = |principal: &Principal, by_token, sql: &str| {
             let who = Identity { principal: principal.clone(), by_token, ..Identity::default() };

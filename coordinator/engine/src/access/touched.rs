@@ -155,7 +155,7 @@ mod tests {
     use super::redacted_url;
 
     #[test]
-    fn a_place_is_named_without_its_secrets() {
+    fn location_is_shown_without_secrets() {
         for (url, place) in [
             ("https://me:pw@h/a@b.csv?sig=x", "https://h/a@b.csv"),
             ("s3://b/in/", "s3://b/in/"),

@@ -16,7 +16,7 @@ use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
 /// The lifetime of a token whose statement specifies none.
-const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
 
 fn secret_already_returned(create: &CreateToken) -> Error {
     Error::conflict(format!(
@@ -59,7 +59,7 @@ impl AccountStatements {
             name: create.name.clone(),
             hash: hash.clone(),
             comment: create.comment.clone(),
-            lives_ms: create.lives_for.unwrap_or(USUAL_LIFE).as_millis().try_into().unwrap_or(i64::MAX),
+            lives_ms: create.lives_for.unwrap_or(DEFAULT_LIFETIME).as_millis().try_into().unwrap_or(i64::MAX),
         };
         let command = AccountCommand::CreateToken { token, if_not_exists, or_replace };
         let id = match self.proposer.propose_once(handle, Command::Account(command)).await? {

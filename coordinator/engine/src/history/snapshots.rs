@@ -28,7 +28,7 @@ pub(crate) fn pin_of(table: TableId, relation: &str) -> String {
 /// Permission denied, if the file does not belong to this table.
 pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result<Option<String>> {
     let Some(pin) = handle.pin(&table.id.to_string()) else { return Ok(None) };
-    if !is_metadata_beside(pin, &table.metadata_location) {
+    if !is_sibling_metadata_file(pin, &table.metadata_location) {
         let message =
             format!("the ticket refers to a version that does not belong to table '{}'", table.name);
         return Err(Error::denied(message).hint("run the statement again"));
@@ -37,7 +37,7 @@ pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result
 }
 
 /// Whether `pin` is a metadata file directly in the directory of `current`, with a name that no store interprets as a path.
-fn is_metadata_beside(pin: &str, current: &str) -> bool {
+fn is_sibling_metadata_file(pin: &str, current: &str) -> bool {
     let (Some((folder, name)), Some((own_folder, _))) = (pin.rsplit_once('/'), current.rsplit_once('/'))
     else {
         return false;
@@ -145,8 +145,9 @@ mod tests {
 
     #[test]
     fn a_pin_is_a_metadata_file_of_its_own_table() {
-        let is_taken =
-            |pin: &str| is_metadata_beside(&format!("s3://b/{pin}"), "s3://b/t/metadata/2-b.metadata.json");
+        let is_taken = |pin: &str| {
+            is_sibling_metadata_file(&format!("s3://b/{pin}"), "s3://b/t/metadata/2-b.metadata.json")
+        };
         assert!(is_taken("t/metadata/1-a.metadata.json"));
         assert!(is_taken("t/metadata/1-a.gz.metadata.json"));
         for pin in [

@@ -83,7 +83,7 @@ pub(crate) fn between(
     Ok(steps)
 }
 
-/// The snapshot up to which a stream is read: the newest, or the last one within `most` rows that thinning will not remove.
+/// The snapshot up to which a stream is read: the newest, or the last one within `max` rows that thinning will not remove.
 ///
 /// Another engine's compaction gives rows new identities, so changes before it cannot be combined with updates and deletes after
 /// it. Those are left for the next read.
@@ -92,7 +92,7 @@ pub(crate) fn read_up_to(
     retention: Retention,
     from: Option<i64>,
     append_only: bool,
-    most: Option<u64>,
+    max: Option<u64>,
 ) -> Option<i64> {
     let mut rows = 0_u64;
     let mut to = from;
@@ -107,7 +107,7 @@ pub(crate) fn read_up_to(
         has_changes |= !is_compaction || step.gap.snapshots > 0;
         has_new_identities |= has_changes && changes_identities;
         rows = rows.saturating_add(Lag::of(step, append_only).rows);
-        if to != from && most.is_some_and(|most| rows > most) {
+        if to != from && max.is_some_and(|max| rows > max) {
             break;
         }
         if changes_identities || retention.is_stream_stop(&step.snapshot, head) {
@@ -223,15 +223,15 @@ mod tests {
         snapshot(id, Operation::Append, &[("added-records", rows), ("added-data-files", 1)])
     }
 
-    fn read_up_to(behind: &[Step], from: Option<i64>, append_only: bool, most: Option<u64>) -> Option<i64> {
-        super::read_up_to(behind, retention(&[].into()), from, append_only, most)
+    fn read_up_to(behind: &[Step], from: Option<i64>, append_only: bool, max: Option<u64>) -> Option<i64> {
+        super::read_up_to(behind, retention(&[].into()), from, append_only, max)
     }
 
     #[test]
     fn a_read_far_behind_ends_only_at_snapshots_that_thinning_keeps() {
         let behind: Vec<Step> = (2..=1_000).map(|id| appended(id, 1)).collect();
         assert_eq!(
-            [1, 70, 600].map(|most| read_up_to(&behind, Some(1), true, Some(most))),
+            [1, 70, 600].map(|max| read_up_to(&behind, Some(1), true, Some(max))),
             [32, 64, 601].map(Some)
         );
         let gap = Changes { snapshots: 900, removes_rows: true, ..Changes::default() };
@@ -252,7 +252,7 @@ mod tests {
     #[test]
     fn a_stream_is_read_up_to_the_last_commit_within_the_limit_and_one_at_least() {
         let behind = [appended(2, 10), appended(3, 10), appended(4, 10)];
-        let up_to = |most| read_up_to(&behind, Some(1), false, most);
+        let up_to = |max| read_up_to(&behind, Some(1), false, max);
         assert_eq!(up_to(None), Some(4));
         assert_eq!(up_to(Some(25)), Some(3));
         assert_eq!(up_to(Some(20)), Some(3));

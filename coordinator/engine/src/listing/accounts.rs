@@ -108,7 +108,7 @@ fn display_grantee(grantee: &Grantee) -> String {
 }
 
 /// Whether a user may see the privileges of others.
-fn sees_others(rights: &Rights) -> Result<bool> {
+fn may_see_other_users(rights: &Rights) -> Result<bool> {
     rights.may(Privilege::Grant, &Object::Everything)
 }
 
@@ -116,7 +116,8 @@ impl Listings {
     pub(crate) async fn show_users(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
         let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
-        let sees_all = sees_others(&rights)? || rights.may(Privilege::CreateUser, &Object::Everything)?;
+        let sees_all =
+            may_see_other_users(&rights)? || rights.may(Privilege::CreateUser, &Object::Everything)?;
         let users = accounts::users(&**rights.view())?.into_iter();
         let rows: Vec<_> = users
             .filter(|user| like.matches(&user.name) && (sees_all || user.name == rights.name()))
@@ -168,7 +169,7 @@ impl Listings {
         let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let view = &**rights.view();
-        let sees_all = sees_others(&rights)?;
+        let sees_all = may_see_other_users(&rights)?;
         let own = accounts::user(view, rights.name())?.and_then(|user| user.default_role);
         let first = own.unwrap_or_else(|| accounts::PUBLIC.to_owned());
         let current = rights.current_role().unwrap_or(accounts::PUBLIC);
@@ -194,7 +195,7 @@ impl Listings {
         let rights = self.access.rights(&handle.who).await?;
         let like = Like::new(like)?;
         let view = &**rights.view();
-        let sees_all = sees_others(&rights)?;
+        let sees_all = may_see_other_users(&rights)?;
         // The grantee to filter by; `None` means all.
         let (holders, object) = match shown {
             GrantsFilter::Holders(role) => return show_holders(&rights, role, &like),
@@ -262,7 +263,7 @@ impl Listings {
 /// SHOW GRANTS OF ROLE.
 fn show_holders(rights: &Rights, role: &str, like: &Like) -> Result<Execution> {
     let view = &**rights.view();
-    if !role_exists(view, role)? || !(rights.has_role(role) || sees_others(rights)?) {
+    if !role_exists(view, role)? || !(rights.has_role(role) || may_see_other_users(rights)?) {
         return Err(missing_grantee(&Grantee::Role(role.to_owned())));
     }
     let users = accounts::users(view)?.into_iter().filter(|user| user.roles.contains(role));

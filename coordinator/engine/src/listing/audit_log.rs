@@ -49,9 +49,9 @@ fn missing(now_ms: i64, peer: Peer, error: ErrorKind) -> Vec<Value> {
 }
 
 /// Merges the records of all responses, newest first, as far back as every response reaches.
-fn merged(answers: Vec<Newest>) -> Vec<Record> {
-    let since_ms = answers.iter().map(|answer| answer.since_ms).max().unwrap_or_default();
-    let lines = answers.into_iter().flat_map(|answer| answer.lines);
+fn merged(responses: Vec<Newest>) -> Vec<Record> {
+    let since_ms = responses.iter().map(|response| response.since_ms).max().unwrap_or_default();
+    let lines = responses.into_iter().flat_map(|response| response.lines);
     // A newer coordinator may send records that this one cannot parse.
     let records = lines.filter_map(|line| serde_json::from_str::<Record>(&line).ok());
     let mut records: Vec<Record> = records.filter(|record| record.time >= since_ms).collect();
@@ -75,18 +75,18 @@ impl Listings {
         };
         let (peers, user) = (self.context.replica.peers(), &user);
         let asked = peers.all().into_iter().map(|peer| async move {
-            let answer = if peer.id == peers.me().id {
+            let response = if peer.id == peers.me().id {
                 self.audit.newest(user.clone()).await
             } else {
-                let answer = peers.audit_records(peer.id, user.clone()).await;
-                answer.map(|answer| Newest { lines: answer.records, since_ms: answer.since_ms })
+                let response = peers.audit_records(peer.id, user.clone()).await;
+                response.map(|response| Newest { lines: response.records, since_ms: response.since_ms })
             };
-            answer.map_err(|error| (peer, error))
+            response.map_err(|error| (peer, error))
         });
-        let (mut answers, mut rows) = (Vec::new(), Vec::new());
-        for answer in join_all(asked).await {
-            match answer {
-                Ok(answer) => answers.push(answer),
+        let (mut responses, mut rows) = (Vec::new(), Vec::new());
+        for response in join_all(asked).await {
+            match response {
+                Ok(response) => responses.push(response),
                 Err((peer, error)) => {
                     tracing::info!(coordinator = %peer.id, %error, "the audit log of a coordinator is missing");
                     rows.push(missing(self.context.replica.now_ms(), peer, error.kind()));
@@ -95,7 +95,7 @@ impl Listings {
         }
         let as_seen = |record: Record| if sees_all { record } else { record.as_told() };
         rows.extend(
-            merged(answers).into_iter().filter(|record| record.time >= since_ms).map(as_seen).map(row),
+            merged(responses).into_iter().filter(|record| record.time >= since_ms).map(as_seen).map(row),
         );
         Ok(rows)
     }
@@ -107,15 +107,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_merged_as_far_back_as_all_of_them_go() {
-        let answer = |name: &str, times: &[i64], since_ms| {
+    fn responses_are_merged_over_their_common_time_range() {
+        let response = |name: &str, times: &[i64], since_ms| {
             let line = |time: &i64| {
                 let record = Record { time: *time, coordinator: name.into(), ..Record::default() };
                 serde_json::to_string(&record).unwrap()
             };
             Newest { lines: times.iter().map(line).collect(), since_ms }
         };
-        let records = merged(vec![answer("a", &[9, 5, 2], 0), answer("b", &[8, 4], 4)]);
+        let records = merged(vec![response("a", &[9, 5, 2], 0), response("b", &[8, 4], 4)]);
         let found: Vec<_> = records.iter().map(|record| (record.coordinator.as_str(), record.time)).collect();
         assert_eq!(found, [("a", 9), ("b", 8), ("a", 5), ("b", 4)]);
     }

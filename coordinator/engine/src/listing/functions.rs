@@ -20,9 +20,9 @@ impl Listings {
             sql: "SELECT name, is_aggregate FROM __functions()".to_owned(),
             ..QuerySpec::default()
         };
-        let answer = self.context.directory.run(&handle.group()?, &spec).await;
+        let response = self.context.directory.run(&handle.group()?, &spec).await;
         let (_, mut batches) =
-            answer.map_err(|error| error.context("asking a worker for system.functions"))?;
+            response.map_err(|error| error.context("asking a worker for system.functions"))?;
         while let Some(batch) = batches.try_next().await? {
             let columns = match batch.columns() {
                 [names, kinds] => names.as_string_opt::<i32>().zip(kinds.as_boolean_opt()),

@@ -59,7 +59,7 @@ pub(crate) fn user_value(asked_by: Option<&Requester>) -> Value {
 }
 
 /// Live jobs, then ended ones, each newest first.
-fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job, JobSpec)>> {
+fn find_jobs(rights: &Rights, like: &Like, max_ended: usize) -> Result<Vec<(Job, JobSpec)>> {
     let view = &**rights.view();
     let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
         let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
@@ -73,17 +73,17 @@ fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job
             found.extend(wanted(job)?);
         }
     }
-    let most = found.len() + most_ended;
+    let max = found.len() + max_ended;
     let mut before = None;
     for _ in 0..MAX_PAGES {
-        if found.len() == most {
+        if found.len() == max {
             break;
         }
         let page = jobs::jobs(view, before, PAGE)?;
         let Some(last) = page.last() else { break };
         before = Some(last.number);
         for job in page {
-            if job.phase.is_ended() && found.len() < most {
+            if job.phase.is_ended() && found.len() < max {
                 found.extend(wanted(job)?);
             }
         }
@@ -134,16 +134,16 @@ fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
 }
 
 impl Listings {
-    /// The live jobs that a user may see and whose statements match, then up to `most_ended` ended ones.
+    /// The live jobs that a user may see and whose statements match, then up to `max_ended` ended ones.
     pub(crate) async fn listed_jobs(
         &self,
         rights: &Rights,
         like: &Like,
-        most_ended: usize,
+        max_ended: usize,
     ) -> Result<Vec<ListedJob>> {
         // Request them concurrently, so that an unresponsive leader costs one timeout instead of one per job.
         let mut asking = Vec::new();
-        for (job, spec) in find_jobs(rights, like, most_ended)? {
+        for (job, spec) in find_jobs(rights, like, max_ended)? {
             let phase = display_phase(&**rights.view(), &job)?;
             asking.push(self.with_progress(job, spec, phase));
         }
@@ -160,8 +160,8 @@ impl Listings {
         ListedJob { job, spec, phase, pace, duration_ms, totals }
     }
 
-    async fn job_rows(&self, rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<Vec<Value>>> {
-        let listed = self.listed_jobs(rights, like, most_ended).await?;
+    async fn job_rows(&self, rights: &Rights, like: &Like, max_ended: usize) -> Result<Vec<Vec<Value>>> {
+        let listed = self.listed_jobs(rights, like, max_ended).await?;
         listed.into_iter().map(|job| job_row(&**rights.view(), job)).collect()
     }
 

@@ -113,7 +113,7 @@ pub(crate) struct PipeStatus {
 }
 
 /// Everything that keeps a pipe from running. `redact` is applied to stored errors.
-fn obstacles(
+fn blockers(
     view: &dyn ReadView,
     pipe: &Pipe,
     progress: &Progress,
@@ -176,8 +176,7 @@ impl PipeStatus {
         let is_super = rights.may(Privilege::Super, &Object::Everything)?;
         let redact = |error: &str| if may_monitor { error } else { WITHHELD }.to_owned();
         let progress = pipes::progress(view, pipe.id)?;
-        let (state, error) =
-            obstacles(view, pipe, &progress, with_workers, redact)?.into_iter().min().unzip();
+        let (state, error) = blockers(view, pipe, &progress, with_workers, redact)?.into_iter().min().unzip();
         let oldest = pipes::oldest_wait(view, pipe.id)?;
         let oldest_ms = oldest.as_ref().map(|file| file.received_on_ms);
         let integration = pipe.definition.integration.as_ref();

@@ -227,8 +227,8 @@ impl Listings {
     ) -> Result<Vec<RecordBatch>> {
         let mut filter = HistoryFilter::default();
         let mut limit = DEFAULT_LIMIT;
-        for (place, (name, value)) in function.arguments.iter().enumerate() {
-            let name = name.as_deref().unwrap_or(if place == 0 { "task_name" } else { "result_limit" });
+        for (index, (name, value)) in function.arguments.iter().enumerate() {
+            let name = name.as_deref().unwrap_or(if index == 0 { "task_name" } else { "result_limit" });
             let text = match value {
                 FunctionArg::Text(text) | FunctionArg::Number(text) => text.as_str(),
                 _ => "",

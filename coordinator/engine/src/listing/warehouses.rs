@@ -20,7 +20,7 @@ use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
 /// How long a request for a job waits to learn whether the job has workers.
-const ASK_FOR: Duration = Duration::from_millis(500);
+const WORKER_LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The totals over the workers of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -108,7 +108,8 @@ impl Listings {
 
     /// `None` if the leader does not respond promptly.
     pub(crate) async fn warehouses_with_workers(&self) -> Option<BTreeSet<WorkerGroup>> {
-        let listed = tokio::time::timeout(ASK_FOR, self.context.directory.listed()).await.ok()?.ok()?;
+        let listed =
+            tokio::time::timeout(WORKER_LOOKUP_TIMEOUT, self.context.directory.listed()).await.ok()?.ok()?;
         Some(listed.iter().filter(|worker| worker.connected && !worker.stopping).map(group_of).collect())
     }
 

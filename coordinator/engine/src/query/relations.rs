@@ -219,11 +219,11 @@ async fn external_target(table: ExternalTable, snapshot_id: Option<i64>) -> Resu
 /// Disables Hive partition columns if HIVE_PARTITIONING is off in the statement, or else in the stage.
 pub(crate) fn choose_folder_columns(
     source: &mut SourcePlan,
-    said: Option<bool>,
+    explicit: Option<bool>,
     stage: Option<&Stage>,
 ) -> Result<()> {
     let of_stage = stage.map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
-    let on = said.unwrap_or_else(|| of_stage.hive_partitioning());
+    let on = explicit.unwrap_or_else(|| of_stage.hive_partitioning());
     source.folder_columns = source.folder_columns.filter(|_| on);
     Ok(())
 }

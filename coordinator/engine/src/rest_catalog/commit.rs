@@ -305,7 +305,10 @@ impl RestCatalog {
         let uuid = staged_uuid(commit);
         let staged = match uuid {
             Some(uuid) => {
-                self.context.committer.place_staged(self.context.stores.warehouse().store(), uuid).await?
+                self.context
+                    .committer
+                    .copy_staged_metadata(self.context.stores.warehouse().store(), uuid)
+                    .await?
             }
             None => None,
         };

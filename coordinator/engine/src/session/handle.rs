@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_carries_everything_through_its_bytes() {
+    fn handle_round_trips_through_bytes() {
         let handle = StatementHandle {
             settings: [("timezone".to_owned(), "UTC".to_owned())].into(),
             variables: [("x".to_owned(), "'y'".to_owned())].into(),

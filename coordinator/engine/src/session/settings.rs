@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_is_not_allowed_names_those_that_are() {
+    fn invalid_value_error_lists_allowed_values() {
         for (name, good, bad, allowed) in [
             ("timezone", "Europe/Paris", "Mars/Olympus", "an IANA name"),
             ("numeric_cast_option", "Truncating", "up", "rounding, truncating"),
@@ -155,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_that_there_is_not_is_refused_unless_it_only_tunes() {
+    fn unknown_setting_is_rejected_unless_it_is_a_tuning_setting() {
         assert!(check("tmezone", Some("UTC")).unwrap_err().to_string().contains("unknown setting 'tmezone'"));
         check("max_threads", Some("anything")).unwrap();
         assert!(is_known("timezone") && !is_known("max_threads"));
     }
 
     #[test]
-    fn what_a_session_does_not_set_has_its_default() {
+    fn unset_settings_use_defaults() {
         let mut settings = BTreeMap::new();
         assert_eq!(
             (idle_limit_ms(&settings), group_of(&settings).unwrap()),

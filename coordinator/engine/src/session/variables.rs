@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_literals_that_keep_them_and_their_types() {
+    fn literals_preserve_values_and_types() {
         let decimal = Decimal128Array::from(vec![1230]).with_precision_and_scale(6, 2).unwrap();
         let time = TimestampMicrosecondArray::from(vec![1_500_000]).with_timezone("UTC");
         for (ty, array, expected, shown) in [

@@ -94,12 +94,12 @@ impl fmt::Display for IngestRequest {
 }
 
 /// Aborts its job on drop, since the call that sends the rows is dropped when its client disconnects.
-struct Abandoned {
+struct AbortJobOnDrop {
     replica: Replica,
     job: Option<JobId>,
 }
 
-impl Drop for Abandoned {
+impl Drop for AbortJobOnDrop {
     fn drop(&mut self) {
         let Some(job) = self.job.take() else { return };
         let replica = self.replica.clone();
@@ -183,7 +183,7 @@ impl Engine {
         let spec = self.bind_ingest(handle, request, schema).await?;
         tracing::info!(%job, table = spec.table_name, "ingesting");
         let group = spec.group.clone();
-        let mut abandoned = Abandoned { replica: self.replica.clone(), job: Some(job) };
+        let mut abandoned = AbortJobOnDrop { replica: self.replica.clone(), job: Some(job) };
         self.create_job(job, spec).await?;
         let sent = self.send_rows(job, &group, rows).await;
         // From here on the job completes whether or not the client waits for it.

@@ -95,10 +95,10 @@ impl Engine {
         let table = self.tables.resolve_table(&*view, handle, &insert.table).await?;
         let schema = self.tables.schema_of(&table).await?;
         let columns = target_columns(&schema, insert.columns.as_deref(), &insert.table)?;
-        let ty = |place: &Option<usize>| place.and_then(|place| columns.get(place));
+        let ty = |index: &Option<usize>| index.and_then(|index| columns.get(index));
         Ok(places
             .iter()
-            .map(|place| ty(place).map_or(DataType::Utf8, |column| column.ty.to_arrow()))
+            .map(|index| ty(index).map_or(DataType::Utf8, |column| column.ty.to_arrow()))
             .collect())
     }
 

@@ -17,7 +17,7 @@ use crate::query::streams::{consumed, consumption};
 use crate::session::handle::StatementHandle;
 
 /// How far ahead the clock of the worker that evaluates a timestamp may be.
-const CLOCKS_DIFFER_MS: i64 = 60_000;
+const MAX_CLOCK_SKEW_MS: i64 = 60_000;
 
 /// Rejects a stream on a table that has a column with the name of a stream column, since that column could not be read.
 fn check_hides_nothing(schema: &TableSchema, database: &str, stream: &str, table: &ObjectRef) -> Result<()> {
@@ -44,9 +44,9 @@ fn display_ref(object: &ObjectRef) -> String {
 
 impl Engine {
     /// Rejects a future timestamp, because the table's state at that time is not known yet.
-    async fn check_has_come(&self, handle: &StatementHandle, time: &str) -> Result<()> {
+    async fn check_not_future(&self, handle: &StatementHandle, time: &str) -> Result<()> {
         let at_us = self.history.instant(handle, time, AT_TIME).await?;
-        if at_us.div_euclid(1_000) <= self.replica.now_ms().saturating_add(CLOCKS_DIFFER_MS) {
+        if at_us.div_euclid(1_000) <= self.replica.now_ms().saturating_add(MAX_CLOCK_SKEW_MS) {
             return Ok(());
         }
         Err(Error::invalid(format!("{AT_TIME} of CREATE STREAM is {}, which is in the future", shown(at_us)))
@@ -69,7 +69,7 @@ impl Engine {
             Some(StreamStart::Table(at)) => {
                 let full_name = format!("{}.{}", qualified(handle, &create.table).0, table.name);
                 if let TimeTravel::Timestamp(time) = at {
-                    self.check_has_come(handle, time).await?;
+                    self.check_not_future(handle, time).await?;
                 }
                 Some(self.history.snapshot_at(handle, &metadata, &full_name, at).await?)
             }

@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unset_has_its_default_again() {
+    fn unset_restores_the_default() {
         let mut definition = task(true, Some(Schedule::Interval { ms: 1 }), None).definition;
         definition.settings.insert("timezone".into(), "Europe/Paris".into());
         definition.comment = "x".into();

@@ -22,14 +22,14 @@ use stevedore_types::{ErrorKind, Result};
 use crate::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
 
 /// The minimum number of small files for an automatic compaction.
-pub(super) const FEWEST: usize = 16;
+pub(super) const MIN_SMALL_FILES: usize = 16;
 /// The minimum number if together they fill a target file.
-const FEWEST_FILLING: usize = 4;
-/// A data file is worth rewriting if it has this many delete files, or one deleted row per `ROWS_A_DELETE` rows.
+const MIN_FILES_FILLING_TARGET: usize = 4;
+/// A data file is worth rewriting if it has this many delete files, or one deleted row per `ROWS_PER_DELETE` rows.
 const DELETE_FILES: u64 = 8;
-const ROWS_A_DELETE: u64 = 10;
+const ROWS_PER_DELETE: u64 = 10;
 /// A compaction of up to this many bytes is quick, so statements that change rows wait for it.
-const QUICK: u64 = 16 << 20;
+const QUICK_COMPACTION_BYTES: u64 = 16 << 20;
 /// Files below this size in bytes are cheap enough to rewrite at any time.
 const TINY: u64 = 1 << 20;
 /// The maximum number of files that one slice merges.
@@ -64,17 +64,17 @@ impl Bundle {
         self.files.last().is_some_and(|last| file.bytes > self.bytes.max(2 * last.bytes).max(TINY))
     }
 
-    fn is_worth_it(&self, zeal: CompactionMode) -> bool {
-        let is_burdened = |file: &LiveFile| match zeal {
+    fn should_compact(&self, mode: CompactionMode) -> bool {
+        let is_burdened = |file: &LiveFile| match mode {
             CompactionMode::Full => file.delete_files > 0,
             CompactionMode::Auto => {
-                file.delete_files >= DELETE_FILES || file.deletes > file.rows / ROWS_A_DELETE
+                file.delete_files >= DELETE_FILES || file.deletes > file.rows / ROWS_PER_DELETE
             }
         };
-        let fewest = match zeal {
+        let fewest = match mode {
             CompactionMode::Full => 2,
-            CompactionMode::Auto if self.is_full => FEWEST_FILLING,
-            CompactionMode::Auto => FEWEST,
+            CompactionMode::Auto if self.is_full => MIN_FILES_FILLING_TARGET,
+            CompactionMode::Auto => MIN_SMALL_FILES,
         };
         self.files.len() >= fewest || self.files.iter().any(is_burdened)
     }
@@ -90,7 +90,7 @@ impl Bundle {
 }
 
 /// The files of each slice, ordered by benefit per cost, best first.
-fn bundles(files: Vec<LiveFile>, target: u64, zeal: CompactionMode) -> Vec<Vec<LiveFile>> {
+fn bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Vec<LiveFile>> {
     let mut partitions: HashMap<(i32, Struct), Vec<LiveFile>> = HashMap::new();
     for file in files {
         partitions.entry(file.partition.clone()).or_default().push(file);
@@ -100,7 +100,7 @@ fn bundles(files: Vec<LiveFile>, target: u64, zeal: CompactionMode) -> Vec<Vec<L
         files.sort_by(|a, b| (a.bytes, &a.location).cmp(&(b.bytes, &b.location)));
         let mut bundle = Bundle::default();
         for file in files {
-            let stays_apart = zeal == CompactionMode::Auto && bundle.is_far_smaller_than(&file);
+            let stays_apart = mode == CompactionMode::Auto && bundle.is_far_smaller_than(&file);
             bundle.is_full =
                 !stays_apart && (bundle.files.len() >= MAX_FILES || bundle.bytes + file.bytes > target);
             if stays_apart || bundle.is_full {
@@ -111,7 +111,7 @@ fn bundles(files: Vec<LiveFile>, target: u64, zeal: CompactionMode) -> Vec<Vec<L
         }
         bundles.push(bundle);
     }
-    let worth_it = bundles.into_iter().filter(|bundle| bundle.is_worth_it(zeal));
+    let worth_it = bundles.into_iter().filter(|bundle| bundle.should_compact(mode));
     let mut bundles: Vec<_> = worth_it.map(|bundle| (bundle.gain(), bundle.files)).collect();
     bundles.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1[0].location.cmp(&b.1[0].location)));
     bundles.into_iter().take(MAX_SLICES).map(|(_, files)| files).collect()
@@ -137,8 +137,8 @@ impl Candidates {
     }
 
     /// Plans as much of the work as one job can do.
-    pub fn compaction(&self, zeal: CompactionMode) -> Compaction {
-        Compaction { bundles: bundles(self.files.clone(), self.target, zeal) }
+    pub fn compaction(&self, mode: CompactionMode) -> Compaction {
+        Compaction { bundles: bundles(self.files.clone(), self.target, mode) }
     }
 }
 
@@ -171,7 +171,7 @@ impl Compaction {
         for bundle in &self.bundles {
             let fitting = bundle.iter().take_while(|file| {
                 bytes += file.bytes;
-                bytes <= QUICK
+                bytes <= QUICK_COMPACTION_BYTES
             });
             quick.push(fitting.cloned().collect::<Vec<_>>());
         }
@@ -216,7 +216,7 @@ pub(super) async fn in_background(
     if files == 0 {
         return Ok(Outcome::NothingToDo);
     }
-    let _turn = (bytes <= QUICK).then_some(turn);
+    let _turn = (bytes <= QUICK_COMPACTION_BYTES).then_some(turn);
     let Some(job) = start(context, &table, name, &compaction).await? else { return Ok(Outcome::GaveWay) };
     tracing::info!(%job, table = name, files, "compacting small files");
     metrics::counter!("stevedore_compactions_total").increment(1);
@@ -324,35 +324,35 @@ mod tests {
     }
 
     #[test]
-    fn few_files_wait_and_a_large_one_is_left_alone() {
+    fn compaction_skips_too_few_files_and_large_files() {
         let target = 256 << 20;
-        assert!(bundles(files(1, vec![100; FEWEST - 1]), target, CompactionMode::Auto).is_empty());
-        let mut with_large = vec![100; FEWEST];
+        assert!(bundles(files(1, vec![100; MIN_SMALL_FILES - 1]), target, CompactionMode::Auto).is_empty());
+        let mut with_large = vec![100; MIN_SMALL_FILES];
         with_large.push(50 << 20);
         assert_eq!(
             sizes(&bundles(files(1, with_large.clone()), target, CompactionMode::Auto)),
-            [vec![100; FEWEST]]
+            [vec![100; MIN_SMALL_FILES]]
         );
-        assert_eq!(bundles(files(1, with_large), target, CompactionMode::Full)[0].len(), FEWEST + 1);
+        assert_eq!(bundles(files(1, with_large), target, CompactionMode::Full)[0].len(), MIN_SMALL_FILES + 1);
         assert_eq!(sizes(&bundles(files(1, [1, 2]), target, CompactionMode::Full)), [vec![1, 2]]);
     }
 
     #[test]
-    fn partitions_stay_apart_and_the_best_bargain_comes_first() {
-        let mut all = files(1, vec![10 << 20; FEWEST]);
-        all.extend(files(2, vec![100; FEWEST * 2]));
+    fn compaction_is_per_partition_and_ordered_by_benefit() {
+        let mut all = files(1, vec![10 << 20; MIN_SMALL_FILES]);
+        all.extend(files(2, vec![100; MIN_SMALL_FILES * 2]));
         // The last four files of 10 MB do not fill a target file yet.
         let thrifty = bundles(all.clone(), 64 << 20, CompactionMode::Auto);
-        assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [FEWEST * 2, 6, 6]);
+        assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6]);
         let thorough = bundles(all, 64 << 20, CompactionMode::Full);
-        assert_eq!(thorough.iter().map(Vec::len).collect::<Vec<_>>(), [FEWEST * 2, 6, 6, 4]);
+        assert_eq!(thorough.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6, 4]);
     }
 
     #[test]
-    fn a_file_of_any_size_is_written_again_for_its_deletes() {
-        let is_due = |delete_files, deletes, zeal| {
+    fn deletes_trigger_a_rewrite_at_any_file_size() {
+        let is_due = |delete_files, deletes, mode| {
             let file = LiveFile { delete_files, deletes, ..files(1, [300 << 20]).remove(0) };
-            !bundles(vec![file], 256 << 20, zeal).is_empty()
+            !bundles(vec![file], 256 << 20, mode).is_empty()
         };
         assert!(!is_due(1, 5, CompactionMode::Auto) && is_due(1, 5, CompactionMode::Full));
         assert!(is_due(1, 200, CompactionMode::Auto) && is_due(DELETE_FILES, 8, CompactionMode::Auto));
@@ -360,18 +360,21 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_that_gave_way_is_cut_to_what_statements_wait_for() {
+    fn preempted_compaction_is_limited_to_the_quick_size() {
         let shortened = |bundles| {
             let mut compaction = Compaction { bundles };
             compaction.shorten();
             sizes(&compaction.bundles)
         };
-        assert_eq!(shortened(vec![files(1, [1, 2, QUICK]), files(2, [QUICK; 4])]), [[1, 2]]);
-        assert_eq!(shortened(vec![files(2, [QUICK; 4])]), [[QUICK; 4]]);
+        assert_eq!(
+            shortened(vec![files(1, [1, 2, QUICK_COMPACTION_BYTES]), files(2, [QUICK_COMPACTION_BYTES; 4])]),
+            [[1, 2]]
+        );
+        assert_eq!(shortened(vec![files(2, [QUICK_COMPACTION_BYTES; 4])]), [[QUICK_COMPACTION_BYTES; 4]]);
     }
 
     #[test]
-    fn a_row_is_written_again_a_few_times_only() {
+    fn write_amplification_is_bounded() {
         // 10,000 commits of a file each, and a compaction whenever one is due.
         for size in [100_000, 2_000_000, 20_000_000] {
             let (mut small, mut written) = (Vec::new(), 0);

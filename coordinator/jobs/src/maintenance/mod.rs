@@ -40,9 +40,9 @@ const ALL_EVERY_MS: i64 = 3_600_000;
 /// The minimum interval between compactions of a table, unless its files pile up. It doubles after each failure.
 const COMPACTION_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(2_560));
 /// Files have piled up if there are this many more than at the last check.
-const PILE: u64 = 200;
+const FILE_GROWTH_THRESHOLD: u64 = 200;
 /// Snapshots expire in batches of this size, so that not every commit triggers another commit.
-const LOT: usize = 50;
+const EXPIRY_BATCH_SIZE: usize = 50;
 /// The interval after which a smaller batch expires anyway.
 const EXPIRE_EVERY_MS: i64 = 600_000;
 /// The interval between searches of a table's directory for orphan files.
@@ -222,7 +222,7 @@ impl TableMaintenance {
     async fn expire(&self, table: &Table, seen: &mut Seen, moment: Moment) -> Result<bool> {
         let context = &self.context;
         let expired = history::expired(context, table, moment).await?;
-        let is_due = expired.len() >= LOT || seen.expired_ms + EXPIRE_EVERY_MS <= moment.now_ms;
+        let is_due = expired.len() >= EXPIRY_BATCH_SIZE || seen.expired_ms + EXPIRE_EVERY_MS <= moment.now_ms;
         if expired.is_empty() || !is_due {
             // Some snapshots may only be waiting for their readers to finish.
             return history::has_excess(context, table, moment.now_ms).await;
@@ -283,11 +283,11 @@ impl TableMaintenance {
         let totals = context.committer.totals(&metadata).await?;
         seen.files = seen.files.min(totals.data_files);
         let more = totals.data_files - seen.files;
-        if more < compaction::FEWEST as u64 && totals.delete_files == seen.delete_files {
+        if more < compaction::MIN_SMALL_FILES as u64 && totals.delete_files == seen.delete_files {
             return Ok(false);
         }
         let pause = COMPACTION_BACKOFF.exponential(seen.failures).as_millis() as i64;
-        let is_pile = more >= PILE && seen.failures == 0 && !seen.gave_way;
+        let is_pile = more >= FILE_GROWTH_THRESHOLD && seen.failures == 0 && !seen.gave_way;
         if seen.compaction.is_some() || (!is_pile && seen.compacted_ms + pause > now_ms) {
             return Ok(true);
         }

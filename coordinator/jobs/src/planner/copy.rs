@@ -296,12 +296,12 @@ async fn claim(
             bytes = 0;
         }
         loop {
-            let answer = match last || proposed.len() >= PROPOSAL_CONCURRENCY {
+            let response = match last || proposed.len() >= PROPOSAL_CONCURRENCY {
                 true => proposed.next().await,
                 false => proposed.next().now_or_never().flatten(),
             };
-            let Some(answer) = answer else { break };
-            for outcome in answer? {
+            let Some(response) = response else { break };
+            for outcome in response? {
                 duplicates += u64::from(outcome == ClaimOutcome::AlreadyLoaded);
                 // A path that is listed twice (FILES, overlapping globs) is one file.
                 if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {

@@ -42,7 +42,7 @@ pub fn copy_check(
     let schema = metadata.current_schema();
     let (kind, rows) = match question {
         CopyQuestion::Errors | CopyQuestion::Rejects => (v1::CopyCheckKind::CheckErrors, 0),
-        CopyQuestion::Rows(most) => (v1::CopyCheckKind::CheckRows, most.unwrap_or(0)),
+        CopyQuestion::Rows(max) => (v1::CopyCheckKind::CheckRows, max.unwrap_or(0)),
         CopyQuestion::Columns => (v1::CopyCheckKind::CheckColumns, 0),
     };
     let rejects = (question == CopyQuestion::Rejects).then(v1::Rejects::default);

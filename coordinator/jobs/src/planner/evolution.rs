@@ -26,7 +26,7 @@ use super::copy_questions;
 use super::plan::{CopyPlan, EvolutionPlan};
 
 /// Files per request to a worker.
-const FILES_A_QUESTION: usize = 1_000;
+const FILES_PER_REQUEST: usize = 1_000;
 const REQUEST_CONCURRENCY: usize = 4;
 
 /// The columns of files, merged over all of them, in order of appearance.
@@ -36,7 +36,7 @@ pub struct FileColumns {
     /// Names that differ only in case were found in one JSON record, and get a column each.
     keeps_case_variants: bool,
     columns: Vec<(String, Option<SqlType>)>,
-    places: HashMap<String, usize>,
+    index_by_name: HashMap<String, usize>,
 }
 
 fn folded(name: &str) -> String {
@@ -46,14 +46,19 @@ fn folded(name: &str) -> String {
 impl FileColumns {
     /// Starts empty. Names that differ only in case are one column, unless the load is case-sensitive.
     pub fn new(case_sensitive: bool) -> Self {
-        Self { case_sensitive, keeps_case_variants: false, columns: Vec::new(), places: HashMap::new() }
+        Self {
+            case_sensitive,
+            keeps_case_variants: false,
+            columns: Vec::new(),
+            index_by_name: HashMap::new(),
+        }
     }
 
     /// Adds a column of one file. `ty` is `None` if only NULLs were seen.
     pub fn add(&mut self, name: String, ty: Option<SqlType>) {
         let key = if self.case_sensitive || self.keeps_case_variants { name.clone() } else { folded(&name) };
-        let place = *self.places.entry(key).or_insert(self.columns.len());
-        match self.columns.get_mut(place) {
+        let index = *self.index_by_name.entry(key).or_insert(self.columns.len());
+        match self.columns.get_mut(index) {
             Some((_, known)) => *known = merged(known.take(), ty),
             None => self.columns.push((name, ty)),
         }
@@ -118,12 +123,12 @@ pub async fn columns_of_files(
     files: impl Stream<Item = Result<FileEntry>> + Send,
 ) -> Result<FileColumns> {
     // The record limit of a sample applies to all of its files together.
-    let (most, at_once) = match plan.format.kind.is_json() {
+    let (max, at_once) = match plan.format.kind.is_json() {
         true => (evolution.sample_files as usize, evolution.sample_files as usize),
-        false => (usize::MAX, FILES_A_QUESTION),
+        false => (usize::MAX, FILES_PER_REQUEST),
     };
     let has_bytes = |file: &FileEntry| std::future::ready(file.version.size > 0);
-    let chunks = files.try_filter(has_bytes).take(most).try_chunks(at_once.max(1));
+    let chunks = files.try_filter(has_bytes).take(max).try_chunks(at_once.max(1));
     let mut chunks = std::pin::pin!(chunks);
     let mut columns = FileColumns::new(plan.case_sensitive);
     // A single worker sees the whole sample, and has already merged the spellings that never occur in the same record.
@@ -201,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_table_lacks_comes_in_order_of_appearance_with_a_type_for_all_files() {
+    fn new_columns_keep_their_order_and_get_a_common_type() {
         let columns = found(
             false,
             &[
@@ -223,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn names_in_another_case_are_one_column_unless_the_load_tells_them_apart() {
+    fn names_merge_across_case_unless_the_load_is_case_sensitive() {
         let names =
             [("ID", Some("INT")), ("Größe", Some("INT")), ("GRÖSSE", Some("INT")), ("größe", Some("DOUBLE"))];
         assert_eq!(new(&found(false, &names), &["id"]), ["Größe DOUBLE", "GRÖSSE INT"]);

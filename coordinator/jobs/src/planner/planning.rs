@@ -30,7 +30,7 @@ use super::splitting::{can_split_under, split_rule};
 use super::spread::fitted;
 
 /// Claimed files read from the state at a time.
-const FILES_A_PAGE: usize = 1_000;
+const FILES_PER_PAGE: usize = 1_000;
 
 /// Plans slices for the claimed files that have none yet, then seals the job.
 ///
@@ -123,7 +123,7 @@ impl ClaimedFiles {
         let (mut files, mut after) = (0, None);
         loop {
             let view = self.replica.local();
-            let page = jobs::job_files(&*view, self.job, after, FILES_A_PAGE)?;
+            let page = jobs::job_files(&*view, self.job, after, FILES_PER_PAGE)?;
             let Some((last, _)) = page.last() else { return Ok(files) };
             after = Some(*last);
             files += page.len() as u32;
@@ -138,7 +138,7 @@ impl ClaimedFiles {
     /// Estimates the work of files that total `bytes`, from the first page of them.
     fn work(&self, bytes: u64) -> Result<u64> {
         let (mut size, mut work) = (0u128, 0u128);
-        for (_, file) in jobs::job_files(&*self.replica.local(), self.job, None, FILES_A_PAGE)? {
+        for (_, file) in jobs::job_files(&*self.replica.local(), self.job, None, FILES_PER_PAGE)? {
             size += u128::from(file.version.size);
             work += u128::from(file.version.size) * u128::from(work_factor(&self.format, &file.path));
         }
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_leader_goes_on_where_another_one_stopped_whatever_the_number_of_workers() {
+    async fn new_leader_resumes_planning_with_any_worker_count() {
         let (many, one) =
             (WorkerCapacity { workers: 30, slots: 120 }, WorkerCapacity { workers: 1, slots: 2 });
         for (before, after) in [(many, one), (one, many)] {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn two_that_plan_at_once_for_different_workers_plan_each_file_once() {
+    async fn concurrent_planners_plan_each_file_once() {
         for _ in 0..3 {
             let replica = leader().await;
             let job = claimed_job(&replica).await;

@@ -112,10 +112,10 @@ async fn list_for_query(source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
 }
 
 /// Lists the first non-empty files.
-async fn list_first(source: &ResolvedSource, most: usize) -> Result<Vec<v1::FileTask>> {
+async fn list_first(source: &ResolvedSource, max: usize) -> Result<Vec<v1::FileTask>> {
     let mut listing = source.data_files()?;
     let mut files = Vec::new();
-    while files.len() < most
+    while files.len() < max
         && let Some(file) = listing.next().await?
     {
         if file.version.size > 0 {
@@ -137,9 +137,9 @@ async fn schema_scan(
         SchemaQuestion::InferSchema { max_files, max_records } => {
             max_records_per_file = max_records.unwrap_or(INFERRED_RECORDS);
             let files = match max_files {
-                Some(most) => {
-                    let most = usize::try_from(*most).unwrap_or(usize::MAX);
-                    list_first(source, most.min(MAX_QUERY_FILES)).await?
+                Some(max) => {
+                    let max = usize::try_from(*max).unwrap_or(usize::MAX);
+                    list_first(source, max.min(MAX_QUERY_FILES)).await?
                 }
                 None if format.is_none_or(|format| format.kind.is_text()) => {
                     list_first(source, INFERRED_TEXT_FILES).await?
@@ -158,8 +158,8 @@ async fn schema_scan(
             (files, v1::SchemaQuestion::InspectParquet)
         }
         SchemaQuestion::InferFormat { max_files } => {
-            let most = max_files.map_or(SAMPLED_FILES, |most| usize::try_from(most).unwrap_or(usize::MAX));
-            (list_first(source, most.clamp(1, MAX_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
+            let max = max_files.map_or(SAMPLED_FILES, |max| usize::try_from(max).unwrap_or(usize::MAX));
+            (list_first(source, max.clamp(1, MAX_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
         }
     };
     if files.is_empty() {

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::copy::PROPOSAL_CONCURRENCY;
 
 /// The maximum number of file parts per command (each takes a few dozen bytes).
-const PARTS_A_COMMAND: usize = 500;
+const PARTS_PER_COMMAND: usize = 500;
 
 /// Plans slices in commands of bounded size.
 pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
@@ -72,7 +72,7 @@ impl SliceCommands {
 
     pub(super) fn add(&mut self, slice: NewSlice) -> Result<()> {
         let parts = slice.files.len().max(1);
-        if self.parts + parts > PARTS_A_COMMAND {
+        if self.parts + parts > PARTS_PER_COMMAND {
             self.send()?;
         }
         self.parts += parts;

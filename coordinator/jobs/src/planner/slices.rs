@@ -71,19 +71,19 @@ pub struct PackRule {
 
 impl PackRule {
     /// The target slice size, if the files total `bytes`.
-    fn aim(&self, bytes: u64) -> u64 {
+    fn target_slice_bytes(&self, bytes: u64) -> u64 {
         let share = bytes.div_ceil(u64::from(self.slots.max(1)));
         // A configured size below the minimum takes precedence.
-        let most = self.slice_bytes.max(1);
-        share.clamp(MIN_SLICE_BYTES.min(most), most)
+        let max = self.slice_bytes.max(1);
+        share.clamp(MIN_SLICE_BYTES.min(max), max)
     }
 
     /// Whether a file is split into parts, if the files total `bytes`.
     pub fn is_cut(&self, bytes: u64, file: &PackFile) -> bool {
-        file.splittable && file.size > self.split_above_bytes.max(self.aim(bytes))
+        file.splittable && file.size > self.split_above_bytes.max(self.target_slice_bytes(bytes))
     }
 
-    /// The target size and the file limit of slices. `aim` is the target size without lanes.
+    /// The target size and the file limit of slices. `target_slice_bytes` is the target size without lanes.
     fn lanes(&self, whole: u64, aim: u64) -> (u64, usize) {
         let Some(lane) = self.lane_bytes.map(|bytes| bytes.max(1)) else { return (aim, self.slice_files) };
         let mut lanes = whole.div_ceil(lane);
@@ -111,7 +111,7 @@ pub struct Packer {
     lane_aim: u64,
     /// By how much the lanes so far exceed their target.
     excess: i64,
-    most_files: usize,
+    max_files: usize,
     open: PackedSlice,
     /// The number of runs of consecutive files in the current slice.
     runs: usize,
@@ -120,8 +120,8 @@ pub struct Packer {
 impl Packer {
     /// `bytes` is the total size of the files, and `whole` is the size that is divided into lanes.
     pub fn new(rule: PackRule, bytes: u64, whole: u64) -> Self {
-        let (lane_aim, most_files) = rule.lanes(whole, rule.aim(bytes));
-        Self { rule, bytes, lane_aim, excess: 0, most_files, open: PackedSlice::default(), runs: 0 }
+        let (lane_aim, max_files) = rule.lanes(whole, rule.target_slice_bytes(bytes));
+        Self { rule, bytes, lane_aim, excess: 0, max_files, open: PackedSlice::default(), runs: 0 }
     }
 
     /// Packs the parts of the next file that have no slice yet, and passes each full slice to `add`.
@@ -158,7 +158,7 @@ impl Packer {
         };
         let full = !self.open.parts.is_empty()
             && (is_too_large
-                || self.open.parts.len() >= self.most_files.max(1)
+                || self.open.parts.len() >= self.max_files.max(1)
                 // A run of files is encoded as its first index and its length. The list of runs must stay small.
                 || (!follows && self.runs >= self.rule.slice_files.max(1)));
         if full {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_planned_stays_and_the_rest_is_planned_for_the_workers_of_now() {
+    fn replanning_keeps_existing_slices_and_uses_current_workers() {
         let all = [files(&[2048 * MIB], true), files(&[1; 6], false)].concat();
         let all: Vec<PackFile> =
             (0..).zip(all).map(|(n, file)| PackFile { file: FileIndex(n), ..file }).collect();

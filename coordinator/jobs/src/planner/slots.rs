@@ -11,14 +11,14 @@ use stevedore_cluster::workers::WorkerCapacity;
 pub use crate::compat::for_load;
 
 /// A slice writes one file per partition, and uses several cores for them.
-const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
+const SLOTS_PER_PARTITIONED_SLICE: u32 = 4;
 
 /// Returns the capacity with one slot for each slice that a load into `table` should run concurrently.
 pub fn for_table(fleet: WorkerCapacity, table: &TableMetadata) -> WorkerCapacity {
     if table.default_partition_spec().is_unpartitioned() {
         return fleet;
     }
-    WorkerCapacity { slots: (fleet.slots / SLOTS_A_PARTITIONED_SLICE).max(fleet.workers), ..fleet }
+    WorkerCapacity { slots: (fleet.slots / SLOTS_PER_PARTITIONED_SLICE).max(fleet.workers), ..fleet }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES};
 use super::slices::PackRule;
 
 /// A holder appends the output of about this many workers before it becomes the bottleneck.
-const WORKERS_A_LANE: u64 = 8;
+const WORKERS_PER_LANE: u64 = 8;
 
 /// Fits the lanes to the workers, for a load of `bytes` whose estimated work is `work`.
 ///
@@ -16,10 +16,10 @@ pub fn fitted(rule: PackRule, bytes: u64, work: u64) -> PackRule {
         return rule;
     };
     let (fewest, workers) = (bytes.div_ceil(lane_bytes).max(1), u64::from(rule.workers));
-    let most = (2 * fewest).min(work.saturating_mul(2) / lane_bytes).max(fewest);
+    let max = (2 * fewest).min(work.saturating_mul(2) / lane_bytes).max(fewest);
     let lanes = match fewest.next_multiple_of(workers) {
-        even if even <= most && fewest > 1 => even,
-        _ => workers.div_ceil(WORKERS_A_LANE).clamp(fewest, most),
+        even if even <= max && fewest > 1 => even,
+        _ => workers.div_ceil(WORKERS_PER_LANE).clamp(fewest, max),
     };
     PackRule { lane_bytes: Some(bytes.div_ceil(lanes)), ..rule }
 }

@@ -185,7 +185,7 @@ impl JobCleanup {
         let replica = &self.context.replica;
         let now_ms = replica.now_ms();
         let known = worker_groups::worker_groups(&*replica.local())?;
-        let upkeep = group_upkeep(&known, &self.workers.groups(), now_ms, now_ms - self.led_since_ms);
+        let upkeep = worker_group_changes(&known, &self.workers.groups(), now_ms, now_ms - self.led_since_ms);
         for command in upkeep {
             if let Command::ForgetWorkerGroup { group, .. } = &command
                 && worker_groups::user_of(&*replica.local(), group)?.is_some()
@@ -389,7 +389,7 @@ impl JobCleanup {
 }
 
 /// The changes to record, given the known groups and those that have workers now.
-fn group_upkeep(
+fn worker_group_changes(
     known: &[KnownGroup],
     living: &BTreeSet<WorkerGroup>,
     now_ms: i64,
@@ -459,7 +459,7 @@ mod tests {
             known("gone", unseen_since_ms - 1),
             known("old", 0),
         ];
-        let upkeep = |led_for_ms| group_upkeep(&records, &living, now, led_for_ms);
+        let upkeep = |led_for_ms| worker_group_changes(&records, &living, now, led_for_ms);
         let noted = [note("new"), note("old")];
         assert_eq!(upkeep(SETTLED_AFTER_MS - 1), noted);
         let forget = Command::ForgetWorkerGroup { group: group("gone"), unseen_since_ms };

@@ -23,7 +23,7 @@ use stevedore_types::ids::{JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 
 /// The number of small slices that a worker holds per free slot.
-const SMALL_A_SLOT: u32 = 8;
+const SMALL_SLICES_PER_SLOT: u32 = 8;
 
 /// A job as the scheduler sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,7 +109,7 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
 /// How many more small slices a worker can take.
 fn small_slice_capacity(worker: &WorkerView) -> u64 {
     let free = worker.slots.saturating_sub(worker.running);
-    free.saturating_mul(SMALL_A_SLOT).saturating_sub(worker.small).into()
+    free.saturating_mul(SMALL_SLICES_PER_SLOT).saturating_sub(worker.small).into()
 }
 
 /// A quarter of a group's slots, and at least one.
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn work_in_the_background_gets_what_is_left_and_not_all_of_it() {
+    fn background_work_gets_only_part_of_the_spare_slots() {
         let background = |n, running, pending| JobView { is_background: true, ..job(n, running, pending) };
         let workers = [worker("a", 8, 0)];
         let assigned = assign(&[background(1, 0, 9), job(2, 5, 5)], &workers);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn work_spreads_before_it_stacks() {
+    fn slices_spread_across_workers_first() {
         let assignments = assign(&[job(1, 0, 3)], &[worker("a", 2, 0), worker("b", 2, 0)]);
         assert_eq!(who(&assignments), [(1, 0, "a"), (1, 1, "b"), (1, 2, "a")]);
     }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_in_trouble_gets_what_no_other_one_can_do() {
+    fn degraded_worker_is_the_last_resort() {
         let troubled = |id, slots| WorkerView { is_troubled: true, ..worker(id, slots, 0) };
         assert_eq!(
             who(&assign(&[job(1, 0, 3)], &[troubled("a", 4), worker("b", 2, 0)])),

@@ -50,7 +50,7 @@ use crate::planner::spec;
 /// The state is polled at this interval, regardless of events.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After a scheduling pass, wait this multiple of its duration.
-const REST: u32 = 3;
+const PAUSE_FACTOR: u32 = 3;
 /// The number of pending slices per job that one pass considers.
 const LOOK_AHEAD: usize = 64;
 /// A load of files up to this size is a small job.
@@ -152,7 +152,7 @@ impl Driver {
                     tracing::error!(%error, "the state could not be read");
                 }
                 // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
-                next_look = Instant::now() + (began.elapsed() * REST).min(POLL_INTERVAL);
+                next_look = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(POLL_INTERVAL);
                 is_due = false;
             }
             let look_at = if is_due { next_look } else { next_look + POLL_INTERVAL };
@@ -457,7 +457,7 @@ impl Driver {
     /// The command that ends a failed attempt, if the warehouse caused the failure.
     async fn command_for_outage(&self, attempt: AttemptKey, error: &Error) -> Option<Command> {
         let job = jobs::job(&*self.context.replica.local(), attempt.slice.job).ok()??;
-        match self.outages.judge(&job, error).await {
+        match self.outages.classify_failure(&job, error).await {
             Verdict::Unrelated => None,
             Verdict::Retry(_) => {
                 Some(Command::ReleaseSlice { attempt, reason: error.to_string(), failure: false })
@@ -515,7 +515,7 @@ impl Driver {
             let Some(job) = job.filter(|job| !job.phase.is_ended()) else { return };
             let phase = job.phase;
             if phase != JobPhase::Purging {
-                match self.outages.judge(&job, &error).await {
+                match self.outages.classify_failure(&job, &error).await {
                     Verdict::Unrelated => {}
                     Verdict::Retry(pause) => {
                         tracing::info!(job = %id, %error, "a job is waiting for the warehouse or a catalog");
@@ -527,9 +527,9 @@ impl Driver {
             }
             tries += 1;
             let transient = error.is_transient();
-            let most = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
+            let max = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
             // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
-            if phase == JobPhase::Purging || (transient && tries < most) {
+            if phase == JobPhase::Purging || (transient && tries < max) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
                 self.context.replica.timer().sleep(BACKOFF.exponential(tries)).await;
                 continue;

@@ -53,7 +53,7 @@ impl Outages {
     }
 
     /// Decides how to handle a job's failure. This may probe the warehouse.
-    pub(super) async fn judge(&self, job: &Job, error: &Error) -> Verdict {
+    pub(super) async fn classify_failure(&self, job: &Job, error: &Error) -> Verdict {
         use ErrorKind::{Internal, PermissionDenied, Storage, Unavailable};
         if !matches!(error.kind(), Storage | Unavailable | PermissionDenied | Internal) {
             return Verdict::Unrelated;
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_until_the_time_is_up() {
+    fn backoff_grows_until_the_timeout() {
         let after = |waited| {
             decide(DEFAULT_WAIT, seconds(waited), None, &Error::unavailable("no route"), Instant::now())
         };

@@ -50,14 +50,14 @@ pub(crate) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) 
         return Ok(());
     };
     let all: Vec<&FileReport> = files.iter().collect();
-    let odd = having(&all, |file| file.problem.is_some());
-    if odd.len() == all.len() {
+    let mismatched = filter_files(&all, |file| file.problem.is_some());
+    if mismatched.len() == all.len() {
         return Err(Error::bad_data(format!("file '{}': {}", file.name, messages.with_options(problem))));
     }
     // A remedy for this file would not suit the others.
     let finding = problem.split("; ").next().unwrap_or_default();
     Err(Error::bad_data(format!("file '{}': {finding}", file.name))
-        .hint(format!("{SELECT_FILES} {}", selection(messages, &odd, &all))))
+        .hint(format!("{SELECT_FILES} {}", selection(messages, &mismatched, &all))))
 }
 
 /// Merges the formats of all files, ignoring files without records. Returns `None` if there are no files.
@@ -95,8 +95,8 @@ fn formats_differ(
     other: &FileReport,
     all: &[&FileReport],
 ) -> Error {
-    let like = |model: &FileReport| having(all, |file| file.format == model.format);
-    let odd =
+    let like = |model: &FileReport| filter_files(all, |file| file.format == model.format);
+    let mismatched =
         if first.is_side_file() || like(first).len() < like(other).len() { like(first) } else { like(other) };
     Error::bad_data(format!(
         "the files differ: '{}' is {}, '{}' is {}",
@@ -105,7 +105,7 @@ fn formats_differ(
         other.name,
         other.format.shown()
     ))
-    .hint(format!("{SEPARATELY} {}", selection(messages, &odd, all)))
+    .hint(format!("{SEPARATELY} {}", selection(messages, &mismatched, all)))
 }
 
 /// Fails if a file requires another value of `option` than `expected`, while some file `uses` the expected one.
@@ -121,7 +121,7 @@ pub(crate) fn require_agreement(
     reject_mismatched(
         messages,
         &all,
-        &having(&all, |file| !uses(file) && file.required(option).is_some()),
+        &filter_files(&all, |file| !uses(file) && file.required(option).is_some()),
         |file| {
             let value = file.required(option).unwrap_or_default();
             (
@@ -223,18 +223,18 @@ fn unrelated<'f>(
     }
 }
 
-/// Fails with an error about the first of the `odd` files, if any. `describe` returns the finding and the remedy.
+/// Fails with an error about the first of the `mismatched` files, if any. `describe` returns the finding and the remedy.
 fn reject_mismatched(
     messages: &dyn Messages,
     all: &[&FileReport],
-    odd: &[&FileReport],
+    mismatched: &[&FileReport],
     describe: impl Fn(&FileReport) -> (String, String),
 ) -> Result<()> {
-    let Some((file, others)) = odd.split_first() else { return Ok(()) };
+    let Some((file, others)) = mismatched.split_first() else { return Ok(()) };
     let (finding, remedy) = describe(file);
     let mut remedy = messages.with_options(&remedy);
     if remedy.ends_with(SELECT_FILES) || remedy.ends_with(SEPARATELY) {
-        remedy = format!("{remedy} {}", selection(messages, odd, all));
+        remedy = format!("{remedy} {}", selection(messages, mismatched, all));
     }
     let mut message = format!("the files differ: '{}' {finding}", file.name);
     if !others.is_empty() {
@@ -250,13 +250,13 @@ fn reject_mismatched(
     Err(Error::bad_data(message).hint(remedy))
 }
 
-/// How to select all files but the `odd` ones.
-fn selection(messages: &dyn Messages, odd: &[&FileReport], all: &[&FileReport]) -> String {
-    let odd_names: HashSet<&str> = odd.iter().map(|file| file.name.as_str()).collect();
-    messages.selection(odd, &having(all, |file| !odd_names.contains(file.name.as_str())))
+/// How to select all files but the `mismatched` ones.
+fn selection(messages: &dyn Messages, mismatched: &[&FileReport], all: &[&FileReport]) -> String {
+    let mismatched_names: HashSet<&str> = mismatched.iter().map(|file| file.name.as_str()).collect();
+    messages.selection(mismatched, &filter_files(all, |file| !mismatched_names.contains(file.name.as_str())))
 }
 
-fn having<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> Vec<&'f FileReport> {
+fn filter_files<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> Vec<&'f FileReport> {
     files.iter().copied().filter(|file| test(file)).collect()
 }
 
@@ -267,10 +267,10 @@ fn text_files<'f>(
     expected: &str,
 ) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
-    reject_mismatched(messages, &files, &having(&files, |file| !file.format.kind.is_text()), |file| {
+    reject_mismatched(messages, &files, &filter_files(&files, |file| !file.format.kind.is_text()), |file| {
         (format!("is {}, not {expected}", file.format.kind), SELECT_FILES.to_owned())
     })?;
-    Ok(having(&files, |file| file.field_count > 0))
+    Ok(filter_files(&files, |file| file.field_count > 0))
 }
 
 /// Fails for a file that is not JSON, or that shares no key with the others.
@@ -284,18 +284,23 @@ pub(crate) fn check_json(
         false => text_files(messages, files, "JSON")?,
     };
     if !accepts_other_text {
-        reject_mismatched(messages, &files, &having(&files, |file| !file.format.kind.is_json()), |file| {
-            let problem = file
-                .problem
-                .as_ref()
-                .map(|problem| format!(": {}", problem.split("; ").next().unwrap_or_default()));
-            (
-                format!("does not start with a JSON object{}", problem.unwrap_or_default()),
-                SELECT_FILES.to_owned(),
-            )
-        })?;
+        reject_mismatched(
+            messages,
+            &files,
+            &filter_files(&files, |file| !file.format.kind.is_json()),
+            |file| {
+                let problem = file
+                    .problem
+                    .as_ref()
+                    .map(|problem| format!(": {}", problem.split("; ").next().unwrap_or_default()));
+                (
+                    format!("does not start with a JSON object{}", problem.unwrap_or_default()),
+                    SELECT_FILES.to_owned(),
+                )
+            },
+        )?;
     }
-    let (files, no_table) = (having(&files, |file| file.format.kind.is_json()), HashSet::new());
+    let (files, no_table) = (filter_files(&files, |file| file.format.kind.is_json()), HashSet::new());
     let Some(reference) = reference(&files, &no_table) else { return Ok(()) };
     reject_mismatched(messages, &files, &unrelated(&files, reference, &no_table), |file| {
         (
@@ -359,7 +364,7 @@ fn check_rows(
     expected: &Expected<'_>,
     table: &HashSet<String>,
 ) -> Result<()> {
-    let data = having(files, |file| !file.is_side_file());
+    let data = filter_files(files, |file| !file.is_side_file());
     let mut widths: HashMap<usize, usize> = HashMap::new();
     data.iter().for_each(|file| *widths.entry(file.field_count).or_default() += 1);
     let has_full_load = data.iter().any(|file| file.base_name().starts_with("LOAD0"));
@@ -376,14 +381,14 @@ fn check_rows(
     reject_mismatched(
         messages,
         files,
-        &having(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
+        &filter_files(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
         |_| (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned()),
     )?;
     let skipped = expected.format.skipped_lines();
     reject_mismatched(
         messages,
         files,
-        &having(files, |file| file.format.skipped_lines() != skipped),
+        &filter_files(files, |file| file.format.skipped_lines() != skipped),
         |file| {
             (
                 format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
@@ -392,17 +397,22 @@ fn check_rows(
         },
     )?;
     if !matches!(expected.header, HeaderChoice::Stated(_)) {
-        reject_mismatched(messages, files, &having(files, |file| has_certain_header(file, table)), |file| {
-            (
-                format!("has the header {}, the first files have none", file.display_record()),
-                "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
-            )
-        })?;
+        reject_mismatched(
+            messages,
+            files,
+            &filter_files(files, |file| has_certain_header(file, table)),
+            |file| {
+                (
+                    format!("has the header {}, the first files have none", file.display_record()),
+                    "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
+                )
+            },
+        )?;
     }
     reject_mismatched(
         messages,
         files,
-        &having(files, |file| expected.same_width && file.field_count != reference.field_count),
+        &filter_files(files, |file| expected.same_width && file.field_count != reference.field_count),
         |file| {
             (
                 format!(

@@ -99,7 +99,7 @@ impl<'a, S: Source> Detector<'a, S> {
     /// # Errors
     /// Invalid options; a file that is not a table, or that differs from the others.
     pub async fn format(&self) -> Result<Detected> {
-        let asked = self.asked().await?;
+        let asked = self.requested_format().await?;
         let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
         if !format.kind.is_text() {
             return Ok(Detected { format, to_remember: None, sample: Vec::new(), guesses: Vec::new() });
@@ -231,7 +231,7 @@ impl<'a, S: Source> Detector<'a, S> {
     }
 
     /// Returns the format that the user specified. If it has no type, the files decide it.
-    async fn asked(&self) -> Result<Option<FormatOptions>> {
+    async fn requested_format(&self) -> Result<Option<FormatOptions>> {
         let text = self.request.format_options;
         if let Some(asked) = FormatOptions::parse(text, self.request.format)? {
             return match self.request.format.filter(|chosen| *chosen != asked.kind) {

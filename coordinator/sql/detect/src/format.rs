@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_told_apart_whatever_their_strings_hold() {
+    fn options_are_split_regardless_of_string_contents() {
         let options =
             parse("(type = tsv, Null_Display = 'a '' = \\' b' NULL_IF=('x)', 'y') trim_space => true)");
         let shown = "TYPE = TSV NULL_DISPLAY = 'a '' = \\' b' NULL_IF = ('x)', 'y') TRIM_SPACE = true";

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uri_says_its_storage_type() {
+    fn uri_determines_the_storage_type() {
         assert_eq!(StorageType::of_uri("S3://b/").unwrap(), StorageType::S3);
         assert_eq!(StorageType::of_uri("http://h/x").unwrap(), StorageType::Https);
         assert!(StorageType::of_uri("file:///x").unwrap_err().to_string().contains("fs:///dir/"));

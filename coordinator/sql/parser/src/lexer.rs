@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_make_no_character_are_refused() {
+    fn invalid_utf8_is_rejected() {
         for (text, byte) in [
             (r"'\xfe'", "FE"),
             (r"'a\xc3\n\xa9'", "C3"),
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_closed_says_so_and_where() {
+    fn unterminated_token_error_has_a_position() {
         for (text, line, column) in [("a 'b", 1, 3), ("a\n \"b", 2, 2), ("x /* y", 1, 3), ("$$a", 1, 1)] {
             let failed = tokenize(text).unwrap_err();
             assert!(failed.unterminated, "{text}");

@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_secret_options_are_masked_wherever_they_stand() {
+    fn secret_option_values_are_masked_everywhere() {
         for (sql, expected) in [
             (
                 "CREATE CONNECTION c STORAGE_TYPE='s3' ACCESS_KEY_ID = 'AKIA' secret_access_key='s3''cr\\'et'",
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_cut() {
+    fn unparsable_text_is_truncated() {
         assert_eq!(mask_secrets("x SECRET_KEY = 'abc"), "x SECRET_KEY = ******");
         let masked =
             mask_secrets("CREATE CONNECTION c SECRET_ACCESS_KEY = 'a' \u{1} SECRET_ACCESS_KEY = 'hush'");

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_knows_when_to_go_on_reading() {
+    fn incomplete_input_is_detected() {
         for (text, expected) in [
             ("", Completeness::Empty),
             ("  -- nothing\n", Completeness::Empty),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn one_statement_means_one() {
+    fn single_statement_parser_requires_exactly_one() {
         assert!(parse_one("SELECT 1;;", &Variables::new(), None).is_ok());
         let error = parse_one("SELECT 1; SELECT 2", &Variables::new(), None).unwrap_err();
         assert_eq!(error.position().unwrap().column, 11);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_in_a_statement_is_moved_to_its_place_in_the_script() {
+    fn statement_position_maps_to_script_position() {
         let at = |line, column| Position { line, column };
         let moved = |error| error_in_script(error, at(3, 5), 2);
         assert_eq!(moved(Error::invalid("x").at(1, 8)).position(), Some(at(3, 12)));

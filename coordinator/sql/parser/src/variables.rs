@@ -111,9 +111,9 @@ fn identifiers(tokens: Vec<Token>) -> Result<Vec<Token>> {
         };
         let pieces = tokenize(name).map(|pieces| pieces.into_iter().map(|piece| piece.tok).collect());
         let pieces: Vec<Tok> = pieces.unwrap_or_default();
-        let is_name = |(place, piece): (usize, &Tok)| match piece {
-            Tok::Word(_) | Tok::Quoted(_) => place % 2 == 0,
-            Tok::Sym(".") => place % 2 == 1,
+        let is_name = |(index, piece): (usize, &Tok)| match piece {
+            Tok::Word(_) | Tok::Quoted(_) => index % 2 == 0,
+            Tok::Sym(".") => index % 2 == 1,
             _ => false,
         };
         if pieces.len().is_multiple_of(2) || !pieces.iter().enumerate().all(is_name) {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn values_take_the_place_of_variables() {
+    fn variables_are_substituted() {
         let word = |text: &str| Tok::Word(text.into());
         assert_eq!(
             resolved("PATTERN = $A").unwrap(),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_and_what_is_no_name_is_refused() {
+    fn unset_variables_and_invalid_names_are_rejected() {
         let error = resolved("SELECT\n  $b").unwrap_err();
         assert!(error.to_string().contains("variable 'b' is not set"), "{error}");
         assert_eq!(error.position().unwrap().line, 2);

@@ -55,7 +55,7 @@ impl Committer {
 
     /// Copies the metadata of a staged table into its directory. Returns `None` if no table with this UUID is staged.
     #[doc(hidden)]
-    pub async fn place_staged(&self, warehouse: &Store, uuid: Uuid) -> Result<Option<Adopted>> {
+    pub async fn copy_staged_metadata(&self, warehouse: &Store, uuid: Uuid) -> Result<Option<Adopted>> {
         let staged = staged_location(warehouse, uuid);
         let metadata = match table_metadata::read(&self.file_io, &staged, History::Whole).await {
             Ok(metadata) => metadata,

@@ -82,7 +82,7 @@ impl Committer {
         let mut fitting = Vec::new();
         // Files that were written with the same schema and partition spec share a manifest.
         let mut by_schema: BTreeMap<(i32, i32), AddedFiles> = BTreeMap::new();
-        for (place, append) in appends.iter().enumerate() {
+        for (index, append) in appends.iter().enumerate() {
             match fit(metadata, append).await {
                 Ok((_, _, files)) => {
                     fitting.push(append);
@@ -91,7 +91,7 @@ impl Committer {
                         Entry::Vacant(first) => _ = first.insert(files),
                     }
                 }
-                Err(error) => rejected.push((place, error)),
+                Err(error) => rejected.push((index, error)),
             }
         }
         let Some(first) = fitting.first() else { return Ok(GroupAppend { pending: None, rejected }) };
@@ -150,7 +150,7 @@ impl Committer {
         let mut manifests = self.live_manifests(&base.metadata).await?;
         // A merged manifest would lose the row ids that its files inherit.
         if snapshot.row_ids.is_none() {
-            self.merge_beside(&base.metadata, &snapshot, &mut manifests);
+            self.merge_in_background(&base.metadata, &snapshot, &mut manifests);
         }
         // Newest first, as other engines write them, so that scans find recent rows early.
         let manifests = added.into_iter().chain(manifests).collect();

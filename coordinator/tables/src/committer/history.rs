@@ -53,11 +53,11 @@ impl Retention {
     pub fn expired(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let read_from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();
         let mut expired = Vec::new();
-        for (place, snapshot, replaced_ms) in newest_first(metadata) {
-            let is_over = |most: usize, age_ms: i64| place >= most || replaced_ms < moment.now_ms - age_ms;
+        for (index, snapshot, replaced_ms) in newest_first(metadata) {
+            let is_over = |max: usize, age_ms: i64| index >= max || replaced_ms < moment.now_ms - age_ms;
             let is_held = read_from.is_some_and(|from| snapshot.sequence_number() >= from)
                 && !is_over(self.held(), self.held_ms());
-            if place >= self.at_least.min(self.at_most)
+            if index >= self.at_least.min(self.at_most)
                 && is_over(self.at_most, self.age_ms)
                 && replaced_ms < moment.unread_ms
                 && !is_held
@@ -89,9 +89,9 @@ impl Retention {
     /// Whether a stream has used up most of the time or the snapshots for which its changes are held.
     pub fn is_nearly_lost(&self, metadata: &TableMetadata, now_ms: UnixMillis, offset: Option<i64>) -> bool {
         let Some(from) = sequence_of(metadata, offset) else { return false };
-        newest_first(metadata).into_iter().any(|(place, snapshot, replaced_ms)| {
+        newest_first(metadata).into_iter().any(|(index, snapshot, replaced_ms)| {
             snapshot.sequence_number() >= from
-                && (place > self.held() / 4 * 3 || replaced_ms < now_ms - self.held_ms() / 4 * 3)
+                && (index > self.held() / 4 * 3 || replaced_ms < now_ms - self.held_ms() / 4 * 3)
         })
     }
 }
@@ -121,7 +121,7 @@ pub(super) fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef
         .into_iter()
         .zip(replaced)
         .enumerate()
-        .map(|(place, (of, at))| (place, of, with_children(of, at)))
+        .map(|(index, (of, at))| (index, of, with_children(of, at)))
         .collect()
 }
 
@@ -168,16 +168,16 @@ impl Committer {
         let steps: Vec<_> = Ancestry::of(metadata).steps_to(metadata.current_snapshot_id()).collect();
         let mut up_to_foreign = steps.iter().skip_while(|step| !step.changes().is_foreign);
         let is_line = steps.len() == line.len() && !up_to_foreign.any(|step| is_gone(&step.snapshot));
-        let is_beside = |place: usize| {
+        let is_beside = |index: usize| {
             let gone_at =
-                |place: Option<usize>| place.and_then(|at| line.get(at)).is_some_and(|at| is_gone(at));
-            !is_line || gone_at(place.checked_sub(1)) || gone_at(place.checked_add(1))
+                |index: Option<usize>| index.and_then(|at| line.get(at)).is_some_and(|at| is_gone(at));
+            !is_line || gone_at(index.checked_sub(1)) || gone_at(index.checked_add(1))
         };
         let (mut going, mut staying) = (Vec::new(), Vec::new());
-        for (place, snapshot) in line.iter().enumerate() {
+        for (index, snapshot) in line.iter().enumerate() {
             if is_gone(snapshot) {
                 going.push(*snapshot);
-            } else if is_beside(place) {
+            } else if is_beside(index) {
                 staying.push(*snapshot);
             }
         }
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_go_by_age_and_number_and_never_while_they_are_read() {
+    fn snapshots_expire_by_age_and_count_unless_in_use() {
         let (metadata, begun_ms) = table(10);
         let now_ms = begun_ms + 20_000;
         let all_read = Moment { now_ms, unread_ms: now_ms };
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_holds_what_it_has_not_shown_for_a_time_and_says_when_that_runs_out() {
+    fn stream_retains_unconsumed_snapshots_and_reports_their_expiry() {
         let (metadata, begun_ms) = table(10);
         let now_ms = begun_ms + 20_000;
         let moment = Moment { now_ms, unread_ms: now_ms };

@@ -49,13 +49,13 @@ impl Committer {
         &self,
         metadata: &TableMetadataRef,
         bytes: u64,
-        most: usize,
+        max: usize,
     ) -> Result<Vec<LiveFile>> {
         let manifests = self.live_manifests(metadata).await?;
         let deletes = Arc::new(self.delete_files(&manifests).await?);
         let mut loaded = self.load_manifests(with_content(&manifests, ManifestContentType::Data));
         let mut candidates = Vec::new();
-        while candidates.len() < most
+        while candidates.len() < max
             && let Some((file, manifest)) = loaded.try_next().await?
         {
             let (file, deletes, metadata) = (file.clone(), deletes.clone(), metadata.clone());

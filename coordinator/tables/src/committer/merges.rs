@@ -24,7 +24,7 @@ const SMALL_MANIFEST: i64 = 8 << 20;
 /// The number of small manifests that triggers a merge.
 pub(super) const SMALL_MANIFESTS_MAX: usize = 100;
 /// A merge must be adopted within this time or not at all. After that, orphan file cleanup may have deleted its file.
-const TAKEN_UP_WITHIN: Duration = Duration::from_secs(30 * 60);
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Merges by table UUID.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ struct Merged {
 impl Merged {
     /// Whether it can still replace its source manifests.
     fn fits(&self, live: &HashSet<&str>, now: Instant) -> bool {
-        now.duration_since(self.began) < TAKEN_UP_WITHIN
+        now.duration_since(self.began) < ADOPTION_TIMEOUT
             && self.replaced.iter().all(|path| live.contains(path.as_str()))
     }
 }
@@ -85,7 +85,7 @@ fn bins(manifests: Vec<ManifestFile>) -> Vec<Vec<ManifestFile>> {
 
 impl Committer {
     /// Applies finished merges to the manifests that a new snapshot inherits, and starts a merge if small ones have accumulated.
-    pub(super) fn merge_beside(
+    pub(super) fn merge_in_background(
         &self,
         metadata: &TableMetadata,
         snapshot: &NewSnapshot,
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_merge_is_taken_up_while_its_manifests_are_there_and_its_file_is_surely_too() {
+    fn merge_is_adopted_only_while_its_inputs_and_output_exist() {
         let manifest = ManifestFile {
             manifest_path: "merged".to_owned(),
             manifest_length: 1,
@@ -229,6 +229,6 @@ mod tests {
         let merged = Merged { replaced, manifest, began, is_used: false };
         assert!(merged.fits(&HashSet::from(["a", "b", "c"]), began));
         assert!(!merged.fits(&HashSet::from(["a", "c"]), began));
-        assert!(!merged.fits(&HashSet::from(["a", "b"]), began + TAKEN_UP_WITHIN));
+        assert!(!merged.fits(&HashSet::from(["a", "b"]), began + ADOPTION_TIMEOUT));
     }
 }

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_says_how_much_of_its_history_it_keeps() {
+    fn table_options_set_history_retention() {
         let none = BTreeMap::new();
         let default = retention(&none);
         assert_eq!((default.age_ms / HOUR_MS, default.at_least, default.at_most), (120, 100, 500));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_is_checked_and_an_unknown_one_says_which_there_are() {
+    fn options_are_validated_and_errors_list_known_options() {
         let of = |name: &str, value: &str| checked(&[(name.to_owned(), value.to_owned())]);
         for (name, value) in [(SERIALIZATION_POLICY, COMPATIBLE), (TARGET_FILE_SIZE, "1048576")] {
             assert_eq!(of(name, value).unwrap(), [(name.to_owned(), value.to_owned())].into());

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_what_the_job_left_behind_goes() {
+    async fn sweep_deletes_only_orphan_files_of_the_job() {
         let store = Store::in_memory();
         let (job, other) = (JobId::generate(), JobId::generate());
         let kept = format!("{job}-0-2-0-x.parquet");

@@ -157,7 +157,7 @@ fn record(paths: &[&str]) -> Loads {
 }
 
 #[tokio::test]
-async fn each_version_leads_to_all_that_was_loaded_into_it() {
+async fn each_version_links_to_its_full_load_history() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;
     let created = warehouse.create(vec![]).await;
@@ -171,24 +171,24 @@ async fn each_version_leads_to_all_that_was_loaded_into_it() {
     // A commit that loads nothing leaves the record unchanged.
     let last = committer.append(&rebased, &append(metadata, "e", vec![])).await.unwrap().metadata_location;
 
-    let told = async |location: &str| {
+    let recorded = async |location: &str| {
         let metadata = committer.load(location).await.unwrap();
-        let (mut told, mut next) = (Vec::new(), load_record::newest(&metadata).map(str::to_owned));
+        let (mut recorded, mut next) = (Vec::new(), load_record::newest(&metadata).map(str::to_owned));
         while let Some(name) = next.take() {
             for line in committer.read_record(&metadata, &name).await.unwrap().unwrap() {
                 match line.unwrap() {
                     Line::After(before) => next = Some(before),
-                    Line::File(file) => told.push(file.path),
-                    line => told.push(format!("{line:?}")),
+                    Line::File(file) => recorded.push(file.path),
+                    line => recorded.push(format!("{line:?}")),
                 }
             }
         }
-        told
+        recorded
     };
-    assert_eq!(told(&last).await, ["a.csv", "b.csv", "d.csv"]);
-    assert_eq!(told(&won).await, ["b.csv", "d.csv"]);
+    assert_eq!(recorded(&last).await, ["a.csv", "b.csv", "d.csv"]);
+    assert_eq!(recorded(&won).await, ["b.csv", "d.csv"]);
     let emptied = committer.truncate(&last, "f", "f-1", 1).await.unwrap().metadata_location;
-    assert_eq!(told(&emptied).await, ["Forgotten"]);
+    assert_eq!(recorded(&emptied).await, ["Forgotten"]);
     // A discarded version leaves no files behind.
     committer.discard(&lost).await;
     let gone = committer.file_io().new_input(&lost.written[0]).unwrap();
@@ -246,7 +246,7 @@ async fn appends_add_up_and_a_lost_race_is_rebased() {
 }
 
 #[tokio::test]
-async fn truncate_and_overwrite_leave_only_what_they_bring() {
+async fn truncate_and_overwrite_remove_earlier_files() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;
     let created = warehouse.create(vec![]).await;
@@ -568,7 +568,7 @@ async fn rows_of_several_jobs_are_one_version_that_names_them() {
     let appends = [one("a", 1), misfit.clone(), one("b", 2), append(metadata, "d", Vec::new())];
     let together = committer.append_together(&created.metadata_location, &appends).await.unwrap();
     let prepared = together.prepared.unwrap();
-    assert_eq!(together.refused.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [1]);
+    assert_eq!(together.refused.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [1]);
     assert_eq!(together.refused[0].1.kind(), ErrorKind::Conflict);
     assert_eq!(warehouse.planned(&prepared.metadata_location).await, [file("a", 1), file("b", 2)]);
     assert_eq!(prepared.rows_total, 3);
@@ -589,7 +589,7 @@ async fn a_job_whose_files_cannot_be_added_does_not_hold_up_the_others() {
     let appends = [vec![reported("a"), reported("a")], vec![reported("b")], vec!["{}".to_owned()]]
         .map(|files| append(metadata, "job", files));
     let together = warehouse.committer.append_together(&created.metadata_location, &appends).await.unwrap();
-    assert_eq!(together.refused.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [0, 2]);
+    assert_eq!(together.refused.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 2]);
     assert_eq!(warehouse.planned(&together.prepared.unwrap().metadata_location).await, [file("b", 1)]);
 }
 

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_coordinator_that_comes_back_remembers_what_it_had_not_deleted() {
+    async fn pending_deletions_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("unused-files");
         let new = || Committer::new(FileIO::new_with_fs());
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_journal_that_cannot_be_read_keeps_no_coordinator_from_starting() {
+    async fn unreadable_journal_does_not_prevent_startup() {
         let folder = tempfile::tempdir().unwrap();
         let committer = Committer::new(FileIO::new_with_fs());
         UnusedJournal::open(folder.path().to_owned(), &committer).await;

@@ -28,7 +28,7 @@ const COPY_BYTES: usize = 4 * DecodeSpec::BATCH_BYTES;
 const LARGE_CONSTANT_BYTES: usize = 1024;
 
 /// The maximum rows per batch that still allows the plan's constants to be repeated for each row.
-pub fn rows_beside_constants(plan: &LogicalPlan) -> DfResult<usize> {
+pub fn max_rows_with_constants(plan: &LogicalPlan) -> DfResult<usize> {
     let mut bytes = 0;
     plan.apply_with_subqueries(|node| {
         if matches!(node, LogicalPlan::Values(_)) {
@@ -43,10 +43,10 @@ pub fn rows_beside_constants(plan: &LogicalPlan) -> DfResult<usize> {
             })
         })
     })?;
-    Ok(rows_beside(bytes))
+    Ok(max_rows_with_repeated_bytes(bytes))
 }
 
-fn rows_beside(bytes: usize) -> usize {
+fn max_rows_with_repeated_bytes(bytes: usize) -> usize {
     (COPY_BYTES / bytes.max(1)).max(1)
 }
 
@@ -74,7 +74,7 @@ pub fn with_split_inputs(operator: Plan, limit: usize) -> DfResult<Plan> {
         Ok(vec![batch.num_rows()])
     });
     let probe = split(Arc::clone(probe), move |batch| {
-        Ok(equal_parts(batch, rows_beside(widest.load(Ordering::Relaxed))))
+        Ok(equal_parts(batch, max_rows_with_repeated_bytes(widest.load(Ordering::Relaxed))))
     });
     operator.with_new_children(vec![build, probe])
 }

@@ -68,8 +68,8 @@ fn padded(arguments: &Arguments<'_>) -> DfResult<usize> {
 
 fn replaced(arguments: &Arguments<'_>) -> DfResult<usize> {
     let (texts, parts, new) = (arguments.sizes(0)?, arguments.sizes(1)?, arguments.sizes(2)?);
-    let most = |row: usize| at(&texts, row) / at(&parts, row).max(1) + 1;
-    let counts: Vec<usize> = (0..arguments.rows()).map(most).collect();
+    let max = |row: usize| at(&texts, row) / at(&parts, row).max(1) + 1;
+    let counts: Vec<usize> = (0..arguments.rows()).map(max).collect();
     if total(&counts, &new) <= RESULT_BYTES {
         return Ok(0);
     }
@@ -163,8 +163,8 @@ fn total(left: &[usize], right: &[usize]) -> usize {
 
 /// Returns a row's value from a column that may be a constant.
 fn at<T: Copy + Default>(values: &[T], row: usize) -> T {
-    let place = if values.len() == 1 { 0 } else { row };
-    values.get(place).copied().unwrap_or_default()
+    let index = if values.len() == 1 { 0 } else { row };
+    values.get(index).copied().unwrap_or_default()
 }
 
 /// The arguments of a call. A constant argument has a single value.

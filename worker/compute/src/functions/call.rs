@@ -27,7 +27,7 @@ pub(super) struct Call<'a> {
     pub(super) returns: &'a SqlType,
     pub(super) rows: usize,
     pub(super) arguments: Vec<Argument>,
-    pub(super) sees_nulls: bool,
+    pub(super) receives_nulls: bool,
     pub(super) lenient: bool,
 }
 
@@ -84,8 +84,8 @@ where
     }
 
     pub(super) fn get(&self, row: usize) -> Option<<&'a A as ArrayAccessor>::Item> {
-        let place = if self.constant { 0 } else { row };
-        self.array.is_valid(place).then(|| self.array.value(place))
+        let index = if self.constant { 0 } else { row };
+        self.array.is_valid(index).then(|| self.array.value(index))
     }
 }
 
@@ -131,8 +131,8 @@ impl Call<'_> {
         if !constant || self.rows == 1 {
             return Ok(Arc::clone(array));
         }
-        let places = arrow::array::UInt32Array::from(vec![0; self.rows]);
-        Ok(compute::take(array, &places, None)?)
+        let indexes = arrow::array::UInt32Array::from(vec![0; self.rows]);
+        Ok(compute::take(array, &indexes, None)?)
     }
 
     /// Returns the call with one [`super::definition::Kind::Any`] argument cast to the type that `to` derives from its current
@@ -218,7 +218,7 @@ impl Call<'_> {
     }
 
     fn is_null(&self, row: usize) -> bool {
-        !self.sees_nulls
+        !self.receives_nulls
             && self.arguments.iter().any(|argument| !argument.constant && argument.array.is_null(row))
     }
 

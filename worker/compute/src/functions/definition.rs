@@ -79,7 +79,7 @@ pub(super) struct Definition {
     /// Whether the last argument may be repeated any number of times.
     repeats: bool,
     /// Whether the body receives NULL arguments. Otherwise a NULL argument makes the result NULL.
-    sees_nulls: bool,
+    receives_nulls: bool,
     /// Whether a bad row yields NULL.
     lenient: bool,
     returns: Returns,
@@ -99,7 +99,7 @@ impl Definition {
             kinds,
             optional: 0,
             repeats: false,
-            sees_nulls: false,
+            receives_nulls: false,
             lenient: false,
             returns: Arc::new(returns),
             body: Arc::new(body),
@@ -121,8 +121,8 @@ impl Definition {
         self
     }
 
-    pub(super) fn sees_nulls(mut self) -> Self {
-        self.sees_nulls = true;
+    pub(super) fn receives_nulls(mut self) -> Self {
+        self.receives_nulls = true;
         self
     }
 
@@ -150,15 +150,15 @@ impl Definition {
     }
 
     fn check_count(&self, count: usize) -> Result<()> {
-        let (least, most) = (self.kinds.len() - self.optional, self.kinds.len());
-        if count >= least && (count <= most || self.repeats) {
+        let (min, max) = (self.kinds.len() - self.optional, self.kinds.len());
+        if count >= min && (count <= max || self.repeats) {
             return Ok(());
         }
-        let wanted = match (least, most) {
-            _ if self.repeats => format!("{least} or more arguments"),
+        let wanted = match (min, max) {
+            _ if self.repeats => format!("{min} or more arguments"),
             (1, 1) => "1 argument".to_owned(),
-            (least, most) if least == most => format!("{most} arguments"),
-            (least, most) => format!("{least} to {most} arguments"),
+            (min, max) if min == max => format!("{max} arguments"),
+            (min, max) => format!("{min} to {max} arguments"),
         };
         Err(Error::invalid(format!("{} takes {wanted}, not {count}", self.name)))
     }
@@ -268,7 +268,7 @@ impl Function {
             .map(|(index, (value, field))| self.argument(index, value, field))
             .collect::<Result<Vec<_>>>()?;
         let nothing = |argument: &Argument| argument.constant && argument.array.logical_null_count() > 0;
-        if !self.definition.sees_nulls && arguments.iter().any(nothing) {
+        if !self.definition.receives_nulls && arguments.iter().any(nothing) {
             return Ok((new_null_array(args.return_field.data_type(), rows), constant));
         }
         let call = Call {
@@ -278,7 +278,7 @@ impl Function {
             returns: &returns,
             rows,
             arguments,
-            sees_nulls: self.definition.sees_nulls,
+            receives_nulls: self.definition.receives_nulls,
             lenient: self.definition.lenient,
         };
         let values = (self.definition.body)(&call)?;

@@ -16,13 +16,13 @@ use super::definition::{Definition, Inputs, Kind};
 pub const MAP: &str = "__map";
 
 pub(super) fn definitions() -> Vec<Definition> {
-    vec![Definition::new(MAP, &[Kind::Any], map_type, map).optional(1).repeats().sees_nulls()]
+    vec![Definition::new(MAP, &[Kind::Any], map_type, map).optional(1).repeats().receives_nulls()]
 }
 
 fn map_type(inputs: &Inputs<'_>) -> Result<SqlType> {
     let of = |first: usize| {
-        let places = (first..inputs.count()).step_by(2).filter(|place| !inputs.is_null(*place));
-        places.map(|place| inputs.ty(place).clone()).reduce(common).unwrap_or(SqlType::String)
+        let indexes = (first..inputs.count()).step_by(2).filter(|index| !inputs.is_null(*index));
+        indexes.map(|index| inputs.ty(index).clone()).reduce(common).unwrap_or(SqlType::String)
     };
     Ok(SqlType::Map(Box::new(of(0)), Box::new(of(1))))
 }
@@ -50,16 +50,16 @@ fn map(call: &Call<'_>) -> Result<ArrayRef> {
     let column = |first: usize, ty: &SqlType| -> Result<ArrayRef> {
         let columns = (0..pairs)
             .map(|pair| {
-                let place = 2 * pair + first;
-                call.read_as(place, |_| ty.clone())?.full(place)
+                let index = 2 * pair + first;
+                call.read_as(index, |_| ty.clone())?.full(index)
             })
             .collect::<Result<Vec<_>>>()?;
         if columns.is_empty() {
             return Ok(arrow::array::new_empty_array(&ty.to_arrow()));
         }
         let columns: Vec<&dyn Array> = columns.iter().map(AsRef::as_ref).collect();
-        let places = (0..rows).flat_map(|row| (0..pairs).map(move |pair| (pair * rows + row) as u64));
-        Ok(take(&concat(&columns)?, &places.collect::<UInt64Array>(), None)?)
+        let indexes = (0..rows).flat_map(|row| (0..pairs).map(move |pair| (pair * rows + row) as u64));
+        Ok(take(&concat(&columns)?, &indexes.collect::<UInt64Array>(), None)?)
     };
     let (keys, values) = (column(0, key)?, column(1, value)?);
     if keys.null_count() > 0 {

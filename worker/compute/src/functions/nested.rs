@@ -65,13 +65,13 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
                 Step::Path(PathStep::Field(name)) => name.clone(),
                 Step::Path(PathStep::Index(index)) | Step::Field(index) => index.to_string(),
             };
-            let places = (0..source.len()).map(|row| {
+            let indexes = (0..source.len()).map(|row| {
                 let (start, end) = (source.value_offsets()[row], source.value_offsets()[row + 1]);
                 let mut entries = (start..end).filter(|_| source.is_valid(row));
                 // For duplicate keys, the last one wins.
                 entries.rfind(|entry| keys.value(*entry as usize) == wanted).map(|entry| entry as u64)
             });
-            let values = take(source.values(), &places.collect::<UInt64Array>(), None)?;
+            let values = take(source.values(), &indexes.collect::<UInt64Array>(), None)?;
             get(&values, &child_field, rest)
         }
         (
@@ -80,13 +80,13 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
         ) => {
             let list = cast(array, &DataType::List(Arc::new(child_field.clone().with_nullable(true))))?;
             let source = list.as_list::<i32>();
-            let places = (0..source.len()).map(|row| {
+            let indexes = (0..source.len()).map(|row| {
                 let (start, end) =
                     (source.value_offsets()[row] as u64, source.value_offsets()[row + 1] as u64);
-                let place = start.checked_add(*index as u64)?;
-                (source.is_valid(row) && place < end).then_some(place)
+                let position = start.checked_add(*index as u64)?;
+                (source.is_valid(row) && position < end).then_some(position)
             });
-            let values = take(source.values(), &places.collect::<UInt64Array>(), None)?;
+            let values = take(source.values(), &indexes.collect::<UInt64Array>(), None)?;
             get(&values, &child_field, rest)
         }
         (DataType::Utf8, _) => Ok(Arc::new(variant::get_path(array.as_string::<i32>(), path))),
@@ -98,8 +98,8 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
 fn child_index(fields: &arrow::datatypes::Fields, step: &Step) -> Option<usize> {
     let name = match step {
         Step::Path(PathStep::Field(name)) => name,
-        Step::Path(PathStep::Index(place)) | Step::Field(place) => {
-            return place.checked_sub(1).filter(|index| *index < fields.len());
+        Step::Path(PathStep::Index(position)) | Step::Field(position) => {
+            return position.checked_sub(1).filter(|index| *index < fields.len());
         }
     };
     fields
@@ -116,6 +116,6 @@ fn step_text(step: &Step) -> String {
     match step {
         Step::Path(PathStep::Field(name)) => format!("'{name}'"),
         Step::Path(PathStep::Index(index)) => format!("[{index}]"),
-        Step::Field(place) => format!(".{place}"),
+        Step::Field(position) => format!(".{position}"),
     }
 }

@@ -102,7 +102,7 @@ struct Groups {
     batches: Vec<ArrayRef>,
     bytes: usize,
     /// The position of each group's value in `batches`.
-    places: Vec<(usize, usize)>,
+    positions: Vec<(usize, usize)>,
     /// The row count of each group, capped at 2.
     rows: Vec<u8>,
 }
@@ -110,11 +110,11 @@ struct Groups {
 impl Groups {
     fn new(fields: Fields) -> DfResult<Self> {
         let null = new_null_array(fields[VALUE].data_type(), 1);
-        Ok(Self { fields, batches: vec![null], bytes: 0, places: Vec::new(), rows: Vec::new() })
+        Ok(Self { fields, batches: vec![null], bytes: 0, positions: Vec::new(), rows: Vec::new() })
     }
 
     fn resize(&mut self, groups: usize) {
-        self.places.resize(groups, (0, 0));
+        self.positions.resize(groups, (0, 0));
         self.rows.resize(groups, 0);
     }
 
@@ -125,7 +125,7 @@ impl Groups {
         let mut first = Vec::new();
         for (row, (group, count)) in rows.enumerate() {
             if count > 0 && self.rows[group] == 0 {
-                self.places[group] = (batch, first.len());
+                self.positions[group] = (batch, first.len());
                 first.push(row as u32);
             }
             self.rows[group] = self.rows[group].saturating_add(count).min(2);
@@ -144,11 +144,11 @@ impl Groups {
     }
 
     fn emit(&mut self, which: EmitTo) -> DfResult<(ArrayRef, Vec<u8>)> {
-        let places = which.take_needed(&mut self.places);
+        let positions = which.take_needed(&mut self.positions);
         let rows = which.take_needed(&mut self.rows);
         let batches: Vec<&dyn Array> = self.batches.iter().map(AsRef::as_ref).collect();
-        let values = interleave(&batches, &places)?;
-        if self.places.is_empty() {
+        let values = interleave(&batches, &positions)?;
+        if self.positions.is_empty() {
             self.batches.truncate(1);
             self.bytes = 0;
         }
@@ -217,7 +217,7 @@ impl GroupsAccumulator for Groups {
 
     fn size(&self) -> usize {
         let group = size_of::<(usize, usize)>() + size_of::<u8>();
-        self.bytes + self.batches.capacity() * size_of::<ArrayRef>() + self.places.capacity() * group
+        self.bytes + self.batches.capacity() * size_of::<ArrayRef>() + self.positions.capacity() * group
     }
 }
 

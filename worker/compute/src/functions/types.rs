@@ -37,7 +37,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                 Ok(true)
             })
         })
-        .sees_nulls(),
+        .receives_nulls(),
         Definition::new("contains", &[Kind::Any, Kind::Any], |_| Ok(SqlType::Boolean), contains),
         Definition::new("array_sum", &[Kind::Any], sum_type, array_sum),
         Definition::new(
@@ -50,7 +50,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     for name in ["assume_not_null", "to_nullable"] {
         all.push(
             Definition::new(name, &[Kind::Any], same, |call| call.read_as(0, SqlType::clone)?.full(0))
-                .sees_nulls(),
+                .receives_nulls(),
         );
     }
     all

@@ -74,16 +74,16 @@ pub(super) fn get_path(json: &StringArray, path: &[Step]) -> StringArray {
     let mut found = json.clone();
     let mut known: Vec<PathStep> = Vec::new();
     for step in path {
-        let place = match step {
+        let index = match step {
             Step::Path(step) => {
                 known.push(step.clone());
                 continue;
             }
-            Step::Field(place) => *place,
+            Step::Field(index) => *index,
         };
         found = variant::get_path(&found, &std::mem::take(&mut known));
-        let element = variant::get_path(&found, &[PathStep::Index(place)]);
-        let member = variant::get_path(&found, &[PathStep::Field(place.to_string())]);
+        let element = variant::get_path(&found, &[PathStep::Index(index)]);
+        let member = variant::get_path(&found, &[PathStep::Field(index.to_string())]);
         found = element.iter().zip(&member).map(|(element, member)| element.or(member)).collect();
     }
     variant::get_path(&found, &known)
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_a_json_array_of_names_and_places() {
+    fn path_is_a_json_array_of_names_and_indexes() {
         let path = |step: PathStep| Step::Path(step);
         assert_eq!(
             parse_path(r#"["a",0,{"field":2}]"#),

@@ -64,24 +64,24 @@ struct Merged {
 #[derive(Debug)]
 pub(super) struct Merge {
     /// CSV and TSV columns match by position, and take their names from the first file.
-    by_place: bool,
+    by_position: bool,
     /// Whether names that differ only in case are different columns.
     case_sensitive: bool,
     columns: Vec<Merged>,
     /// Column index by exact name.
-    places: HashMap<String, usize>,
+    index_by_name: HashMap<String, usize>,
     /// The index of the first column with each lowercased name.
     folded: HashMap<String, usize>,
     files: usize,
 }
 
 impl Merge {
-    pub(super) fn new(by_place: bool, case_sensitive: bool) -> Self {
+    pub(super) fn new(by_position: bool, case_sensitive: bool) -> Self {
         Self {
-            by_place,
+            by_position,
             case_sensitive,
             columns: Vec::new(),
-            places: HashMap::new(),
+            index_by_name: HashMap::new(),
             folded: HashMap::new(),
             files: 0,
         }
@@ -90,23 +90,23 @@ impl Merge {
     /// Returns the index for a column of a file whose names are `of_file`. As in loads, an exact match is preferred. Two
     /// columns of one file never share an index.
     fn column_index(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
-        if let Some(place) = self.places.get(name) {
-            return *place;
+        if let Some(index) = self.index_by_name.get(name) {
+            return *index;
         }
         let next = self.columns.len();
         let folded = name.to_lowercase();
-        let place = match self.folded.get(&folded) {
-            Some(place) if !self.case_sensitive && !used.contains(place) => {
-                let other = self.columns.get(*place).map(|merged| merged.column.name.as_str());
-                if other.is_some_and(|other| of_file.contains(other)) { next } else { *place }
+        let index = match self.folded.get(&folded) {
+            Some(index) if !self.case_sensitive && !used.contains(index) => {
+                let other = self.columns.get(*index).map(|merged| merged.column.name.as_str());
+                if other.is_some_and(|other| of_file.contains(other)) { next } else { *index }
             }
             _ => next,
         };
-        self.folded.entry(folded).or_insert(place);
-        if place == next {
-            self.places.insert(name.to_owned(), place);
+        self.folded.entry(folded).or_insert(index);
+        if index == next {
+            self.index_by_name.insert(name.to_owned(), index);
         }
-        place
+        index
     }
 
     /// Adds the columns of the next file.
@@ -115,8 +115,9 @@ impl Merge {
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         let of_file: HashSet<&str> = names.iter().map(String::as_str).collect();
         let mut used = HashSet::new();
-        for (place, column) in columns.into_iter().enumerate() {
-            let known = if self.by_place { place } else { self.column_index(&column.name, &of_file, &used) };
+        for (index, column) in columns.into_iter().enumerate() {
+            let known =
+                if self.by_position { index } else { self.column_index(&column.name, &of_file, &used) };
             used.insert(known);
             match self.columns.get_mut(known) {
                 Some(merged_column) => {
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn files_merge_by_place_where_they_load_by_place() {
+    fn files_merge_by_position_when_loaded_by_position() {
         let mut merge = Merge::new(true, false);
         merge.add("a", vec![column("x", Some(SqlType::Int64), true)]);
         merge.add("b", vec![column("c1", Some(SqlType::Float64), true), column("c2", None, true)]);

@@ -34,7 +34,7 @@ pub struct Objects {
     null_if: Vec<String>,
     case_sensitive: bool,
     /// The column limit. One extra column is kept, to detect that it was exceeded.
-    most_columns: usize,
+    column_limit: usize,
     /// Whether to infer types that JSON itself lacks.
     finds_times: bool,
     notation: Notation,
@@ -43,7 +43,7 @@ pub struct Objects {
     records: u64,
     spellings: Vec<Spelling>,
     /// Indexes of `spellings` by name.
-    places: HashMap<String, usize>,
+    index_by_name: HashMap<String, usize>,
     /// The first spelling of each lowercased name.
     folded: HashMap<String, usize>,
 }
@@ -66,21 +66,21 @@ impl Objects {
         Self {
             null_if,
             case_sensitive,
-            most_columns: usize::MAX,
+            column_limit: usize::MAX,
             finds_times: false,
             notation: Notation::default(),
             is_xml: false,
             has_number_format: false,
             records: 0,
             spellings: Vec::new(),
-            places: HashMap::new(),
+            index_by_name: HashMap::new(),
             folded: HashMap::new(),
         }
     }
 
     /// Enables the column limit: records with too many columns are rejected.
     pub(super) fn bounded(self) -> Self {
-        Self { most_columns: MAX_COLUMNS, ..self }
+        Self { column_limit: MAX_COLUMNS, ..self }
     }
 
     /// Sets whether DATE and TIMESTAMP are inferred from strings.
@@ -125,7 +125,7 @@ impl Objects {
         let Members(members) = parsed.map_err(|e| format!("invalid JSON: {e}"))?;
         self.records += 1;
         for (name, value) in members {
-            if self.spellings.len() > self.most_columns {
+            if self.spellings.len() > self.column_limit {
                 break;
             }
             let ty = match value.get() {
@@ -133,30 +133,30 @@ impl Objects {
                 "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
                 value => self.type_of(value),
             };
-            let place = self.spelling_index(&name);
-            self.spellings[place].ty.add(ty);
-            let first = self.spellings[place].first;
+            let index = self.spelling_index(&name);
+            self.spellings[index].ty.add(ty);
+            let first = self.spellings[index].first;
             let first = &mut self.spellings[first];
-            let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, place));
-            first.are_distinct |= record == self.records && other != place;
+            let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, index));
+            first.are_distinct |= record == self.records && other != index;
         }
         Ok(())
     }
 
     fn spelling_index(&mut self, name: &str) -> usize {
-        if let Some(place) = self.places.get(name) {
-            return *place;
+        if let Some(index) = self.index_by_name.get(name) {
+            return *index;
         }
-        let place = self.spellings.len();
+        let index = self.spellings.len();
         let first = if self.case_sensitive {
-            place
+            index
         } else {
-            *self.folded.entry(name.to_lowercase()).or_insert(place)
+            *self.folded.entry(name.to_lowercase()).or_insert(index)
         };
-        self.places.insert(name.to_owned(), place);
+        self.index_by_name.insert(name.to_owned(), index);
         let (name, ty) = (name.to_owned(), ColumnType::default());
-        self.spellings.push(Spelling { name, ty, first, last_seen: (0, place), are_distinct: false });
-        place
+        self.spellings.push(Spelling { name, ty, first, last_seen: (0, index), are_distinct: false });
+        index
     }
 
     /// The type of a raw JSON value.
@@ -204,9 +204,9 @@ impl Objects {
     fn columns(self) -> Vec<FileColumn> {
         let mut columns: Vec<FileColumn> = Vec::new();
         let mut column_of = Vec::with_capacity(self.spellings.len());
-        for (place, Spelling { name, ty, first, .. }) in self.spellings.iter().enumerate() {
+        for (index, Spelling { name, ty, first, .. }) in self.spellings.iter().enumerate() {
             column_of.push(columns.len());
-            if *first == place || self.spellings[*first].are_distinct {
+            if *first == index || self.spellings[*first].are_distinct {
                 columns.push(FileColumn { name: name.clone(), ty: ty.clone(), nullable: true });
             } else {
                 columns[column_of[*first]].ty.add(ty.clone());
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn names_without_end_are_refused() -> Result<(), String> {
+    fn too_many_column_names_are_rejected() -> Result<(), String> {
         let mut objects = Objects::new(Vec::new(), false).bounded();
         for n in 0..=MAX_COLUMNS {
             objects.add(&format!("{{\"{n}\": 1}}"))?;
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_of_records_merge_as_the_dialect_says() -> Result<(), String> {
+    fn record_columns_merge_by_dialect_rules() -> Result<(), String> {
         let mut objects = Objects::new(Vec::new(), false);
         objects.add(r#"{"v":{"k":1},"a":1,"b":"x","n":null,"s":true}"#)?;
         objects.add(r#"{"a":1.5,"b":"y","c":2,"s":"t","v":null,"big":18446744073709551615}"#)?;

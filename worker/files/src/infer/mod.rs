@@ -283,7 +283,7 @@ async fn first_header(
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     while let Some(batch) = batches.try_next().await? {
         if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
-            let columns = text::columns(&texts_of(record), &[], Matching::ByName { case_sensitive });
+            let columns = text::columns(&field_strings(record), &[], Matching::ByName { case_sensitive });
             let is_archive = sampling::member_of(&batch, format).is_some();
             return Ok((columns.into_iter().map(|column| column.name).collect(), is_archive));
         }
@@ -292,7 +292,7 @@ async fn first_header(
 }
 
 /// The fields of a record as strings. NULL becomes the empty string.
-fn texts_of(record: ArrayRef) -> Vec<String> {
+fn field_strings(record: ArrayRef) -> Vec<String> {
     record.as_string::<i32>().iter().map(|text| text.unwrap_or_default().to_owned()).collect()
 }
 

@@ -12,7 +12,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use super::text::{self, FieldTypes, Matching};
-use super::{BATCH_RECORDS, Depth, FileSample, json, texts_of};
+use super::{BATCH_RECORDS, Depth, FileSample, field_strings, json};
 use crate::read::{WorkerResources, is_fault_of_file, read_file};
 
 /// The maximum number of members sampled per archive.
@@ -62,7 +62,7 @@ impl<'a> Sampler<'a> {
             if std::mem::take(&mut self.is_at_header)
                 && (!skips_one_line(format) || batch.lines.first() == Some(&1))
             {
-                self.names = texts_of(record);
+                self.names = field_strings(record);
                 continue;
             }
             if self.records == max_records {
@@ -91,7 +91,7 @@ impl<'a> Sampler<'a> {
             self.fields.truncate(self.names.len());
         }
         let matching = match self.format.is_positional() {
-            true => Matching::ByPlace,
+            true => Matching::ByPosition,
             false => Matching::ByName { case_sensitive: self.case_sensitive },
         };
         let columns = match self.format.kind.is_json() {

@@ -110,7 +110,7 @@ async fn compressed_ndjson_merges_over_files() {
 }
 
 #[tokio::test]
-async fn a_sample_counts_records_over_all_files_and_passes_over_what_cannot_be_read() {
+async fn sample_spans_files_and_skips_unreadable_input() {
     let files = Files::new();
     let mut tasks = Vec::new();
     for n in 0..12 {
@@ -137,7 +137,7 @@ async fn a_sample_counts_records_over_all_files_and_passes_over_what_cannot_be_r
 }
 
 #[tokio::test]
-async fn columns_of_unlike_types_in_files_have_one_for_all() {
+async fn differing_column_types_merge_to_a_common_type() {
     let files = Files::new();
     let ints: ArrayRef = Arc::new(Int32Array::from(vec![1]));
     let longs: ArrayRef = Arc::new(Int64Array::from(vec![1]));
@@ -158,7 +158,7 @@ async fn columns_of_unlike_types_in_files_have_one_for_all() {
 }
 
 #[tokio::test]
-async fn parquet_is_told_by_footers() {
+async fn parquet_schema_is_inferred_from_footers() {
     let files = Files::new();
     let ids: ArrayRef = Arc::new(Int32Array::from(vec![1, 2, 3]));
     let names: ArrayRef = Arc::new(StringArray::from(vec!["a", "b", "c"]));

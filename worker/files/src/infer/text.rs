@@ -83,20 +83,20 @@ pub(super) fn type_of(text: &str, nan: &str, notation: Notation) -> Option<Colum
 /// How a load matches the columns of text files.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Matching {
-    ByPlace,
+    ByPosition,
     ByName { case_sensitive: bool },
 }
 
 /// Builds the columns, named from the header if there is one and otherwise `c1`, `c2`, …
 pub(super) fn columns(names: &[String], fields: &[FieldTypes], matching: Matching) -> Vec<FileColumn> {
-    let ty = |place: usize| fields.get(place).map(FieldTypes::column_type).unwrap_or_default();
+    let ty = |index: usize| fields.get(index).map(FieldTypes::column_type).unwrap_or_default();
     let mut count = names.len().max(fields.len());
     let case_sensitive = match matching {
-        Matching::ByPlace => false,
+        Matching::ByPosition => false,
         Matching::ByName { case_sensitive } => {
             // A trailing delimiter does not add a column.
-            let is_open_end = |place: usize| {
-                names.get(place).is_none_or(String::is_empty) && ty(place).sql_type().is_none()
+            let is_open_end = |index: usize| {
+                names.get(index).is_none_or(String::is_empty) && ty(index).sql_type().is_none()
             };
             if count > 1 && count <= names.len() + 1 && is_open_end(count - 1) {
                 count -= 1;
@@ -105,7 +105,7 @@ pub(super) fn columns(names: &[String], fields: &[FieldTypes], matching: Matchin
         }
     };
     let names = column_names(names, count, case_sensitive).into_iter().enumerate();
-    names.map(|(place, name)| FileColumn { name, ty: ty(place), nullable: true }).collect()
+    names.map(|(index, name)| FileColumn { name, ty: ty(index), nullable: true }).collect()
 }
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_change_as_another_type_is_text() {
+    fn values_that_would_convert_lossily_stay_strings() {
         for values in [
             &["007"][..],
             &["-01.5"],
@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn names_are_complete_and_differ() {
+    fn column_names_are_filled_in_and_unique() {
         let header = ["id", "", "ID"].map(str::to_owned);
         let fields: Vec<FieldTypes> = (0..4).map(|_| FieldTypes::default()).collect();
         let names = |matching: Matching| -> Vec<String> {
             columns(&header, &fields, matching).into_iter().map(|column| column.name).collect()
         };
-        assert_eq!(names(Matching::ByPlace), ["id", "c2", "ID_2", "c4"]);
+        assert_eq!(names(Matching::ByPosition), ["id", "c2", "ID_2", "c4"]);
         // The last one has neither a name nor a value.
         assert_eq!(names(Matching::ByName { case_sensitive: false }), ["id", "c2", "ID_2"]);
         assert_eq!(names(Matching::ByName { case_sensitive: true }), ["id", "c2", "ID"]);

@@ -44,7 +44,7 @@ pub(super) fn estimate_size(task: &FileTask, format: &FileFormat) -> u64 {
 /// Reads a file sequentially.
 pub(super) struct Sequential {
     first: ReadAhead,
-    most_chunk_bytes: u64,
+    max_chunk_bytes: u64,
 }
 
 impl Sequential {
@@ -53,22 +53,22 @@ impl Sequential {
         if is_local(store) {
             return Self {
                 first: ReadAhead { chunk_bytes, ahead: ahead.div_ceil(2) },
-                most_chunk_bytes: chunk_bytes,
+                max_chunk_bytes: chunk_bytes,
             };
         }
-        let most_chunk_bytes =
+        let max_chunk_bytes =
             (resources.memory.bytes() / MEMORY_PART).clamp(chunk_bytes, REMOTE_CHUNKS * chunk_bytes);
-        Self { first: ReadAhead { chunk_bytes, ahead }, most_chunk_bytes }
+        Self { first: ReadAhead { chunk_bytes, ahead }, max_chunk_bytes }
     }
 
     /// The memory used by requests in flight and by the chunks that the consumer holds.
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.most_chunk_bytes * (self.first.ahead as u64 + 3)
+        self.max_chunk_bytes * (self.first.ahead as u64 + 3)
     }
 
     /// Streams the bytes of a range in order.
     pub(super) fn chunks(self, file: PinnedFile, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
-        if !file.can_split() || self.most_chunk_bytes == self.first.chunk_bytes {
+        if !file.can_split() || self.max_chunk_bytes == self.first.chunk_bytes {
             return file.chunks(range, self.first);
         }
         let ahead = self.first.ahead;
@@ -86,7 +86,7 @@ impl Sequential {
     fn requests(self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let from = move |start: u64| {
             let bytes = (start - range.start) / 2;
-            let end = start + bytes.clamp(self.first.chunk_bytes, self.most_chunk_bytes);
+            let end = start + bytes.clamp(self.first.chunk_bytes, self.max_chunk_bytes);
             (start < range.end).then_some(start..end.min(range.end))
         };
         std::iter::successors(from(range.start), move |before| from(before.end))
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn requests_grow_up_to_their_limit() {
-        let reading = Sequential { first: ReadAhead { chunk_bytes: 10, ahead: 4 }, most_chunk_bytes: 40 };
+        let reading = Sequential { first: ReadAhead { chunk_bytes: 10, ahead: 4 }, max_chunk_bytes: 40 };
         let requests: Vec<Range<u64>> = reading.requests(100..325).collect();
         let starts: Vec<u64> = requests.iter().map(|request| request.start).collect();
         assert_eq!(starts, [100, 110, 120, 130, 145, 167, 200, 240, 280, 320]);

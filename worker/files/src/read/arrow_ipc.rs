@@ -70,7 +70,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     let _whole;
     let pinned = open(job).await?;
     let ranges = if size <= SMALL_FILE {
-        _whole = memory.reserve_base(size, &job.turn).await;
+        _whole = memory.reserve_base(size, &job.priority).await;
         Ranges::Memory(pinned.read_all(SMALL_FILE).await?)
     } else {
         Ranges::of(pinned).await?
@@ -81,7 +81,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     let file = Arc::new(ArrowFile::open(layout.schema(), &spec, limit)?);
     let plan = layout.plan(part.clone());
     let stored: u64 = layout.dictionaries().iter().map(BatchLocation::bytes).sum();
-    let _base = memory.reserve_base(TAIL_BYTES.min(size) + stored.saturating_mul(2), &job.turn).await;
+    let _base = memory.reserve_base(TAIL_BYTES.min(size) + stored.saturating_mul(2), &job.priority).await;
     let layout = Arc::new(layout);
     let dictionaries = dictionaries(&layout, &ranges, limit, &cpu).await?;
     // For a whole file, rows are counted as they are read.
@@ -205,9 +205,9 @@ pub(super) async fn stream_columns(
 ) -> Result<Columns> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let mut chunks = file.chunks(0..task.size, ReadAhead { chunk_bytes: SCHEMA_BYTES, ahead: 1 });
-    let cutter = StreamSplitter::new(task.size, resources.memory.bytes());
-    let (cutter, _) = begin(cutter, &mut chunks, &resources.cpu).await?;
-    let schema = cutter.schema().ok_or_else(no_schema)?;
+    let splitter = StreamSplitter::new(task.size, resources.memory.bytes());
+    let (splitter, _) = begin(splitter, &mut chunks, &resources.cpu).await?;
+    let schema = splitter.schema().ok_or_else(no_schema)?;
     schema_columns(schema)
 }
 
@@ -217,19 +217,19 @@ fn no_schema() -> Error {
 
 /// Reads a stream until its schema is known. Also returns the batches read along the way.
 async fn begin(
-    mut cutter: StreamSplitter,
+    mut splitter: StreamSplitter,
     chunks: &mut Chunks,
     cpu: &CpuPool,
 ) -> Result<(StreamSplitter, Vec<Result<BatchMessage>>)> {
     loop {
         let chunk = chunks.next().await.transpose()?;
-        let (back, found, goes_on) = cut(cutter, chunk, cpu).await?;
-        cutter = back;
+        let (back, found, has_more) = cut(splitter, chunk, cpu).await?;
+        splitter = back;
         let failed = found.iter().any(Result::is_err);
-        if cutter.schema().is_some() {
-            return Ok((cutter, found));
+        if splitter.schema().is_some() {
+            return Ok((splitter, found));
         }
-        if failed || !goes_on {
+        if failed || !has_more {
             let error = found.into_iter().find_map(Result::err);
             return Err(error.unwrap_or_else(no_schema));
         }
@@ -239,19 +239,19 @@ async fn begin(
 /// Feeds the splitter the next chunk, or the end of input. Returns the batches found, followed by any error, and whether to
 /// continue.
 async fn cut(
-    mut cutter: StreamSplitter,
+    mut splitter: StreamSplitter,
     chunk: Option<Bytes>,
     cpu: &CpuPool,
 ) -> Result<(StreamSplitter, Vec<Result<BatchMessage>>, bool)> {
     cpu.run(move || {
         let mut found = Vec::new();
         let result = match &chunk {
-            Some(bytes) => cutter.push(bytes, &mut found),
-            None => cutter.finish(),
+            Some(bytes) => splitter.push(bytes, &mut found),
+            None => splitter.finish(),
         };
-        let goes_on = chunk.is_some() && result.is_ok();
+        let has_more = chunk.is_some() && result.is_ok();
         let found = found.into_iter().map(Ok).chain(result.err().map(Err)).collect();
-        Ok((cutter, found, goes_on))
+        Ok((splitter, found, has_more))
     })
     .await
 }
@@ -264,21 +264,21 @@ pub(super) async fn read_stream(job: &FileJob) -> Result<FileTotals> {
     // The next message is assembled while others are decoded.
     let limit = job.resources.memory.bytes();
     let reading = Sequential::new(&job.store, &job.resources);
-    let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
+    let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.priority).await;
     let (mut chunks, checksum) = job.with_checksum(reading.chunks(open(job).await?, 0..size), 0..size);
     let cpu = job.resources.cpu.clone();
-    let (cutter, first) = begin(StreamSplitter::new(size, limit), &mut chunks, &cpu).await?;
+    let (splitter, first) = begin(StreamSplitter::new(size, limit), &mut chunks, &cpu).await?;
     let spec = Arc::clone(&job.spec);
-    let file = Arc::new(ArrowFile::open(cutter.schema().ok_or_else(no_schema)?, &spec, limit)?);
-    let goes_on = first.iter().all(Result::is_ok);
-    let rest = stream::unfold(goes_on.then_some((cutter, chunks, cpu)), |state| async move {
-        let (cutter, mut chunks, cpu) = state?;
+    let file = Arc::new(ArrowFile::open(splitter.schema().ok_or_else(no_schema)?, &spec, limit)?);
+    let has_more = first.iter().all(Result::is_ok);
+    let rest = stream::unfold(has_more.then_some((splitter, chunks, cpu)), |state| async move {
+        let (splitter, mut chunks, cpu) = state?;
         let cut = match chunks.next().await.transpose() {
-            Ok(chunk) => cut(cutter, chunk, &cpu).await,
+            Ok(chunk) => cut(splitter, chunk, &cpu).await,
             Err(error) => Err(error),
         };
         Some(match cut {
-            Ok((cutter, found, goes_on)) => (found, goes_on.then_some((cutter, chunks, cpu))),
+            Ok((splitter, found, has_more)) => (found, has_more.then_some((splitter, chunks, cpu))),
             Err(error) => (vec![Err(error)], None),
         })
     });

@@ -70,7 +70,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     }
     let size = job.task.size;
     let reading = Sequential::new(&job.store, &job.resources);
-    let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
+    let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.priority).await;
     let chunks = match job.fetched.clone() {
         Some(whole) => stream::iter([Ok(whole)]).boxed(),
         None => reading.chunks(open(job).await?, 0..size),
@@ -79,7 +79,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let cpu = job.resources.cpu.clone();
     let (header, first) = header(&mut chunks, size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
-    let (file, cutter) = cpu
+    let (file, splitter) = cpu
         .run(move || {
             let file = AvroFile::open(&header, &spec)?;
             Ok((Arc::new(file), BlockSplitter::new(&header, &spec)))
@@ -87,7 +87,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         .await?;
     let chunks = stream::iter([Ok(first)]).chain(chunks).boxed();
     let spec = Arc::clone(&job.spec);
-    let pieces = groups(cutter, chunks, cpu.clone()).map(move |group| {
+    let pieces = groups(splitter, chunks, cpu.clone()).map(move |group| {
         let group = group?;
         let file = Arc::clone(&file);
         Ok(Piece {
@@ -104,54 +104,54 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
 pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
     let header = read_header(whole, true).ok()??;
     let file = Arc::new(AvroFile::open(&header, spec).ok()?);
-    let (mut cutter, mut groups) = (BlockSplitter::new(&header, spec), Vec::new());
-    cutter.push(whole, &mut groups).and_then(|()| cutter.finish(&mut groups)).ok()?;
+    let (mut splitter, mut groups) = (BlockSplitter::new(&header, spec), Vec::new());
+    splitter.push(whole, &mut groups).and_then(|()| splitter.finish(&mut groups)).ok()?;
     Some(Box::new(groups.into_iter().flat_map(move |group| file.decode(group))))
 }
 
 /// The progress of splitting a file into blocks.
 struct SplitState {
     /// `None` once the file has ended or failed.
-    cutter: Option<BlockSplitter>,
+    splitter: Option<BlockSplitter>,
     chunks: Chunks,
     cpu: CpuPool,
 }
 
 /// Streams the block groups of a file. An error follows the groups that were found before it.
 fn groups(
-    cutter: BlockSplitter,
+    splitter: BlockSplitter,
     chunks: Chunks,
     cpu: CpuPool,
 ) -> impl futures::Stream<Item = Result<BlockGroup>> + Send {
-    let cutting = SplitState { cutter: Some(cutter), chunks, cpu };
-    stream::unfold(cutting, |mut cutting| async move {
-        let mut cutter = cutting.cutter.take()?;
-        let chunk = cutting.chunks.next().await.transpose();
+    let split_state = SplitState { splitter: Some(splitter), chunks, cpu };
+    stream::unfold(split_state, |mut split_state| async move {
+        let mut splitter = split_state.splitter.take()?;
+        let chunk = split_state.chunks.next().await.transpose();
         let cut = match chunk {
             Err(error) => Err(error),
             Ok(chunk) => {
-                cutting
+                split_state
                     .cpu
                     .run(move || {
                         let mut groups = Vec::new();
                         let result = match &chunk {
-                            Some(bytes) => cutter.push(bytes, &mut groups),
-                            None => cutter.finish(&mut groups),
+                            Some(bytes) => splitter.push(bytes, &mut groups),
+                            None => splitter.finish(&mut groups),
                         };
-                        let goes_on = chunk.is_some() && result.is_ok();
-                        Ok((goes_on.then_some(cutter), groups, result))
+                        let has_more = chunk.is_some() && result.is_ok();
+                        Ok((has_more.then_some(splitter), groups, result))
                     })
                     .await
             }
         };
         let found: Vec<Result<BlockGroup>> = match cut {
             Err(error) => vec![Err(error)],
-            Ok((cutter, groups, result)) => {
-                cutting.cutter = cutter;
+            Ok((splitter, groups, result)) => {
+                split_state.splitter = splitter;
                 groups.into_iter().map(Ok).chain(result.err().map(Err)).collect()
             }
         };
-        Some((stream::iter(found), cutting))
+        Some((stream::iter(found), split_state))
     })
     .flatten()
 }

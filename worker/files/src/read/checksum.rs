@@ -115,7 +115,8 @@ impl FileJob {
     async fn read_checksum(&self, bytes: u64) -> Result<Option<u64>> {
         let range = self.task.range_start..self.task.range_start + bytes;
         let reading = Sequential::new(&self.store, &self.resources);
-        let _held = self.resources.memory.reserve_base(bytes.min(reading.memory_bytes()), &self.turn).await;
+        let _held =
+            self.resources.memory.reserve_base(bytes.min(reading.memory_bytes()), &self.priority).await;
         let (mut chunks, checksum) =
             self.with_checksum(reading.chunks(open(self).await?, range.clone()), range);
         while chunks.try_next().await?.is_some() {}

@@ -140,7 +140,7 @@ pub async fn parquet_footer(
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let cpu = job.resources.cpu.clone();
-    let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.turn).await;
+    let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.priority).await;
     let ranges = Ranges::of_job(job).await?;
     let metadata = ranges.footer(job.task.size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
@@ -160,17 +160,17 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     // With a filter, only rows that passed it may be stored.
     let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
-    let most = max_held_bytes(&job.resources);
+    let max = max_held_bytes(&job.resources);
     let (spec, begun) = (Arc::clone(&job.spec), job.begun);
-    let pieces = (0..).zip(plan).map(move |(place, task)| {
+    let pieces = (0..).zip(plan).map(move |(index, task)| {
         // The first row groups of several files start together. They are written in order, so prefer to process them in order.
-        let cpu = match place <= cpu.threads() as u64 {
-            true => cpu.waiting_since(begun + Duration::from_nanos(place)),
+        let cpu = match index <= cpu.threads() as u64 {
+            true => cpu.waiting_since(begun + Duration::from_nanos(index)),
             false => cpu.clone(),
         };
         let (file, ranges) = (Arc::clone(&file), ranges.clone());
         let all = memory_of(&file, &task);
-        if let Some(filtering) = filtering.clone().filter(|filtering| all <= most && filtering.helps()) {
+        if let Some(filtering) = filtering.clone().filter(|filtering| all <= max && filtering.helps()) {
             return Ok(Piece {
                 memory: all,
                 batches: batches_of(task.rows, &spec),
@@ -188,15 +188,15 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             Some((plan, _)) => task.input_bytes().saturating_add(plan.encoded_bytes()),
             None => all,
         };
-        let held = usual <= most;
+        let held = usual <= max;
         // Re-encoded columns are held until the whole row group is encoded.
-        let stored = stored.filter(|(plan, _)| held || plan.encoded_bytes() <= most);
+        let stored = stored.filter(|(plan, _)| held || plan.encoded_bytes() <= max);
         let stored =
             stored.map(|(plan, target)| (if held { plan } else { plan.without_recompressing() }, target));
         // Copied columns are held a second time while they are uploaded to the table's store.
         let copies = if stored.is_some() { 2 } else { 1 };
         Ok(Piece {
-            memory: if held { usual.saturating_mul(copies) } else { most },
+            memory: if held { usual.saturating_mul(copies) } else { max },
             batches: if held { batches_of(task.rows, &spec) } else { 1 },
             content: Box::pin(async move {
                 let bytes = if !held {

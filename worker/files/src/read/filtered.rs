@@ -21,9 +21,9 @@ use super::pieces::Content;
 use super::resources::CpuPool;
 
 /// Smaller row groups are fetched whole, because requesting their index would cost as much.
-const INDEX_PAYS: u64 = 256 * 1024;
+const MIN_BYTES_FOR_PAGE_INDEX: u64 = 256 * 1024;
 /// After this many consecutive indexes prune nothing, no more are fetched for the file.
-const INDEXES_IN_VAIN: usize = 4;
+const MAX_USELESS_INDEXES: usize = 4;
 
 /// The filtering state for the row groups of one file.
 pub(super) struct Filtering {
@@ -51,7 +51,7 @@ impl Filtering {
     }
 
     fn indexes_help(&self) -> bool {
-        self.in_vain.load(Ordering::Relaxed) < INDEXES_IN_VAIN
+        self.in_vain.load(Ordering::Relaxed) < MAX_USELESS_INDEXES
     }
 
     /// Reads the rows of a row group that may pass the filter.
@@ -70,7 +70,7 @@ impl Filtering {
         match self.rows(&group, Some(Arc::new(pages))).await {
             Err(error) if error.kind() == ErrorKind::BadData => {
                 tracing::debug!(%error, "reading a row group without its page index");
-                self.in_vain.store(INDEXES_IN_VAIN, Ordering::Relaxed);
+                self.in_vain.store(MAX_USELESS_INDEXES, Ordering::Relaxed);
                 self.rows(&group, None).await
             }
             read => read,
@@ -80,7 +80,7 @@ impl Filtering {
     /// The pages that may contain a matching row; `None` if no index provides this.
     async fn pages(&self, group: &Group<'_>) -> Result<Option<PrunedPages>> {
         let Group { file, task, ranges, cpu } = group;
-        if task.input_bytes() < INDEX_PAYS || !self.indexes_help() {
+        if task.input_bytes() < MIN_BYTES_FOR_PAGE_INDEX || !self.indexes_help() {
             return Ok(None);
         }
         let indexes = file.index_ranges(task, self.filter.as_ref(), self.file_size);

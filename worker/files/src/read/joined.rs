@@ -16,7 +16,7 @@ use stevedore_decode::text::{self, BlockDecoder, TextInput};
 use stevedore_types::file_format::FormatKind;
 
 use super::text::{DECODED_FACTOR, whole_input};
-use super::text_totals::left_out_note;
+use super::text_totals::skipped_columns_note;
 use super::{FileJob, FileTotals};
 
 /// In smaller groups, each file is large enough to fill batches alone.
@@ -112,7 +112,7 @@ fn decode_text(
     }
     let JoinedRows { batches, rows } = text::decode_joined(decoder, &spec.format, &blocks, room / 2)?;
     let header = blocks.first()?.header.as_ref();
-    let note = header.map(|header| left_out_note(&decoder.left_out(header))).unwrap_or_default();
+    let note = header.map(|header| skipped_columns_note(&decoder.left_out(header))).unwrap_or_default();
     let totals = |(block, rows): (&TextBlock, u64)| FileTotals {
         lines: block.last_line,
         rows,

@@ -181,7 +181,7 @@ struct FileJob {
     resources: WorkerResources,
     /// The start time, which determines its order among other files.
     begun: Instant,
-    turn: Arc<ReadPriority>,
+    priority: Arc<ReadPriority>,
     out: mpsc::Sender<Item>,
     room: BatchBudget,
     shares: Shares,
@@ -249,7 +249,7 @@ struct InFlight {
     files: Range<usize>,
     /// The files' output, in order.
     items: mpsc::Receiver<Item>,
-    turn: Arc<ReadPriority>,
+    priority: Arc<ReadPriority>,
     /// Whether the consumer has received the start event of the first of these files.
     started: bool,
     /// The size from [`ahead::estimate_size`].
@@ -297,26 +297,33 @@ impl Reader {
             let files = index..index + tasks.len();
             let weight = tasks.iter().map(|task| ahead::estimate_size(task, &self.spec.format)).sum();
             let (out, items) = mpsc::channel(if tasks.len() > 1 { 3 * tasks.len() } else { BATCHES_READY });
-            let (turn, room) = (Arc::new(ReadPriority::default()), BatchBudget::new(READY_BYTES));
-            let job = |(place, task)| FileJob {
+            let (priority, room) = (Arc::new(ReadPriority::default()), BatchBudget::new(READY_BYTES));
+            let job = |(position, task)| FileJob {
                 task,
                 store: self.store.clone(),
                 fetched: None,
                 spec: Arc::clone(&self.spec),
-                stored: self.consumer.stored_of(place),
+                stored: self.consumer.stored_of(position),
                 joining: self.consumer.joining.clone(),
                 filter: self.consumer.filter.clone(),
                 checksums: self.consumer.checksums,
                 resources: self.resources.clone(),
                 begun: Instant::now(),
-                turn: Arc::clone(&turn),
+                priority: Arc::clone(&priority),
                 out: out.clone(),
                 room: room.clone(),
                 shares: Shares::default(),
             };
             let jobs = files.clone().zip(tasks).map(job).collect();
             let task = AbortOnDropHandle::new(tokio::spawn(whole_records::read(jobs)));
-            self.in_flight.push_back(InFlight { files, items, turn, started: false, weight, _task: task });
+            self.in_flight.push_back(InFlight {
+                files,
+                items,
+                priority,
+                started: false,
+                weight,
+                _task: task,
+            });
         }
     }
 
@@ -356,7 +363,7 @@ impl Reader {
             }
             if !front.started {
                 front.started = true;
-                front.turn.come();
+                front.priority.prioritize();
                 if !is_given_up {
                     return Some(FileRead { index, event: FileEvent::Started });
                 }
@@ -426,10 +433,10 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// The passthrough target for the file at index `place`.
-    fn stored_of(&self, place: usize) -> Option<PassthroughTarget> {
+    /// The passthrough target for the file at index `index`.
+    fn stored_of(&self, index: usize) -> Option<PassthroughTarget> {
         let mut stored = self.stored.clone()?;
-        if let Some(defaults) = self.defaults.as_ref().and_then(|files| files.0.get(place)) {
+        if let Some(defaults) = self.defaults.as_ref().and_then(|files| files.0.get(index)) {
             stored.defaults = Arc::clone(defaults);
         }
         Some(stored)

@@ -53,7 +53,7 @@ pub(super) async fn columns(
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let cpu = job.resources.cpu.clone();
-    let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.turn).await;
+    let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.priority).await;
     let ranges = Ranges::of_job(job).await?;
     let metadata = metadata(&ranges, job.task.size, &cpu).await?;
     let spec = Arc::clone(&job.spec);

@@ -105,7 +105,7 @@ async fn start_pieces(
 ) -> Result<()> {
     while let Some(piece) = pieces.next().await {
         let Piece { memory, batches, content } = piece?;
-        let held = job.resources.memory.reserve(memory, &job.turn).await;
+        let held = job.resources.memory.reserve(memory, &job.priority).await;
         let (out, items) = mpsc::channel(usize::try_from(batches.min(BATCHES_AHEAD)).unwrap_or(1));
         let cpu = job.resources.cpu.clone();
         // The piece's batches may use its entire reservation.

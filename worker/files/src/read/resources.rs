@@ -23,7 +23,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
 /// Jobs, ordered by the time from which they count as waiting.
-type Line = VecDeque<(Instant, Job)>;
+type JobQueue = VecDeque<(Instant, Job)>;
 
 #[derive(Default)]
 struct Queue {
@@ -34,11 +34,11 @@ struct Queue {
 #[derive(Default)]
 struct Jobs {
     /// Footers go first, so that a file's row groups are queued before the threads run out of work.
-    opening: Line,
+    opening: JobQueue,
     /// These run before decoding jobs: their rows are still in the CPU caches, and they free memory that decoding would
     /// otherwise allocate.
-    writing: Line,
-    decoding: Line,
+    writing: JobQueue,
+    decoding: JobQueue,
     closed: bool,
 }
 
@@ -139,13 +139,13 @@ impl CpuPool {
 
     async fn run_in<T: Send + 'static>(
         &self,
-        line: fn(&mut Jobs) -> &mut Line,
+        job_queue: fn(&mut Jobs) -> &mut JobQueue,
         job: impl FnOnce() -> Result<T> + Send + 'static,
         panicked: fn(&str) -> Error,
     ) -> Result<T> {
-        let (answer, result) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let job: Job = Box::new(move || {
-            if answer.is_closed() {
+            if reply.is_closed() {
                 return;
             }
             let outcome = std::panic::catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|panic| {
@@ -157,13 +157,13 @@ impl CpuPool {
                 tracing::error!(reason, "a decoder or an encoder panicked");
                 Err(panicked(&reason))
             });
-            let _ = answer.send(outcome);
+            let _ = reply.send(outcome);
         });
         let queue = &self.queue.0;
         {
             let mut jobs = queue.state.lock();
-            let (line, since) = (line(&mut jobs), self.since.unwrap_or_else(Instant::now));
-            line.insert(line.partition_point(|(other, _)| *other <= since), (since, job));
+            let (job_queue, since) = (job_queue(&mut jobs), self.since.unwrap_or_else(Instant::now));
+            job_queue.insert(job_queue.partition_point(|(other, _)| *other <= since), (since, job));
         }
         queue.ready.notify_one();
         result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
@@ -214,8 +214,8 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     /// Creates a budget of `bytes` (at least 1 MiB).
     pub fn new(bytes: u64) -> Self {
-        let most = u64::from(u32::MAX).min(Semaphore::MAX_PERMITS as u64);
-        let kib = u32::try_from((bytes >> 10).clamp(1024, most)).unwrap_or(u32::MAX);
+        let max = u64::from(u32::MAX).min(Semaphore::MAX_PERMITS as u64);
+        let kib = u32::try_from((bytes >> 10).clamp(1024, max)).unwrap_or(u32::MAX);
         Self { permits: Arc::new(Semaphore::new(kib as usize)), kib, reserved: Arc::default() }
     }
 
@@ -239,29 +239,29 @@ impl MemoryBudget {
     pub fn try_reserve(&self, bytes: u64) -> Option<Reservation> {
         let kib = u32::try_from(bytes.div_ceil(1024)).ok()?;
         let permit = Arc::clone(&self.permits).try_acquire_many_owned(kib).ok()?;
-        Some(Reservation { _permit: Some(permit), turn: None })
+        Some(Reservation { _permit: Some(permit), priority: None })
     }
 
     /// Waits for `bytes` that a file keeps until it ends. They do not count as held, because the file being consumed must not
     /// wait for memory that it cannot release without making progress.
-    pub(crate) async fn reserve_base(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
-        let mut reservation = self.reserve(bytes, turn).await;
-        if let Some(turn) = reservation.turn.take() {
-            turn.give_back();
+    pub(crate) async fn reserve_base(&self, bytes: u64, priority: &Arc<ReadPriority>) -> Reservation {
+        let mut reservation = self.reserve(bytes, priority).await;
+        if let Some(priority) = reservation.priority.take() {
+            priority.release_reservation();
         }
         reservation
     }
 
     /// Waits for `bytes` on behalf of a file. A request larger than the budget takes the whole budget. A file must reserve
     /// memory in the order in which it yields its rows.
-    pub(crate) async fn reserve(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
+    pub(crate) async fn reserve(&self, bytes: u64, priority: &Arc<ReadPriority>) -> Reservation {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).clamp(1, self.kib);
         let permit = loop {
-            let changed = turn.changed.notified();
+            let changed = priority.changed.notified();
             tokio::pin!(changed);
             // From here on, no notification is missed.
             changed.as_mut().enable();
-            if turn.must_progress() {
+            if priority.must_progress() {
                 break Arc::clone(&self.permits).try_acquire_many_owned(kib).ok();
             }
             tokio::select! {
@@ -269,9 +269,9 @@ impl MemoryBudget {
                 () = &mut changed => {}
             }
         };
-        turn.held.fetch_add(1, Ordering::SeqCst);
+        priority.held.fetch_add(1, Ordering::SeqCst);
         self.reserved.notify_one();
-        Reservation { _permit: permit, turn: Some(Arc::clone(turn)) }
+        Reservation { _permit: permit, priority: Some(Arc::clone(priority)) }
     }
 }
 
@@ -285,12 +285,12 @@ pub(crate) struct ReadPriority {
 
 impl ReadPriority {
     /// Marks this file as the one that the consumer is waiting for.
-    pub(crate) fn come(&self) {
+    pub(crate) fn prioritize(&self) {
         self.is_first.store(true, Ordering::SeqCst);
         self.changed.notify_waiters();
     }
 
-    fn give_back(&self) {
+    fn release_reservation(&self) {
         self.held.fetch_sub(1, Ordering::SeqCst);
         self.changed.notify_waiters();
     }
@@ -331,13 +331,13 @@ impl BatchBudget {
 #[derive(Debug)]
 pub struct Reservation {
     _permit: Option<OwnedSemaphorePermit>,
-    turn: Option<Arc<ReadPriority>>,
+    priority: Option<Arc<ReadPriority>>,
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        if let Some(turn) = &self.turn {
-            turn.give_back();
+        if let Some(priority) = &self.priority {
+            priority.release_reservation();
         }
     }
 }
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_whose_caller_has_gone_is_not_begun() {
+    async fn cancelled_job_is_not_started() {
         let pool = CpuPool::new(1).unwrap();
         let (release, gate) = std::sync::mpsc::channel::<()>();
         let (begin, begun) = tokio::sync::oneshot::channel();
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn jobs_that_count_as_waiting_for_longer_go_first() {
+    async fn longest_waiting_jobs_run_first() {
         let (pool, early) = (CpuPool::new(1).unwrap(), Instant::now());
         let (release, gate) = std::sync::mpsc::channel::<()>();
         let order = Arc::new(Mutex::new(Vec::new()));
@@ -506,12 +506,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_file_in_front_goes_on_without_budget_and_others_wait() {
+    async fn prioritized_file_may_exceed_the_budget_while_others_wait() {
         let budget = MemoryBudget::new(1 << 20);
         let (front, behind) = (Arc::new(ReadPriority::default()), Arc::new(ReadPriority::default()));
         let all = budget.reserve(u64::MAX, &behind).await;
         assert_eq!(budget.used(), 1 << 20);
-        front.come();
+        front.prioritize();
         let overdrawn = budget.reserve(1 << 20, &front).await;
         let waiting = tokio::spawn({
             let (budget, front) = (budget.clone(), Arc::clone(&front));
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_wait_where_there_is_room_and_one_that_is_larger_waits_alone() {
+    fn batches_queue_within_budget_and_an_oversized_one_queues_alone() {
         let room = BatchBudget::new(1 << 20);
         let first = room.take(&batch_of(400 << 10)).now_or_never().unwrap();
         let second = room.take(&batch_of(400 << 10)).now_or_never().unwrap();
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn who_must_not_wait_gets_what_is_free_or_nothing() {
+    fn nonblocking_reservation_takes_only_free_memory() {
         let budget = MemoryBudget::new(2 << 20);
         assert!(budget.try_reserve(3 << 20).is_none());
         let held = budget.try_reserve(1 << 20).unwrap();

@@ -63,7 +63,7 @@ pub(super) async fn read_group(jobs: Vec<FileJob>) {
         let held = Arc::new(held);
         for decoded in decode_each(jobs.as_slice(), text, room).await {
             let Some(job) = jobs.next() else { return };
-            if give(&job, decoded, &held).await.is_err() {
+            if send_decoded(&job, decoded, &held).await.is_err() {
                 // The consumer is gone.
                 return;
             }
@@ -74,7 +74,7 @@ pub(super) async fn read_group(jobs: Vec<FileJob>) {
     }
 }
 
-async fn give(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) -> Result<()> {
+async fn send_decoded(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) -> Result<()> {
     for batch in decoded.batches {
         if let Err(error) = job.check_names(&batch).await {
             return job.send(Item::Failed(error)).await;
@@ -106,7 +106,7 @@ async fn fetch_group(jobs: &mut [FileJob]) -> Option<Fetched> {
         Some(_) => (bytes * DECODED_FACTOR, GROUP_MEMORY),
         None => (bytes * BINARY_FACTOR, (bytes * BINARY_FACTOR) as usize),
     };
-    let held = first.resources.memory.reserve(bytes + decoded_bytes, &first.turn).await;
+    let held = first.resources.memory.reserve(bytes + decoded_bytes, &first.priority).await;
     let files = jobs.iter().map(|job| (job.task.path.clone(), version_of(&job.task))).collect();
     let contents = first.store.read_small(files).await;
     for (job, bytes) in jobs.iter_mut().zip(contents) {

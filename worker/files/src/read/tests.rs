@@ -173,7 +173,7 @@ async fn a_large_file_is_decoded_in_parallel_and_keeps_its_order_lines_and_numbe
 }
 
 #[tokio::test]
-async fn each_file_goes_by_its_own_header_small_or_large() {
+async fn each_file_uses_its_own_header_at_any_size() {
     let store = Store::in_memory();
     let rows = |count: i64| (0..count).map(|n| format!("x,{n}\n")).collect::<String>();
     let mut tasks = Vec::new();
@@ -239,7 +239,7 @@ async fn a_small_file_that_becomes_large_does_not_disturb_its_neighbours() {
 }
 
 #[tokio::test]
-async fn a_small_file_that_is_given_up_among_others_gives_no_more() {
+async fn abandoned_small_file_returns_no_more_rows() {
     let store = Store::in_memory();
     let mut tasks = Vec::new();
     for n in 0..20 {
@@ -266,7 +266,7 @@ async fn a_small_file_that_is_given_up_among_others_gives_no_more() {
 }
 
 #[tokio::test]
-async fn a_torn_large_file_gives_its_rows_and_then_fails() {
+async fn truncated_large_file_returns_its_rows_then_fails() {
     let store = Store::in_memory();
     let packed = gzip(numbers(0..400_000).as_bytes());
     assert!(packed.len() > 600 << 10);
@@ -395,7 +395,7 @@ async fn dropping_the_stream_stops_the_reads() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_given_up_is_not_read_on_and_the_next_one_follows() {
+async fn abandoning_a_file_continues_with_the_next() {
     let store = Store::in_memory();
     let tasks = vec![
         put(&store, 0, "a.csv", numbers(0..500_000)).await,
@@ -620,7 +620,7 @@ async fn json_elements_come_in_order_whatever_the_size() {
 }
 
 #[tokio::test]
-async fn limits_are_those_of_the_operator() {
+async fn configured_limits_apply() {
     let store = Store::in_memory();
     let gzip = {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());

@@ -92,7 +92,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let reading = Sequential::new(&job.store, &job.resources);
     let bytes = part_of(task).map_or(task.size, |(start, end)| end.saturating_sub(start));
     let base = bytes.min(reading.memory_bytes()) + bytes.min(2 * settings.block_bytes as u64);
-    let _base = job.resources.memory.reserve_base(base, &job.turn).await;
+    let _base = job.resources.memory.reserve_base(base, &job.priority).await;
     let file = open(job).await?;
     let mut range = 0..task.size;
     if let Some((start, end)) = part_of(task) {
@@ -258,9 +258,9 @@ fn decode_some(
     let (cpu, decoder) = (cpu.clone(), Arc::clone(decoder));
     let work = move || {
         let (info, block) = (BlockInfo::of(&block), block.block);
-        let most = DECODED_BYTES.max(block.bytes.len().saturating_mul(DECODED_FACTOR as usize));
+        let max = DECODED_BYTES.max(block.bytes.len().saturating_mul(DECODED_FACTOR as usize));
         let in_member = |error| info.member.as_deref().into_iter().fold(error, Error::context);
-        let (batches, rest) = decoder.decode_some(block, most).map_err(in_member)?;
+        let (batches, rest) = decoder.decode_some(block, max).map_err(in_member)?;
         Ok(Decoded { batches, rest, info })
     };
     async move { cpu.run(work).await }
@@ -273,13 +273,14 @@ pub(super) async fn decode_blocks(
 ) -> Result<FileTotals> {
     let WorkerResources { cpu, memory, .. } = job.resources.clone();
     let again = Arc::clone(&decoder);
-    let (cpu_jobs, turn) = (cpu.jobs_ahead(), Arc::clone(&job.turn));
-    let reserved = futures::stream::unfold((blocks, memory, turn), |(mut blocks, memory, turn)| async move {
-        let block: MemberBlock = blocks.recv().await?.into();
-        // Reserve in order, so that a block never waits for memory that a later block holds.
-        let held = memory.reserve(block.block.bytes.len() as u64 * DECODED_FACTOR, &turn).await;
-        Some(((block, held), (blocks, memory, turn)))
-    });
+    let (cpu_jobs, priority) = (cpu.jobs_ahead(), Arc::clone(&job.priority));
+    let reserved =
+        futures::stream::unfold((blocks, memory, priority), |(mut blocks, memory, priority)| async move {
+            let block: MemberBlock = blocks.recv().await?.into();
+            // Reserve in order, so that a block never waits for memory that a later block holds.
+            let held = memory.reserve(block.block.bytes.len() as u64 * DECODED_FACTOR, &priority).await;
+            Some(((block, held), (blocks, memory, priority)))
+        });
     let decoded = reserved
         .map(move |(block, held)| {
             let decoding = decode_some(&cpu, &decoder, block);

@@ -10,7 +10,7 @@ use stevedore_decode::text::{BlockDecoder, MemberBlock, RowNumbering};
 use super::FileTotals;
 
 /// The number of skipped columns after which the headers of further members are not examined.
-const MAX_LEFT_OUT: usize = 1000;
+const MAX_SKIPPED_COLUMNS: usize = 1000;
 
 /// What is kept of a block once its text is decoded.
 pub(super) struct BlockInfo {
@@ -46,7 +46,7 @@ impl TextTotals {
         self.lines = block.last_line;
         if let Some(header) = &block.header
             && self.header.replace(Arc::clone(header)).as_ref() != Some(header)
-            && self.left_out.len() < MAX_LEFT_OUT
+            && self.left_out.len() < MAX_SKIPPED_COLUMNS
         {
             let mut names = decoder.left_out(header);
             names.retain(|name| !self.left_out.contains(name));
@@ -55,13 +55,13 @@ impl TextTotals {
     }
 
     pub(super) fn finish(self) -> FileTotals {
-        let note = left_out_note(&self.left_out);
+        let note = skipped_columns_note(&self.left_out);
         FileTotals { lines: self.lines, rows: self.numbering.rows(), note, ..FileTotals::default() }
     }
 }
 
 /// The note on the columns of a header that the table lacks.
-pub(super) fn left_out_note(names: &[String]) -> String {
+pub(super) fn skipped_columns_note(names: &[String]) -> String {
     if names.is_empty() {
         return String::new();
     }

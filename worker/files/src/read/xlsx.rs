@@ -31,7 +31,7 @@ async fn fetch(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,
-    turn: &Arc<ReadPriority>,
+    priority: &Arc<ReadPriority>,
     checksums: Checksums,
 ) -> Result<Fetched> {
     let WorkerResources { cpu, memory, settings } = resources;
@@ -46,18 +46,18 @@ async fn fetch(
     // Validation copies the file.
     let file_bytes = task.size.saturating_mul(2);
     limits.check_memory(file_bytes)?;
-    let for_file = memory.reserve_base(file_bytes, turn).await;
+    let for_file = memory.reserve_base(file_bytes, priority).await;
     let file = store.open(&task.path, &version_of(task)).await?.read_all(task.size).await?;
     let (package, checksum) =
         cpu.run(move || Ok((Package::new(&file, limits)?, checksums.of(&file)))).await?;
-    let for_strings = memory.reserve_base(package.memory_bytes().saturating_sub(file_bytes), turn).await;
+    let for_strings = memory.reserve_base(package.memory_bytes().saturating_sub(file_bytes), priority).await;
     Ok(Fetched { package, checksum, memory: [for_file, for_strings] })
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let decoder = text_decoder(Arc::clone(&job.spec))?;
     let Fetched { package, checksum, memory } =
-        fetch(&job.task, &job.store, &job.resources, &job.turn, job.checksums).await?;
+        fetch(&job.task, &job.store, &job.resources, &job.priority, job.checksums).await?;
     let (sender, blocks) = mpsc::channel::<MemberBlock>(1);
     let spec = Arc::clone(&job.spec);
     let splitting = tokio::task::spawn_blocking(move || {
@@ -83,9 +83,9 @@ pub(crate) async fn detect(
     // Detection must not wait for memory, because the load that asks for it may hold all of it. Taking turns bounds the excess.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
     let _guard = if task.size > SMALL_BYTES { Some(ONE_AT_A_TIME.lock().await) } else { None };
-    let turn = Arc::new(ReadPriority::default());
-    turn.come();
+    let priority = Arc::new(ReadPriority::default());
+    priority.prioritize();
     let Fetched { package, memory: _memory, .. } =
-        fetch(task, store, resources, &turn, Checksums::Never).await?;
+        fetch(task, store, resources, &priority, Checksums::Never).await?;
     resources.cpu.run(move || xlsx::detect(package, asked.as_ref())).await
 }

@@ -117,7 +117,7 @@ struct Chunk {
     /// The number of columns that have not encoded this chunk yet.
     left: AtomicUsize,
     /// Taken by the last column to finish, or by the first to fail.
-    answer: Mutex<Option<oneshot::Sender<Result<()>>>>,
+    reply: Mutex<Option<oneshot::Sender<Result<()>>>>,
 }
 
 impl Chunk {
@@ -128,9 +128,9 @@ impl Chunk {
     }
 
     fn send_result(&self, result: Result<()>) {
-        if let Some(answer) = self.answer.lock().take() {
+        if let Some(reply) = self.reply.lock().take() {
             // The receiver is gone if the file was abandoned.
-            let _ = answer.send(result);
+            let _ = reply.send(result);
         }
     }
 }
@@ -157,9 +157,9 @@ impl RowGroup {
     /// Starts encoding a chunk without waiting for the previous one. Each column processes its chunks in order.
     pub(super) fn encode(&mut self, batches: Vec<RecordBatch>) -> Encoding {
         self.rows += batches.iter().map(RecordBatch::num_rows).sum::<usize>();
-        let (answer, done) = oneshot::channel();
+        let (reply, done) = oneshot::channel();
         let left = AtomicUsize::new(self.columns.each.len());
-        let chunk = Arc::new(Chunk { batches, left, answer: Mutex::new(Some(answer)) });
+        let chunk = Arc::new(Chunk { batches, left, reply: Mutex::new(Some(reply)) });
         for column in &self.columns.each {
             column.lock().waiting.push_back(chunk.clone());
         }

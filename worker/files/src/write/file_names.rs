@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_says_who_wrote_the_file_and_is_never_reused() {
+    fn file_name_identifies_its_writer_and_is_unique() {
         let job = JobId::generate();
         let key = AttemptKey { slice: SliceKey { job, slice: SliceIndex(3) }, attempt: Attempt(2) };
         let mut names = FileNames::new(key);

@@ -138,7 +138,7 @@ impl FileWriter {
 
     /// Whether [`FileWriter::flush`] would free most of its memory.
     pub(super) fn holds_mostly_rows(&self) -> bool {
-        self.open.as_ref().is_none_or(|open| 2 * open.held_at_rest(&self.context) as u64 <= self.held())
+        self.open.as_ref().is_none_or(|open| 2 * open.idle_memory(&self.context) as u64 <= self.held())
     }
 
     /// Writes all rows so far as a row group. Returns whether the file has reached its target size.
@@ -359,11 +359,11 @@ impl OpenFile {
         if !context.table.is_partitioned() {
             return rows + upload::held_by(self.bytes(), context.part_buffers.buffer_bytes());
         }
-        rows + self.held_at_rest(context)
+        rows + self.idle_memory(context)
     }
 
     /// The memory used between row groups: the upload part being filled, and the footer.
-    fn held_at_rest(&self, context: &WriteContext) -> usize {
+    fn idle_memory(&self, context: &WriteContext) -> usize {
         self.bytes().min(context.part_buffers.buffer_bytes())
             + self.ended_groups * context.leaves() * FOOTER_BYTES
     }

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_files_hold_adds_up_and_is_given_back_with_them() {
+    fn file_memory_is_summed_and_released_on_drop() {
         let memory = WriteMemory::new(100);
         let (mut one, mut other) = (memory.account(), memory.account());
         one.set(60);

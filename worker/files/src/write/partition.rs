@@ -25,7 +25,7 @@ use super::table_writer::WriteContext;
 use super::{EncodedFile, FileNames, WrittenFile};
 
 /// The maximum number of started files. Each has encoded rows, and so holds an upload or a file descriptor.
-const BEGUN_FILES: usize = 64;
+const MAX_STARTED_FILES: usize = 64;
 /// This many bytes of rows are split at a time, because each resulting piece has a fixed cost. The amount is increased if a
 /// partition's column would get less than `PIECE_BYTES`.
 const SPLIT_BYTES: u64 = 2 << 20;
@@ -112,11 +112,12 @@ impl PartitionedFiles {
 
     /// How many bytes of rows to split at a time.
     fn split_bytes(&self) -> u64 {
-        let (leaves, most) = (self.context.leaves(), self.context.encoders.min_share());
+        let (leaves, max) = (self.context.leaves(), self.context.encoders.min_share());
         // If no split can be large enough for all partitions, most partitions get their rows packed.
-        let are_packed = (self.partitions() * leaves * FEW_BYTES) as u64 > most;
-        let partitions = if are_packed { self.partitions().min(BEGUN_FILES) } else { self.partitions() };
-        SPLIT_BYTES.max((partitions * leaves) as u64 * PIECE_BYTES).min(most)
+        let are_packed = (self.partitions() * leaves * FEW_BYTES) as u64 > max;
+        let partitions =
+            if are_packed { self.partitions().min(MAX_STARTED_FILES) } else { self.partitions() };
+        SPLIT_BYTES.max((partitions * leaves) as u64 * PIECE_BYTES).min(max)
     }
 
     fn partitions(&self) -> usize {
@@ -124,7 +125,7 @@ impl PartitionedFiles {
     }
 
     fn may_all_begin(&self) -> bool {
-        self.partitions() <= BEGUN_FILES
+        self.partitions() <= MAX_STARTED_FILES
     }
 
     /// Starts splitting the buffered rows.
@@ -132,7 +133,7 @@ impl PartitionedFiles {
         let splitter = self.splitter.clone();
         let (batches, encoders) = (std::mem::take(&mut self.unsplit), self.context.encoders.clone());
         let account = std::mem::replace(&mut self.unsplit_bytes, encoders.memory().account());
-        let split = move || splitter.split(&batches, BEGUN_FILES);
+        let split = move || splitter.split(&batches, MAX_STARTED_FILES);
         let parts = AbortOnDropHandle::new(tokio::spawn(async move { encoders.run(split).await }));
         self.splitting.push_back(Split { parts, account });
     }
@@ -272,7 +273,7 @@ impl PartitionedFiles {
         let mut begun: Vec<_> =
             self.open.iter().filter_map(|(key, file)| Some((file.begun_at()?, key.clone()))).collect();
         begun.sort_unstable_by_key(|(at, _)| std::cmp::Reverse(*at));
-        for (_, partition) in begun.iter().skip(BEGUN_FILES) {
+        for (_, partition) in begun.iter().skip(MAX_STARTED_FILES) {
             self.finish_file(partition, written).await?;
         }
         Ok(())

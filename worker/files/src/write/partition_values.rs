@@ -60,7 +60,7 @@ impl PartitionValues {
     /// # Errors
     /// Bad data, for a number whose partition value is out of range.
     pub(super) fn of(&self, batches: &[RecordBatch]) -> Result<(Vec<Struct>, Vec<Vec<u32>>)> {
-        let mut places: HashMap<Box<[u8]>, u32, foldhash::fast::RandomState> = HashMap::default();
+        let mut indexes: HashMap<Box<[u8]>, u32, foldhash::fast::RandomState> = HashMap::default();
         let (mut partitions, mut part_of): (Vec<Struct>, _) = (Vec::new(), Vec::new());
         for batch in batches {
             let mut parts = Vec::with_capacity(batch.num_rows());
@@ -69,18 +69,18 @@ impl PartitionValues {
             let types = values.iter().map(|values| SortField::new(values.data_type().clone())).collect();
             let keys = RowConverter::new(types)?.convert_columns(&values)?;
             for (row, key) in keys.iter().enumerate() {
-                let place = match places.get(key.data()) {
-                    Some(place) => *place,
+                let index = match indexes.get(key.data()) {
+                    Some(index) => *index,
                     None => {
                         let partition =
                             self.fields.iter().zip(&values).map(|(field, values)| field.literal(values, row));
-                        let place = partitions.len() as u32;
-                        places.insert(key.data().into(), place);
+                        let index = partitions.len() as u32;
+                        indexes.insert(key.data().into(), index);
                         partitions.push(partition.collect::<Result<_>>()?);
-                        place
+                        index
                     }
                 };
-                parts.push(place);
+                parts.push(index);
             }
             part_of.push(parts);
         }
@@ -90,8 +90,8 @@ impl PartitionValues {
 
 /// Finds a field by id in a struct, at any depth of nested structs.
 fn find<'a>(fields: &'a StructType, id: i32, path: &mut Vec<usize>) -> Option<&'a NestedFieldRef> {
-    fields.fields().iter().enumerate().find_map(|(place, field)| {
-        path.push(place);
+    fields.fields().iter().enumerate().find_map(|(index, field)| {
+        path.push(index);
         let found = match field.field_type.as_ref() {
             _ if field.id == id => Some(field),
             Type::Struct(fields) => find(fields, id, path),
@@ -132,9 +132,9 @@ impl TransformedField {
     pub fn of(&self, column: &ArrayRef) -> Result<ArrayRef> {
         let other = || Error::internal(format!("the rows are missing column '{}'", self.name));
         let mut source = column.clone();
-        for place in &self.path[1..] {
+        for index in &self.path[1..] {
             let parent = source.as_struct_opt().ok_or_else(other)?;
-            let field = parent.columns().get(*place).ok_or_else(other)?;
+            let field = parent.columns().get(*index).ok_or_else(other)?;
             // The fields of a NULL struct may have arbitrary values.
             source = nullif(field, &is_null(parent)?)?;
         }
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn times_before_1970_are_cut_down_and_not_towards_it() {
+    fn times_before_1970_round_down() {
         // 1969-12-30 23:59:59.5, 1969-12-31 00:00 and 23:59:59.999999, 1970-01-01.
         let times = [-86_400_500_000, -86_400_000_000, -1, 0].map(Some);
         let parts = |transform| {

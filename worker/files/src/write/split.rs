@@ -120,9 +120,9 @@ impl Splitter {
             return Ok(self.packer.deal(batches, part_of, gets_few.len())?.into_iter().map(packed).collect());
         }
         // First separate the large partitions. All other rows go to one last group.
-        let mut places = vec![large.len() as u32; gets_few.len()];
-        (0..).zip(&large).for_each(|(place, part)| places[*part] = place);
-        let place_of = |parts: &Vec<u32>| parts.iter().map(|part| places[*part as usize]).collect();
+        let mut indexes = vec![large.len() as u32; gets_few.len()];
+        (0..).zip(&large).for_each(|(index, part)| indexes[*part] = index);
+        let place_of = |parts: &Vec<u32>| parts.iter().map(|part| indexes[*part as usize]).collect();
         let mut scattered =
             scatter(batches, &part_of.iter().map(place_of).collect::<Vec<_>>(), large.len() + 1)?;
         let others = scattered.split_off(large.len());

@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_upper_bound_is_above_every_text_with_that_beginning() {
+    fn truncated_upper_bound_exceeds_every_string_with_its_prefix() {
         for text in ["short", "exactly 16 chars", "longer than sixteen characters", "ääääääääääääääääää"]
         {
             let Some(bound) = upper_bound(&PrimitiveType::String, text.as_bytes()) else { panic!("{text}") };

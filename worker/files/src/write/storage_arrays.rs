@@ -59,7 +59,7 @@ pub fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
             let values = to_storage(list.values(), item.data_type())?;
             let list =
                 ListArray::try_new(item.clone(), list.offsets().clone(), values, list.nulls().cloned());
-            Ok(Arc::new(list.map_err(|e| misfit(&e))?))
+            Ok(Arc::new(list.map_err(|e| conversion_error(&e))?))
         }
         (DataType::Map(..), DataType::Map(entries, sorted)) => map(array.as_map(), entries, *sorted),
         (DataType::Struct(from), DataType::Struct(to)) if from.len() == to.len() => {
@@ -71,7 +71,7 @@ pub fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
                 .map(|(column, field)| to_storage(column, field.data_type()))
                 .collect::<Result<Vec<_>>>()?;
             let tuple = StructArray::try_new(to.clone(), columns, tuple.nulls().cloned());
-            Ok(Arc::new(tuple.map_err(|e| misfit(&e))?))
+            Ok(Arc::new(tuple.map_err(|e| conversion_error(&e))?))
         }
         (DataType::Utf8, DataType::FixedSizeBinary(width)) => {
             let uuid = |text: &str| {
@@ -100,7 +100,7 @@ pub fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
         }
         _ => {
             let options = CastOptions { safe: false, ..CastOptions::default() };
-            cast_with_options(array, target, &options).map_err(|e| misfit(&e))
+            cast_with_options(array, target, &options).map_err(|e| conversion_error(&e))
         }
     }
 }
@@ -122,14 +122,14 @@ fn fixed<T: AsRef<[u8]>>(
     let mut array = FixedSizeBinaryBuilder::with_capacity(rows, width);
     for value in values {
         match value? {
-            Some(value) => array.append_value(value).map_err(|e| misfit(&e))?,
+            Some(value) => array.append_value(value).map_err(|e| conversion_error(&e))?,
             None => array.append_null(),
         }
     }
     Ok(Arc::new(array.finish()))
 }
 
-fn misfit(error: &arrow::error::ArrowError) -> Error {
+fn conversion_error(error: &arrow::error::ArrowError) -> Error {
     Error::bad_data(format!("a value does not fit the stored type: {error}"))
 }
 
@@ -144,10 +144,10 @@ fn map(map: &MapArray, entries: &FieldRef, sorted: bool) -> Result<ArrayRef> {
         .zip(fields)
         .map(|(column, field)| to_storage(column, field.data_type()))
         .collect::<Result<Vec<_>>>()?;
-    let converted = StructArray::try_new(fields.clone(), columns, None).map_err(|e| misfit(&e))?;
+    let converted = StructArray::try_new(fields.clone(), columns, None).map_err(|e| conversion_error(&e))?;
     let map =
         MapArray::try_new(entries.clone(), map.offsets().clone(), converted, map.nulls().cloned(), sorted);
-    Ok(Arc::new(map.map_err(|e| misfit(&e))?))
+    Ok(Arc::new(map.map_err(|e| conversion_error(&e))?))
 }
 
 /// A vector's elements are never NULL, but in Arrow a NULL vector still has slots for them. Those slots are removed.
@@ -159,7 +159,7 @@ fn vector(list: &FixedSizeListArray, item: &FieldRef) -> Result<ArrayRef> {
                 nulls.valid_indices().flat_map(|row| (row * width) as u64..((row + 1) * width) as u64);
             let values = take(list.values(), &UInt64Array::from_iter_values(slots), None);
             let lengths = nulls.iter().map(|valid| if valid { width } else { 0 }).collect();
-            (values.map_err(|e| misfit(&e))?, lengths)
+            (values.map_err(|e| conversion_error(&e))?, lengths)
         }
         _ => (list.values().clone(), vec![width; list.len()]),
     };
@@ -182,7 +182,7 @@ fn vector(list: &FixedSizeListArray, item: &FieldRef) -> Result<ArrayRef> {
         .collect();
     let offsets = OffsetBuffer::new(ScalarBuffer::from(offsets));
     let list = ListArray::try_new(item.clone(), offsets, values, list.nulls().cloned());
-    Ok(Arc::new(list.map_err(|e| misfit(&e))?))
+    Ok(Arc::new(list.map_err(|e| conversion_error(&e))?))
 }
 
 #[cfg(test)]
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_of_other_engines_take_their_values_or_say_which_is_none() {
+    fn foreign_column_types_convert_or_name_the_invalid_value() {
         let texts = |text| -> ArrayRef { Arc::new(StringArray::from(vec![Some(text), None])) };
         let uuid = |text| to_storage(&texts(text), &DataType::FixedSizeBinary(16));
         let stored = uuid("8F14E45F-ceea-467f-9d1e-0123456789ab").unwrap();

@@ -332,7 +332,7 @@ fn check_statistics(table: &Table, file: &DataFile, rows: &[RecordBatch]) {
 }
 
 #[tokio::test]
-async fn every_type_comes_back_as_it_went_in() {
+async fn every_type_round_trips() {
     let table = Table::new(EVERY_TYPE);
     let mut numbers = Numbers(1);
     let whole = table.batch(3000, &mut numbers);
@@ -367,7 +367,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn encodings_are_chosen_by_the_values_unless_the_table_wants_those_that_every_reader_knows() {
+async fn encodings_follow_the_values_unless_the_table_requires_compatibility() {
     let table = Table::new(&["BIGINT", "BIGINT UNSIGNED", "DATE", "DOUBLE"]);
     let rows = 10_000;
     let columns: Vec<ArrayRef> = vec![
@@ -499,7 +499,7 @@ async fn row_groups_end_sooner_where_memory_is_short() {
     let mut numbers = Numbers(13);
     let batches: Vec<RecordBatch> = (0..8).map(|_| table.batch(64 << 10, &mut numbers)).collect();
     // Row groups of 16 MiB, or of a sixteenth of that.
-    for (memory, least, most) in [(1 << 30, 1, 1), (1 << 20, 2, 5)] {
+    for (memory, min, max) in [(1 << 30, 1, 1), (1 << 20, 2, 5)] {
         let encoders = Encoders::new(crate::read::CpuPool::new(2).unwrap(), memory);
         let mut writer = Table::writer_with(table.target(16 << 20), encoders.clone());
         for batch in &batches {
@@ -512,7 +512,7 @@ async fn row_groups_end_sooner_where_memory_is_short() {
         let file = table.store.get(&Path::from(files[0].location.trim_start_matches("memory:///"))).await;
         let file = file.unwrap().bytes().await.unwrap();
         let groups = ParquetRecordBatchReaderBuilder::try_new(file).unwrap().metadata().num_row_groups();
-        assert!((least..=most).contains(&groups), "{groups} row groups");
+        assert!((min..=max).contains(&groups), "{groups} row groups");
         assert_eq!(whole(&table.read(&files[0]).await), whole(&batches));
     }
     // Abandoning a file releases its memory.

@@ -161,10 +161,10 @@ pub(super) fn start(output: &Output, name: &str, buffers: &BufferPool) -> (PartS
             (shown, Destination::Store(pieces), async move { upload(&*store, &path, received).await }.boxed())
         }
         Output::Local(_, folder) => {
-            let (path, (answer, answered)) = (folder.clone().join(name), oneshot::channel());
+            let (path, (reply, replied)) = (folder.clone().join(name), oneshot::channel());
             let target = std::path::Path::new("/").join(path.as_ref());
-            let upload = LocalUpload { target, file: None, answer: Some(answer), runtime: Handle::current() };
-            let durable = async { answered.await.map_err(|_| abandoned_error())? };
+            let upload = LocalUpload { target, file: None, reply: Some(reply), runtime: Handle::current() };
+            let durable = async { replied.await.map_err(|_| abandoned_error())? };
             (path.to_string(), Destination::Local(upload), durable.boxed())
         }
         Output::Lane(out) => {
@@ -183,14 +183,14 @@ struct LocalUpload {
     /// Present from the first part to the last.
     file: Option<LocalFile>,
     /// Present until the file is durable or has failed.
-    answer: Option<oneshot::Sender<Result<()>>>,
+    reply: Option<oneshot::Sender<Result<()>>>,
     runtime: Handle,
 }
 
 impl LocalUpload {
     /// Returns whether the piece was written.
     fn send(&mut self, piece: Piece) -> bool {
-        let Some(answer) = self.answer.take() else { return false };
+        let Some(reply) = self.reply.take() else { return false };
         let file = self.file.take().map_or_else(|| LocalFile::create(self.target.clone()), Ok);
         let written = file.and_then(|mut file| match piece {
             Piece::Part(part) => file.write(&part).map(|()| Some(file)),
@@ -198,10 +198,10 @@ impl LocalUpload {
         });
         let is_written = written.is_ok();
         match written {
-            Ok(Some(file)) => (self.file, self.answer) = (Some(file), Some(answer)),
+            Ok(Some(file)) => (self.file, self.reply) = (Some(file), Some(reply)),
             // Retryable, because another worker may have the disk space or the permission.
             ended => {
-                _ = answer.send(ended.map(drop).map_err(|e| Error::storage(e.to_string()).retryable(true)))
+                _ = reply.send(ended.map(drop).map_err(|e| Error::storage(e.to_string()).retryable(true)))
             }
         }
         is_written

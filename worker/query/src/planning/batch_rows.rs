@@ -19,14 +19,14 @@ use crate::scans::stage_scan::StageExec;
 /// The number of rows per batch, unless the rows are wide.
 pub(crate) const DEFAULT_ROWS: usize = 8192;
 
-/// Limits a plan's batches to the rows that fit in [`DecodeSpec::BATCH_BYTES`], and to at most `most` rows. The plan's context
+/// Limits a plan's batches to the rows that fit in [`DecodeSpec::BATCH_BYTES`], and to at most `max` rows. The plan's context
 /// must be given the same batch size.
 ///
 /// # Errors
 /// Fails if DataFusion cannot rebuild the plan.
 pub(crate) async fn fit(
     plan: Arc<dyn ExecutionPlan>,
-    most: usize,
+    max: usize,
 ) -> DfResult<(Arc<dyn ExecutionPlan>, usize)> {
     let mut leaves = Vec::new();
     plan.apply(|node| {
@@ -45,7 +45,7 @@ pub(crate) async fn fit(
     {
         widest = stage.row_bytes().await;
     }
-    let rows = (DecodeSpec::BATCH_BYTES / widest.max(1)).clamp(1, most);
+    let rows = (DecodeSpec::BATCH_BYTES / widest.max(1)).clamp(1, max);
     let plan = plan.transform_up(|node| {
         Ok(match node.as_any().downcast_ref::<FilterExec>() {
             // All other operators take the batch size from their context.

@@ -151,13 +151,13 @@ pub(crate) async fn run(
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
     let plan = state.optimize(&flatten::paths::evaluate_early(plan.clone())?)?;
-    let most = repeated_values::rows_beside_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
+    let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let physical = FlattenExec::planner().create_physical_plan(&plan, state).await?;
-    let (physical, rows) = batch_rows::fit(physical, most).await?;
+    let (physical, rows) = batch_rows::fit(physical, max).await?;
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
-        let operator = match makes_batches && most < batch_rows::DEFAULT_ROWS {
-            true => repeated_values::with_batch_rows(operator, most),
+        let operator = match makes_batches && max < batch_rows::DEFAULT_ROWS {
+            true => repeated_values::with_batch_rows(operator, max),
             false => repeated_values::with_split_inputs(operator, memory_bytes)?,
         };
         interruptible(window_partitions::by_partition(operator, memory_bytes), control).map(Transformed::yes)

@@ -67,9 +67,9 @@ pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     }
     let logical = Optimizer::new().rules.into_iter().map(|rule| match rule.name() {
         "extract_equijoin_predicate" | "eliminate_cross_join" => {
-            Arc::new(Unless(rule, has_null_safe_join)) as LogicalRule
+            Arc::new(SkippableRule(rule, has_null_safe_join)) as LogicalRule
         }
-        "push_down_filter" => Arc::new(Unless(rule, samples_elements)) as LogicalRule,
+        "push_down_filter" => Arc::new(SkippableRule(rule, samples_elements)) as LogicalRule,
         _ => rule,
     });
     let logical = logical.map(|rule| Arc::new(Cancellable(rule)) as LogicalRule);
@@ -146,9 +146,9 @@ fn samples_elements(plan: &LogicalPlan, _: Option<ApplyOrder>) -> DfResult<bool>
 
 /// A rule, and a test for the plans that it must leave unchanged.
 #[derive(Debug)]
-struct Unless(LogicalRule, fn(&LogicalPlan, Option<ApplyOrder>) -> DfResult<bool>);
+struct SkippableRule(LogicalRule, fn(&LogicalPlan, Option<ApplyOrder>) -> DfResult<bool>);
 
-impl OptimizerRule for Unless {
+impl OptimizerRule for SkippableRule {
     fn name(&self) -> &str {
         self.0.name()
     }

@@ -135,7 +135,13 @@ impl TextCoercion {
     }
 
     /// Coerces a string that is tested against numbers with BETWEEN or IN.
-    pub(crate) fn among(&self, op: Operator, expr: Expr, others: &[Expr], schema: &dyn ExprSchema) -> Expr {
+    pub(crate) fn coerce_against_numbers(
+        &self,
+        op: Operator,
+        expr: Expr,
+        others: &[Expr],
+        schema: &dyn ExprSchema,
+    ) -> Expr {
         let Some(used) = Use::of(op) else { return expr };
         let Some(ty) = TextType::of(&expr, schema) else { return expr };
         let of_others: Option<Vec<TextType>> =

@@ -122,7 +122,7 @@ impl VariantCoercion {
     }
 
     /// Casts a VARIANT to match the other operand.
-    fn beside(&self, expr: Expr, other: &Expr, schema: &dyn ExprSchema) -> DfResult<Expr> {
+    fn cast_to_other_operand(&self, expr: Expr, other: &Expr, schema: &dyn ExprSchema) -> DfResult<Expr> {
         if !is_variant(&expr, schema) || is_variant(other, schema) {
             return Ok(expr);
         }
@@ -164,7 +164,10 @@ impl VariantCoercion {
                     (text(*left), text(*right))
                 } else {
                     let (l, r) = (left.as_ref().clone(), right.as_ref().clone());
-                    (self.beside(*left, &r, schema)?, self.beside(*right, &l, schema)?)
+                    (
+                        self.cast_to_other_operand(*left, &r, schema)?,
+                        self.cast_to_other_operand(*right, &l, schema)?,
+                    )
                 };
                 Transformed::yes(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right))))
             }
@@ -198,23 +201,24 @@ impl VariantCoercion {
                 )))
             }
             Expr::InList(InList { expr, list, negated }) if is_variant(&expr, schema) && !list.is_empty() => {
-                let expr = self.beside(*expr, &list[0], schema)?;
+                let expr = self.cast_to_other_operand(*expr, &list[0], schema)?;
                 Transformed::yes(Expr::InList(InList::new(Box::new(expr), list, negated)))
             }
             Expr::Between(Between { expr, negated, low, high }) if is_variant(&expr, schema) => {
-                let expr = self.beside(*expr, &low, schema)?;
+                let expr = self.cast_to_other_operand(*expr, &low, schema)?;
                 Transformed::yes(Expr::Between(Between::new(Box::new(expr), negated, low, high)))
             }
             Expr::InList(InList { expr, list, negated }) => {
-                let expr = self.plain.among(Operator::Eq, *expr, &list, schema);
+                let expr = self.plain.coerce_against_numbers(Operator::Eq, *expr, &list, schema);
                 Transformed::yes(Expr::InList(InList::new(Box::new(expr), list, negated)))
             }
             Expr::Between(Between { expr, negated, low, high }) => {
                 let bounds = [low.as_ref().clone(), high.as_ref().clone()];
-                let expr = self.plain.among(Operator::GtEq, *expr, &bounds, schema);
+                let expr = self.plain.coerce_against_numbers(Operator::GtEq, *expr, &bounds, schema);
                 let beside = std::slice::from_ref(&expr);
-                let [low, high] = [low, high]
-                    .map(|bound| Box::new(self.plain.among(Operator::GtEq, *bound, beside, schema)));
+                let [low, high] = [low, high].map(|bound| {
+                    Box::new(self.plain.coerce_against_numbers(Operator::GtEq, *bound, beside, schema))
+                });
                 Transformed::yes(Expr::Between(Between::new(Box::new(expr), negated, low, high)))
             }
             Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == DIV => {

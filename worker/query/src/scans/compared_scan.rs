@@ -94,7 +94,7 @@ impl Scan for ComparedTable {
             old,
             new,
             since: self.since,
-            standing: Arc::default(),
+            later_rows: Arc::default(),
             output,
             keys,
             schema,
@@ -129,7 +129,7 @@ struct ComparedScanExec {
     new: Arc<dyn ExecutionPlan>,
     since: i64,
     /// The rows of the later files, once they have been read.
-    standing: Arc<OnceCell<Arc<RowsByOrigin>>>,
+    later_rows: Arc<OnceCell<Arc<RowsByOrigin>>>,
     /// Indexes of the input columns. `None` is [`IS_UPDATED`].
     output: Vec<Option<usize>>,
     /// The column indexes of a row's origin file and of its position in that file.
@@ -190,13 +190,13 @@ impl ExecutionPlan for ComparedScanExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let rows = self.old.execute(partition, Arc::clone(&context))?;
-        let (new, since, standing) = (Arc::clone(&self.new), self.since, Arc::clone(&self.standing));
+        let (new, since, later_rows) = (Arc::clone(&self.new), self.since, Arc::clone(&self.later_rows));
         let (output, keys, schema) = (self.output.clone(), self.keys, Arc::clone(&self.schema));
         let compared = async move {
-            let standing = standing.get_or_try_init(|| RowsByOrigin::read(&new, since, context)).await?;
-            let standing = Arc::clone(standing);
+            let later_rows = later_rows.get_or_try_init(|| RowsByOrigin::read(&new, since, context)).await?;
+            let later_rows = Arc::clone(later_rows);
             Ok::<_, DataFusionError>(
-                rows.map(move |batch| standing.compare(&batch?, keys, &output, &schema))
+                rows.map(move |batch| later_rows.compare(&batch?, keys, &output, &schema))
                     .try_filter(|batch| std::future::ready(batch.num_rows() > 0)),
             )
         };
@@ -227,14 +227,14 @@ impl RowsByOrigin {
         context: Arc<TaskContext>,
     ) -> DfResult<Arc<Self>> {
         let memory = MemoryConsumer::new("stream rows held for comparison").register(context.memory_pool());
-        let standing = Arc::new(Mutex::new(Self { origins: HashMap::new(), bytes: 0, memory }));
+        let later_rows = Arc::new(Mutex::new(Self { origins: HashMap::new(), bytes: 0, memory }));
         let mut readers = JoinSet::new();
         for partition in 0..files.properties().output_partitioning().partition_count() {
             let mut rows = files.execute(partition, Arc::clone(&context))?;
-            let standing = Arc::clone(&standing);
+            let later_rows = Arc::clone(&later_rows);
             readers.spawn(async move {
                 while let Some(batch) = rows.next().await {
-                    standing.lock().add(&batch?, since)?;
+                    later_rows.lock().add(&batch?, since)?;
                 }
                 Ok::<_, DataFusionError>(())
             });
@@ -243,9 +243,9 @@ impl RowsByOrigin {
             read.map_err(|e| DataFusionError::ExecutionJoin(Box::new(e)))??;
         }
         drop(readers);
-        let standing = Arc::into_inner(standing)
+        let later_rows = Arc::into_inner(later_rows)
             .ok_or_else(|| DataFusionError::Internal("the rows of a stream are still being read".into()))?;
-        Ok(Arc::new(standing.into_inner()))
+        Ok(Arc::new(later_rows.into_inner()))
     }
 
     /// Adds a batch of origins, positions and last-updated sequence numbers.
@@ -256,12 +256,12 @@ impl RowsByOrigin {
         while first < batch.num_rows() {
             let (origin, row, is_updated) = (origins[first], rows[first], updated[first] > since);
             // Rows from the same origin usually have consecutive positions.
-            let goes_on = |next: &usize| {
+            let continues_run = |next: &usize| {
                 origins[*next] == origin
                     && rows[*next] == row + (*next - first) as i64
                     && (updated[*next] > since) == is_updated
             };
-            let count = 1 + (first + 1..batch.num_rows()).take_while(goes_on).count();
+            let count = 1 + (first + 1..batch.num_rows()).take_while(continues_run).count();
             let known = self.origins.entry(origin).or_default();
             let set = if is_updated { &mut known.updated } else { &mut known.as_they_were };
             let before = set.bytes();

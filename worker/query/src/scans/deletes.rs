@@ -153,13 +153,13 @@ fn select_rows(row_groups: &[u64], deleted: &[u64]) -> ParquetAccessPlan {
         let end = start + rows;
         let from = deleted.partition_point(|position| *position < start);
         let to = deleted.partition_point(|position| *position < end);
-        let gone = &deleted[from..to];
-        if gone.len() as u64 == *rows {
+        let deleted_positions = &deleted[from..to];
+        if deleted_positions.len() as u64 == *rows {
             plan.skip(index);
-        } else if !gone.is_empty() {
-            let mut kept = Vec::with_capacity(gone.len() + 1);
+        } else if !deleted_positions.is_empty() {
+            let mut kept = Vec::with_capacity(deleted_positions.len() + 1);
             let mut next = start;
-            for position in gone {
+            for position in deleted_positions {
                 if next < *position {
                     kept.push((next - start) as usize..(*position - start) as usize);
                 }

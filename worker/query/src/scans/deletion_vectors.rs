@@ -55,10 +55,10 @@ mod tests {
         let (length, checksum) = (content.len() as u32, crc32fast::hash(&content));
         let blob = [&length.to_be_bytes()[..], &content, &checksum.to_be_bytes()].concat();
         assert_eq!(decode(&blob), Some(positions));
-        for place in 0..blob.len() {
+        for index in 0..blob.len() {
             let mut wrong = blob.clone();
-            wrong[place] ^= 1;
-            assert_eq!((decode(&wrong), decode(&blob[..place])), (None, None), "{place}");
+            wrong[index] ^= 1;
+            assert_eq!((decode(&wrong), decode(&blob[..index])), (None, None), "{index}");
         }
     }
 }

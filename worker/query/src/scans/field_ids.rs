@@ -27,7 +27,7 @@ use stevedore_types::{Error, Result};
 
 use super::converted::TypeChange;
 use super::literals::initial_value;
-use super::stored_fields::{Names, Parts, arranged, field_id, parts_of, place_of};
+use super::stored_fields::{Names, Parts, arranged, field_id, file_field_index, parts_of};
 use super::table_files::file_column_index;
 
 /// The index of the column with this field id in a file's schema.
@@ -59,7 +59,9 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
     ) -> DfResult<Arc<dyn PhysicalExprAdapter>> {
         let constants = match self.constants.is_empty() {
             true => None,
-            false => file_column_index(&physical_file_schema).and_then(|place| self.constants.get(&place)),
+            false => {
+                file_column_index(&physical_file_schema).and_then(|position| self.constants.get(&position))
+            }
         };
         let source = |field: &FieldRef| -> Result<FieldSource> {
             let column = self
@@ -68,24 +70,26 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
                 .ok_or_else(|| Error::internal(format!("cannot read unknown column '{}'", field.name())))?;
             let changes = self.type_changes.get(&column.id).map(Vec::as_slice).unwrap_or_default();
             for (index, change) in changes.iter().enumerate() {
-                if let Some(place) = place_of(&change.field, physical_file_schema.fields(), &self.names)? {
-                    return Ok(FieldSource::Converted(place, changes[..=index].to_vec()));
+                if let Some(position) =
+                    file_field_index(&change.field, physical_file_schema.fields(), &self.names)?
+                {
+                    return Ok(FieldSource::Converted(position, changes[..=index].to_vec()));
                 }
             }
-            let place = match is_reserved(column.id) {
+            let position = match is_reserved(column.id) {
                 true => field_of_id(&physical_file_schema, column.id),
-                false => place_of(column, physical_file_schema.fields(), &self.names)?,
+                false => file_field_index(column, physical_file_schema.fields(), &self.names)?,
             };
-            let Some(place) = place else {
+            let Some(position) = position else {
                 let constant = constants.and_then(|constants| constants.get(&column.id)).cloned();
                 return Ok(FieldSource::Missing(match constant {
                     Some(value) => value,
                     None => initial_value(column, field.data_type())?,
                 }));
             };
-            let stored = physical_file_schema.field(place).data_type();
+            let stored = physical_file_schema.field(position).data_type();
             Ok(FieldSource::Stored(
-                place,
+                position,
                 parts_of(&column.field_type, stored, field.data_type(), &self.names)?,
             ))
         };

@@ -96,7 +96,7 @@ impl FileColumn {
     ) -> Result<HivePartitionValues> {
         match self {
             Self::Metadata(metadata) => {
-                Ok(HivePartitionValues::Said(metadata.values(file, rows, scan_start_us)))
+                Ok(HivePartitionValues::Present(metadata.values(file, rows, scan_start_us)))
             }
             Self::Folder(column) => column.values(file, rows.len(), cast),
         }
@@ -140,8 +140,9 @@ pub fn wanted_files(
         .into_iter()
         .filter(|part| {
             let used = collect_columns(part);
-            let of_file =
-                |index: usize| columns.iter().any(|(place, column)| *place == index && column.is_of_file());
+            let of_file = |index: usize| {
+                columns.iter().any(|(position, column)| *position == index && column.is_of_file())
+            };
             !used.is_empty() && !is_volatile(part) && used.iter().all(|column| of_file(column.index()))
         })
         .collect();
@@ -151,8 +152,8 @@ pub fn wanted_files(
     let mut arrays: Vec<ArrayRef> =
         schema.fields().iter().map(|field| new_null_array(field.data_type(), files.len())).collect();
     let used: Vec<usize> = parts.iter().flat_map(|part| collect_columns(part)).map(|c| c.index()).collect();
-    for (place, column) in columns.iter().filter(|(place, _)| used.contains(place)) {
-        *arrays.get_mut(*place)? = column.of_files(files, cast)?;
+    for (position, column) in columns.iter().filter(|(position, _)| used.contains(position)) {
+        *arrays.get_mut(*position)? = column.of_files(files, cast)?;
     }
     let options = RecordBatchOptions::new().with_row_count(Some(files.len()));
     let batch = RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options).ok()?;

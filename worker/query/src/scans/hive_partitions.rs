@@ -49,7 +49,9 @@ pub fn add_inferred(scan: &StageScan, columns: &mut Vec<InferredColumn>) {
             continue;
         }
         let says = |task: &&FileTask| {
-            path_values(scan, task).iter().any(|said| is_same_name(&said.name, &name) && said.value.is_some())
+            path_values(scan, task)
+                .iter()
+                .any(|from_path| is_same_name(&from_path.name, &name) && from_path.value.is_some())
         };
         let files = scan.files.iter().filter(says).map(|task| task.name.as_str());
         columns.push(InferredColumn::new(name.clone(), ty, files, scan.files.len()));
@@ -74,9 +76,9 @@ pub struct HivePartitionColumn {
 /// The values of a partition column for some rows of a file.
 pub enum HivePartitionValues {
     /// The values from the path.
-    Said(ArrayRef),
+    Present(ArrayRef),
     /// The string cannot be cast to the type. Holds the reason.
-    Unfit(String),
+    Invalid(String),
     /// No directory in the path has this key.
     Absent,
 }
@@ -90,16 +92,16 @@ impl HivePartitionColumn {
 
     /// Returns the values for a number of rows of a file. The string is cast the same way as strings in a file.
     pub fn values(&self, file: &StageFile, rows: usize, cast: &CastOptions) -> Result<HivePartitionValues> {
-        let Some(said) = self.path_values(file) else { return Ok(HivePartitionValues::Absent) };
-        let Cast { values: one, rejects } = self.cast([said.value.as_deref()], cast)?;
+        let Some(from_path) = self.path_values(file) else { return Ok(HivePartitionValues::Absent) };
+        let Cast { values: one, rejects } = self.cast([from_path.value.as_deref()], cast)?;
         if let Some((_, message)) = rejects.into_iter().next() {
-            let value = said.value.as_deref().unwrap_or_default();
-            return Ok(HivePartitionValues::Unfit(format!(
+            let value = from_path.value.as_deref().unwrap_or_default();
+            return Ok(HivePartitionValues::Invalid(format!(
                 "{message}, in the directory '{}={value}'",
-                said.name
+                from_path.name
             )));
         }
-        Ok(HivePartitionValues::Said(take(&one, &UInt32Array::from(vec![0; rows]), None)?))
+        Ok(HivePartitionValues::Present(take(&one, &UInt32Array::from(vec![0; rows]), None)?))
     }
 
     /// Returns one value per file, NULL if its path has none. Returns `None` if a value cannot be cast.
@@ -109,7 +111,7 @@ impl HivePartitionColumn {
     }
 
     fn path_values<'f>(&self, file: &'f StageFile) -> Option<&'f HivePartitionValue> {
-        file.folders.iter().find(|said| is_same_name(&said.name, &self.folder))
+        file.folders.iter().find(|from_path| is_same_name(&from_path.name, &self.folder))
     }
 
     fn cast<'t>(
@@ -182,11 +184,11 @@ mod tests {
         let values = |name: &str, ty: SqlType| {
             HivePartitionColumn::new(name, ty).values(&file, 3, &CastOptions::default()).unwrap()
         };
-        let HivePartitionValues::Said(months) = values("Month", SqlType::Int32) else { panic!() };
+        let HivePartitionValues::Present(months) = values("Month", SqlType::Int32) else { panic!() };
         assert_eq!(months.as_primitive::<Int32Type>().values(), &[1, 1, 1]);
-        let HivePartitionValues::Said(months) = values("month", SqlType::Variant) else { panic!() };
+        let HivePartitionValues::Present(months) = values("month", SqlType::Variant) else { panic!() };
         assert_eq!(months.as_string::<i32>().value(2), "\"01\"");
-        let HivePartitionValues::Unfit(why) = values("year", SqlType::Int32) else { panic!() };
+        let HivePartitionValues::Invalid(why) = values("year", SqlType::Int32) else { panic!() };
         assert!(why.contains("'x'") && why.contains("the directory 'year=x'"), "{why}");
         assert!(matches!(values("day", SqlType::Int32), HivePartitionValues::Absent));
     }

@@ -379,7 +379,7 @@ impl ExecutionPlan for NumberedScanExec {
 /// The positions of a file's live rows, in order.
 struct Positions {
     /// The deleted positions, ascending.
-    gone: Arc<Vec<u64>>,
+    deleted_positions: Arc<Vec<u64>>,
     passed: usize,
     next: u64,
 }
@@ -387,8 +387,12 @@ struct Positions {
 impl Positions {
     fn take(&mut self, rows: usize) -> Int64Array {
         let next = |_| {
-            while self.gone.get(self.passed).is_some_and(|gone| *gone <= self.next) {
-                self.next = self.next.max(self.gone[self.passed] + 1);
+            while self
+                .deleted_positions
+                .get(self.passed)
+                .is_some_and(|deleted_positions| *deleted_positions <= self.next)
+            {
+                self.next = self.next.max(self.deleted_positions[self.passed] + 1);
                 self.passed += 1;
             }
             self.next += 1;
@@ -425,7 +429,8 @@ impl Numbering {
                 return Ok(None);
             }
         }
-        let positions = Positions { gone: Arc::clone(&scan.gone), passed: 0, next: 0 };
+        let positions =
+            Positions { deleted_positions: Arc::clone(&scan.deleted_positions), passed: 0, next: 0 };
         Ok(Some(OpenFile { scan, positions, sources }))
     }
 
@@ -569,8 +574,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_step_over_the_rows_that_are_gone() {
-        let mut positions = Positions { gone: Arc::new(vec![0, 1, 4, 5, 8]), passed: 0, next: 0 };
+    fn positions_skip_deleted_rows() {
+        let mut positions =
+            Positions { deleted_positions: Arc::new(vec![0, 1, 4, 5, 8]), passed: 0, next: 0 };
         assert_eq!(positions.take(3).values(), &[2, 3, 6]);
         assert_eq!(positions.take(2).values(), &[7, 9]);
     }

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_ours_are_told_apart_by_what_is_random_in_their_names() {
+    fn own_files_are_identified_by_the_random_part_of_their_names() {
         let random = "0123456789abcdef0123456789abcdef";
         assert_eq!(unique_part(&format!("job-3-2-0-{random}.parquet")), random);
         assert_eq!(unique_part("day=1/part-00000.parquet"), "day=1/part-00000");

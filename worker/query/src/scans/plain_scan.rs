@@ -24,7 +24,7 @@ use crate::session::simplified;
 pub struct PlainScan {
     pub table: IcebergTable,
     /// The table column index of each result column.
-    places: Vec<usize>,
+    column_indexes: Vec<usize>,
     /// Conditions on the table's columns.
     conditions: Vec<Expr>,
 }
@@ -48,24 +48,24 @@ impl PlainScan {
                 let provider = source_as_provider(&scan.source).ok()?;
                 let table =
                     provider.as_any().downcast_ref::<IcebergTable>().filter(|table| table.is_whole())?;
-                let places = (0..table.columns().len()).collect();
-                Some(Self { table: table.clone(), places, conditions: Vec::new() })
+                let column_indexes = (0..table.columns().len()).collect();
+                Some(Self { table: table.clone(), column_indexes, conditions: Vec::new() })
             }
             LogicalPlan::SubqueryAlias(alias) => Self::of(&alias.input),
             LogicalPlan::Projection(projection) => {
-                let place = |expr: &Expr| {
+                let index = |expr: &Expr| {
                     projection.input.schema().index_of_column(expr.clone().unalias().try_as_col()?).ok()
                 };
                 Self::of(&projection.input)?
-                    .project(&projection.expr.iter().map(place).collect::<Option<Vec<_>>>()?)
+                    .project(&projection.expr.iter().map(index).collect::<Option<Vec<_>>>()?)
             }
             LogicalPlan::Filter(filter) => {
                 let mut scan = Self::of(&filter.input)?;
                 let table = scan.table.schema();
                 let condition = filter.predicate.clone().transform(|expr| {
                     let Expr::Column(column) = &expr else { return Ok(Transformed::no(expr)) };
-                    let place = scan.places[filter.input.schema().index_of_column(column)?];
-                    Ok(Transformed::yes(ident(table.field(place).name())))
+                    let index = scan.column_indexes[filter.input.schema().index_of_column(column)?];
+                    Ok(Transformed::yes(ident(table.field(index).name())))
                 });
                 scan.conditions.push(condition.data().ok()?);
                 Some(scan)
@@ -76,17 +76,18 @@ impl PlainScan {
 
     /// Projects the scan to these columns of its result.
     pub fn project(self, columns: &[usize]) -> Option<Self> {
-        let places = columns.iter().map(|column| self.places.get(*column).copied()).collect::<Option<_>>()?;
-        Some(Self { places, ..self })
+        let column_indexes =
+            columns.iter().map(|column| self.column_indexes.get(*column).copied()).collect::<Option<_>>()?;
+        Some(Self { column_indexes, ..self })
     }
 
     /// The table column for each result column.
     pub fn columns(&self) -> Vec<Column> {
-        self.columns_at(&self.places)
+        self.columns_at(&self.column_indexes)
     }
 
-    fn columns_at(&self, places: &[usize]) -> Vec<Column> {
-        places.iter().map(|place| self.table.columns()[*place].clone()).collect()
+    fn columns_at(&self, column_indexes: &[usize]) -> Vec<Column> {
+        column_indexes.iter().map(|index| self.table.columns()[*index].clone()).collect()
     }
 
     pub fn has_where(&self) -> bool {
@@ -100,15 +101,19 @@ impl PlainScan {
         let condition = conjunction(self.conditions.iter().cloned())?;
         let condition = simplified(state, condition, &schema, now.unwrap_or_else(Utc::now)).ok()?;
         let physical = state.create_physical_expr(condition.clone(), &schema).ok()?;
-        let mut places = self.places.clone();
+        let mut column_indexes = self.column_indexes.clone();
         let looked_at = collect_columns(&physical);
-        places.extend(
-            looked_at.iter().map(|column| column.index()).filter(|place| !self.places.contains(place)),
+        column_indexes.extend(
+            looked_at
+                .iter()
+                .map(|column| column.index())
+                .filter(|index| !self.column_indexes.contains(index)),
         );
-        let decoded: Vec<_> =
-            (0..table.fields().len()).map(|place| places.iter().position(|other| *other == place)).collect();
+        let decoded: Vec<_> = (0..table.fields().len())
+            .map(|index| column_indexes.iter().position(|other| *other == index))
+            .collect();
         Some(ScanFilter {
-            columns: self.columns_at(&places),
+            columns: self.columns_at(&column_indexes),
             rows: exact_row_filter(&physical, &table, &decoded)?,
             files: self.table.prune(state, &[condition], files),
         })

@@ -43,11 +43,11 @@ pub fn row_filter(
         return None;
     }
     let condition = conjunction(parts);
-    let mut places: Vec<usize> = collect_columns(&condition).iter().map(PhysicalColumn::index).collect();
-    places.sort_unstable();
-    let schema = Arc::new(input.project(&places).ok()?);
+    let mut indexes: Vec<usize> = collect_columns(&condition).iter().map(PhysicalColumn::index).collect();
+    indexes.sort_unstable();
+    let schema = Arc::new(input.project(&indexes).ok()?);
     let columns =
-        places.iter().map(|place| decoded.get(*place).copied().flatten()).collect::<Option<Vec<_>>>()?;
+        indexes.iter().map(|index| decoded.get(*index).copied().flatten()).collect::<Option<Vec<_>>>()?;
     let condition = reassign_expr_columns(condition, &schema).ok()?;
     let pruning = pruning::predicate(Arc::clone(&condition), Arc::clone(&schema)).ok();
     Some(Arc::new(Condition { condition, schema, columns, pruning: pruning.map(Arc::new) }))
@@ -109,10 +109,10 @@ struct Bounds<'a> {
 
 impl Bounds<'_> {
     fn of(&self, column: &Column) -> Option<stevedore_decode::parquet::ColumnBounds> {
-        let place = self.condition.schema.index_of(column.name()).ok()?;
-        let bounds = self.bounds.of(*self.condition.columns.get(place)?)?;
+        let index = self.condition.schema.index_of(column.name()).ok()?;
+        let bounds = self.bounds.of(*self.condition.columns.get(index)?)?;
         // The decoder's types equal the statement's, except for field names inside nested types.
-        (bounds.least.data_type() == self.condition.schema.field(place).data_type()).then_some(bounds)
+        (bounds.least.data_type() == self.condition.schema.field(index).data_type()).then_some(bounds)
     }
 }
 
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_that_can_fail_or_look_elsewhere_are_left_alone() {
+    fn fallible_or_unrelated_conditions_are_not_pushed_down() {
         let divided = (lit(1i64) / col("a")).gt(lit(0i64));
         assert!(filter(divided.clone()).is_none());
         assert!(filter(col("a").gt(lit(5i64)).and(divided)).is_none());

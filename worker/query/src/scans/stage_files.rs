@@ -164,12 +164,12 @@ impl StageFiles {
 /// Among columns whose names differ only in case, a query resolves a name to the first. Put the lowercase one first.
 fn lower_case_first<T>(columns: &mut [(String, T)]) {
     let mut first: HashMap<String, usize> = HashMap::new();
-    for place in 0..columns.len() {
-        let folded = columns[place].0.to_lowercase();
-        let is_lower_case = folded == columns[place].0;
-        let first = *first.entry(folded).or_insert(place);
+    for index in 0..columns.len() {
+        let folded = columns[index].0.to_lowercase();
+        let is_lower_case = folded == columns[index].0;
+        let first = *first.entry(folded).or_insert(index);
         if is_lower_case {
-            columns.swap(first, place);
+            columns.swap(first, index);
         }
     }
 }

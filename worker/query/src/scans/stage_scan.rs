@@ -262,8 +262,8 @@ impl StageTable {
         if format.is_positional() {
             // `c1`, `c2`, …, as `infer_schema` names them.
             if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
-                for (place, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
-                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(place));
+                for (index, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
+                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(index));
                     add(name, ty, source, false);
                 }
             }
@@ -451,8 +451,8 @@ impl StageTable {
     fn wanted_files(&self, state: &dyn Session, filters: &[Expr]) -> Vec<FileTask> {
         let columns: Vec<(usize, &FileColumn)> = (0..)
             .zip(&self.sources)
-            .filter_map(|(place, source)| match source {
-                StageColumnSource::File(column) => Some((place, column)),
+            .filter_map(|(index, source)| match source {
+                StageColumnSource::File(column) => Some((index, column)),
                 StageColumnSource::Decoded(_) => None,
             })
             .collect();
@@ -666,9 +666,9 @@ fn assemble(
             StageColumnSource::File(column) => {
                 let rows = &batch.rows.row_numbers;
                 match column.values(&batch.file, rows, scan_start_us, cast)? {
-                    HivePartitionValues::Said(values) => Ok(values),
+                    HivePartitionValues::Present(values) => Ok(values),
                     HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
-                    HivePartitionValues::Unfit(why) => {
+                    HivePartitionValues::Invalid(why) => {
                         Err(Error::bad_data(why).context(format!("file '{}'", batch.file.name)))
                     }
                 }

@@ -37,7 +37,7 @@ pub(crate) fn field_id(field: &Field) -> Option<i32> {
 ///
 /// # Errors
 /// Returns a bad-data error if the file has no ids and the table's name mapping is damaged.
-pub(crate) fn place_of(field: &NestedField, fields: &Fields, names: &Names) -> Result<Option<usize>> {
+pub(crate) fn file_field_index(field: &NestedField, fields: &Fields, names: &Names) -> Result<Option<usize>> {
     let by_id = fields.iter().position(|other| field_id(other) == Some(field.id));
     if by_id.is_some() {
         return Ok(by_id);
@@ -84,15 +84,15 @@ pub(crate) enum Part {
 /// Locates the nested fields of a column, given its table type, its type in a file and its SQL type.
 ///
 /// # Errors
-/// Fails like [`place_of`].
+/// Fails like [`file_field_index`].
 pub(crate) fn parts_of(ty: &Type, stored: &DataType, sql: &DataType, names: &Names) -> Result<Parts> {
     Ok(match (ty, stored, sql) {
         (Type::Struct(ty), DataType::Struct(stored), DataType::Struct(sql)) => {
             let part = |(field, sql): (&Arc<NestedField>, &Arc<Field>)| {
-                Ok(match place_of(field, stored, names)? {
-                    Some(place) => {
-                        let stored = stored[place].data_type();
-                        Part::Stored(place, parts_of(&field.field_type, stored, sql.data_type(), names)?)
+                Ok(match file_field_index(field, stored, names)? {
+                    Some(index) => {
+                        let stored = stored[index].data_type();
+                        Part::Stored(index, parts_of(&field.field_type, stored, sql.data_type(), names)?)
                     }
                     None => Part::Missing(initial_value(field, sql.data_type())?),
                 })
@@ -108,8 +108,8 @@ pub(crate) fn parts_of(ty: &Type, stored: &DataType, sql: &DataType, names: &Nam
         (Type::Map(map), DataType::Map(stored, _), DataType::Map(sql, _)) => {
             match (stored.data_type(), sql.data_type()) {
                 (DataType::Struct(stored), DataType::Struct(sql)) if stored.len() == 2 && sql.len() == 2 => {
-                    let part = |ty: &Type, place: usize| {
-                        parts_of(ty, stored[place].data_type(), sql[place].data_type(), names)
+                    let part = |ty: &Type, index: usize| {
+                        parts_of(ty, stored[index].data_type(), sql[index].data_type(), names)
                     };
                     Parts::Entry(Box::new([
                         part(&map.key_field.field_type, 0)?,
@@ -151,8 +151,8 @@ pub(crate) fn arranged(array: &ArrayRef, parts: &Parts, sql: &DataType) -> Resul
                 .iter()
                 .zip(fields)
                 .map(|(part, field)| match part {
-                    Part::Stored(place, parts) => {
-                        arranged(source.columns().get(*place).ok_or_else(other)?, parts, field.data_type())
+                    Part::Stored(index, parts) => {
+                        arranged(source.columns().get(*index).ok_or_else(other)?, parts, field.data_type())
                     }
                     Part::Missing(value) => value
                         .to_array_of_size(source.len())

@@ -45,7 +45,7 @@ impl ParquetFiles {
             reader: None,
             size,
             io: self.io.clone(),
-            place: None,
+            file_index: None,
             cursor: None,
         })
     }
@@ -69,7 +69,7 @@ pub struct TableFileReader {
     size: u64,
     io: Handle,
     /// The file's index in its scan, if it should be recorded in the metadata.
-    place: Option<usize>,
+    file_index: Option<usize>,
     cursor: Option<ScanCursor>,
 }
 
@@ -142,15 +142,15 @@ impl AsyncFileReader for TableFileReader {
         async move {
             let column = options.map_or(PageIndexPolicy::Skip, ArrowReaderOptions::column_index_policy);
             let offset = options.map_or(PageIndexPolicy::Skip, ArrowReaderOptions::offset_index_policy);
-            let (size, place) = (self.size, self.place);
+            let (size, file_index) = (self.size, self.file_index);
             let metadata = ParquetMetaDataReader::new()
                 .with_column_index_policy(column)
                 .with_offset_index_policy(offset)
                 .with_prefetch_hint(Some(FOOTER_BYTES))
                 .load_and_finish(self, size)
                 .await?;
-            Ok(Arc::new(match place {
-                Some(place) => with_file_index(metadata, place),
+            Ok(Arc::new(match file_index {
+                Some(file_index) => with_file_index(metadata, file_index),
                 None => metadata,
             }))
         }
@@ -160,13 +160,13 @@ impl AsyncFileReader for TableFileReader {
 
 /// The metadata key for a file's index in its scan. Metadata is the only information about a file that DataFusion passes on
 /// when it resolves the file's columns.
-const FILE_PLACE: &str = "stevedore.file-place";
+const FILE_INDEX_KEY: &str = "stevedore.file-place";
 
-fn with_file_index(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
+fn with_file_index(metadata: ParquetMetaData, file_index: usize) -> ParquetMetaData {
     let file = metadata.file_metadata();
     let mut pairs = file.key_value_metadata().cloned().unwrap_or_default();
-    pairs.retain(|pair| pair.key != FILE_PLACE);
-    pairs.push(KeyValue::new(FILE_PLACE.to_owned(), place.to_string()));
+    pairs.retain(|pair| pair.key != FILE_INDEX_KEY);
+    pairs.push(KeyValue::new(FILE_INDEX_KEY.to_owned(), file_index.to_string()));
     let file = FileMetaData::new(
         file.version(),
         file.num_rows(),
@@ -185,7 +185,7 @@ fn with_file_index(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
 
 /// Returns the file's index in its scan, if its schema records one.
 pub(crate) fn file_column_index(schema: &Schema) -> Option<usize> {
-    schema.metadata().get(FILE_PLACE)?.parse().ok()
+    schema.metadata().get(FILE_INDEX_KEY)?.parse().ok()
 }
 
 /// Coalesces ranges with gaps of at most `gap` bytes.
@@ -220,12 +220,12 @@ impl ParquetFileReaderFactory for ReaderFactory {
         _: Option<usize>,
         _: &ExecutionPlanMetricsSet,
     ) -> DfResult<Box<dyn AsyncFileReader + Send>> {
-        let place = file.path().as_ref().parse::<usize>().ok();
-        let location = place
-            .and_then(|place| self.locations.get(place))
+        let file_index = file.path().as_ref().parse::<usize>().ok();
+        let location = file_index
+            .and_then(|file_index| self.locations.get(file_index))
             .ok_or_else(|| DataFusionError::Internal(format!("no file '{}' in this scan", file.path())))?;
         let mut reader = self.files.open(location, file.object_meta.size).map_err(to_datafusion)?;
-        reader.place = place.filter(|_| self.names_files);
+        reader.file_index = file_index.filter(|_| self.names_files);
         let part = file.range.map(|part| part.start.unsigned_abs()..part.end.unsigned_abs());
         reader.cursor = Some(self.progress.begin(part.unwrap_or(0..reader.size)));
         Ok(Box::new(reader))

@@ -187,8 +187,8 @@ impl IcebergTable {
             Contents::Snapshot(snapshot) => snapshot,
         };
         let summary = &snapshot.summary().additional_properties;
-        let within = |key: &str, most: u64| {
-            summary.get(key).and_then(|total| total.parse::<u64>().ok()).is_some_and(|total| total <= most)
+        let within = |key: &str, max: u64| {
+            summary.get(key).and_then(|total| total.parse::<u64>().ok()).is_some_and(|total| total <= max)
         };
         within("total-records", SMALL_ROWS) && within("total-files-size", SMALL_BYTES)
     }
@@ -344,7 +344,7 @@ impl IcebergTable {
             let group = vec![(file.clone(), applicable)];
             let scan =
                 self.scan_group(state, wanted, pushdown.clone(), group, &all.deletes, &equality).await?;
-            let GroupScan { plan, mut gone, keys } = scan;
+            let GroupScan { plan, mut deleted_positions, keys } = scan;
             let data_file = file.entry.data_file();
             scans.push(FileScan {
                 place,
@@ -354,7 +354,9 @@ impl IcebergTable {
                 rows: data_file.record_count(),
                 bytes: data_file.file_size_in_bytes(),
                 plan,
-                gone: Arc::new(gone.remove(data_file.file_path()).unwrap_or_default()),
+                deleted_positions: Arc::new(
+                    deleted_positions.remove(data_file.file_path()).unwrap_or_default(),
+                ),
                 keys: Arc::new(keys),
             });
         }
@@ -447,7 +449,7 @@ impl IcebergTable {
         let positional: HashSet<usize> =
             files.iter().flat_map(|(_, applicable)| applicable.position.iter().copied()).collect();
         let positional: Vec<&TableFile> = positional.iter().filter_map(|i| all_deletes.get(*i)).collect();
-        let gone = deletes::positions(&self.files, &positional).await?;
+        let deleted_positions = deletes::positions(&self.files, &positional).await?;
 
         let mut partitioned = Vec::with_capacity(files.len());
         let mut locations = Vec::with_capacity(files.len());
@@ -457,7 +459,9 @@ impl IcebergTable {
             let data_file = file.entry.data_file();
             let mut part = PartitionedFile::new(index.to_string(), data_file.file_size_in_bytes());
             let mut live = usize::try_from(data_file.record_count()).unwrap_or(usize::MAX);
-            if let Some(deleted) = gone.get(data_file.file_path()).filter(|deleted| !deleted.is_empty()) {
+            if let Some(deleted) =
+                deleted_positions.get(data_file.file_path()).filter(|deleted| !deleted.is_empty())
+            {
                 let plan = deletes::access_plan(&self.files, file, deleted).await?;
                 part = part.with_extensions(Arc::new(plan));
                 live = live.saturating_sub(deleted.len());
@@ -470,7 +474,7 @@ impl IcebergTable {
             locations.push(data_file.file_path().to_owned());
             partitioned.push(part);
         }
-        let untouched = gone.is_empty() && equality.is_empty();
+        let untouched = deleted_positions.is_empty() && equality.is_empty();
         let statistics = Statistics {
             num_rows: if equality.is_empty() { Precision::Exact(rows) } else { Precision::Inexact(rows) },
             total_byte_size: Precision::Inexact(self.decoded_bytes(wanted, &files, rows)),
@@ -490,7 +494,7 @@ impl IcebergTable {
             let plan = self
                 .scan_config(groups, readers, Some(wanted.to_vec()), pushdown, statistics, constants)
                 .map_err(error)?;
-            return Ok(GroupScan { plan, gone, keys: Vec::new() });
+            return Ok(GroupScan { plan, deleted_positions, keys: Vec::new() });
         }
         let by_id: BTreeMap<i32, (String, DataType)> = self
             .columns
@@ -510,7 +514,7 @@ impl IcebergTable {
         let pushdown = Pushdown { limit: None, ..pushdown };
         let plan =
             self.scan_config(groups, readers, Some(read), pushdown, statistics, constants).map_err(error)?;
-        Ok(GroupScan { plan, gone, keys })
+        Ok(GroupScan { plan, deleted_positions, keys })
     }
 
     /// Estimates the decoded size in bytes of some columns of the files from their stored size.
@@ -641,7 +645,7 @@ pub(crate) struct FileScan {
     /// Returns the requested columns, then the key columns, for the rows that position deletes have not removed.
     pub(crate) plan: Arc<dyn ExecutionPlan>,
     /// The deleted positions, ascending.
-    pub(crate) gone: Arc<Vec<u64>>,
+    pub(crate) deleted_positions: Arc<Vec<u64>>,
     /// The keys of the equality deletes, which remove further rows.
     pub(crate) keys: Arc<Vec<KeySet>>,
 }
@@ -658,7 +662,7 @@ struct Pushdown {
 struct GroupScan {
     plan: Arc<dyn ExecutionPlan>,
     /// The positions that the scan skips, by file.
-    gone: HashMap<String, Vec<u64>>,
+    deleted_positions: HashMap<String, Vec<u64>>,
     keys: Vec<KeySet>,
 }
 

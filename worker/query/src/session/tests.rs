@@ -65,7 +65,7 @@ async fn only_queries_run() {
 }
 
 #[tokio::test]
-async fn variants_compare_with_what_stands_beside_them() {
+async fn variants_are_coerced_to_the_other_operand() {
     let fixture = Fixture::new();
     let get = |path: &str| format!("__variant_get(v, '{path}')");
     let a = get("[\"a\"]");
@@ -107,7 +107,7 @@ async fn variants_compare_with_what_stands_beside_them() {
 }
 
 #[tokio::test]
-async fn text_is_read_as_the_number_that_it_meets() {
+async fn strings_are_coerced_to_the_numeric_operand() {
     let text = |values: [&str; 3]| Arc::new(StringArray::from(values.to_vec())) as ArrayRef;
     let texts = || {
         let (number, word) = (text(["2", "10", "9007199254740993"]), text(["9", "x", "10"]));
@@ -228,7 +228,7 @@ async fn parameters_are_bound_in_order() {
 }
 
 #[tokio::test]
-async fn a_statement_has_one_time_which_its_parts_are_told() {
+async fn all_parts_of_a_statement_share_one_timestamp() {
     let fixture = Fixture::new();
     let mut spec = QuerySpec {
         sql: "SELECT now(), current_timestamp(), current_date(), __cast(now(), 'DATE')".into(),

@@ -74,12 +74,12 @@ impl Files {
 
     /// Writes whole lines.
     pub(super) fn write(&mut self, lines: &[u8], now_ms: UnixMillis) -> io::Result<()> {
-        let most = (self.keep_bytes / 8).min(MAX_FILE);
+        let max = (self.keep_bytes / 8).min(MAX_FILE);
         let today = day_of(now_ms);
-        let goes_on = |open: &Open| open.name.0 >= today && open.size < most;
-        let mut open = match self.open.take().filter(goes_on) {
+        let can_append = |open: &Open| open.name.0 >= today && open.size < max;
+        let mut open = match self.open.take().filter(can_append) {
             Some(open) => open,
-            None => self.next(today, most)?,
+            None => self.next(today, max)?,
         };
         let written = match open.is_torn {
             true => open.file.write_all(b"\n").and_then(|()| open.file.write_all(lines)),
@@ -95,12 +95,12 @@ impl Files {
     }
 
     /// Opens the file to write to: the newest if it is from today and not full, otherwise a new one.
-    fn next(&mut self, today: NaiveDate, most: u64) -> io::Result<Open> {
+    fn next(&mut self, today: NaiveDate, max: u64) -> io::Result<Open> {
         std::fs::create_dir_all(&self.folder)?;
         let newest = files(&self.folder)?.into_iter().next();
         let size = |name| std::fs::metadata(path_of(&self.folder, name)).map_or(0, |file| file.len());
         let name = match newest {
-            Some(newest) if newest.0 >= today && size(newest) < most => newest,
+            Some(newest) if newest.0 >= today && size(newest) < max => newest,
             Some((day, number)) if day >= today => (day, number + 1),
             _ => (today, 1),
         };
@@ -116,28 +116,28 @@ impl Files {
             file.seek(SeekFrom::End(-1))?;
             file.read_exact(&mut last)?;
         }
-        self.tidy(today)?;
+        self.delete_old(today)?;
         Ok(Open { name, file, size, is_torn: last != [b'\n'] })
     }
 
     /// Deletes files that are too old or exceed the size limit. The newest file is always kept.
-    pub(super) fn tidy(&self, today: NaiveDate) -> io::Result<()> {
+    pub(super) fn delete_old(&self, today: NaiveDate) -> io::Result<()> {
         let days = u64::try_from(self.keep_ms / DAY_MS).unwrap_or_default();
         let oldest = today.checked_sub_days(Days::new(days)).unwrap_or(NaiveDate::MIN);
         let mut bytes = 0;
-        for (place, name) in files(&self.folder)?.into_iter().enumerate() {
+        for (index, name) in files(&self.folder)?.into_iter().enumerate() {
             let path = path_of(&self.folder, name);
             bytes += std::fs::metadata(&path)?.len();
-            if place > 0 && (name.0 < oldest || bytes > self.keep_bytes) {
+            if index > 0 && (name.0 < oldest || bytes > self.keep_bytes) {
                 std::fs::remove_file(&path)?;
             }
         }
         Ok(())
     }
 
-    /// Like [`Files::tidy`], for the day of `now_ms`.
-    pub(super) fn tidy_at(&self, now_ms: UnixMillis) -> io::Result<()> {
-        if self.folder.exists() { self.tidy(day_of(now_ms)) } else { Ok(()) }
+    /// Like [`Files::delete_old`], for the day of `now_ms`.
+    pub(super) fn delete_old_at(&self, now_ms: UnixMillis) -> io::Result<()> {
+        if self.folder.exists() { self.delete_old(day_of(now_ms)) } else { Ok(()) }
     }
 }
 
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_full_says_since_when_it_has_all() {
+    fn truncated_response_reports_the_start_of_its_range() {
         let folder = tempfile::tempdir().unwrap();
         let mut files = Files::new(folder.path().to_owned(), 1 << 30, DAY_MS);
         for i in 0..12 {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn files_begin_with_the_day_or_when_one_is_full_and_the_oldest_go() {
+    fn files_rotate_by_day_and_size_and_the_oldest_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let mut open = Files::new(folder.path().to_owned(), 8_000, 2 * DAY_MS);
         let names = || files(folder.path()).unwrap().into_iter().map(|(day, n)| format!("{day} {n}"));
@@ -284,7 +284,7 @@ mod tests {
         // A clock that goes backwards does not disturb the order.
         open.write(line("ada", START_MS, 500).as_bytes(), START_MS).unwrap();
         assert_eq!(names().next().unwrap(), "2027-01-16 1");
-        open.tidy_at(START_MS + 3 * DAY_MS).unwrap();
+        open.delete_old_at(START_MS + 3 * DAY_MS).unwrap();
         assert_eq!(names().collect::<Vec<_>>(), ["2027-01-16 1"]);
         for i in 0..40 {
             open.write(line("ada", START_MS + i, 500).as_bytes(), START_MS + DAY_MS).unwrap();

@@ -36,8 +36,8 @@ tokio::task_local! {
 }
 
 /// Handles a request from `client`. Records that begin during the request get that address.
-pub async fn calling_from<F: Future>(client: Option<IpAddr>, answer: F) -> F::Output {
-    CLIENT.scope(client, answer).await
+pub async fn calling_from<F: Future>(client: Option<IpAddr>, response: F) -> F::Output {
+    CLIENT.scope(client, response).await
 }
 
 struct Shared {
@@ -185,8 +185,8 @@ impl Entry {
         if self.log.is_some() {
             let sql = sql.trim_start();
             // Keep the part that determines what is logged, plus a little more to show that the text is longer.
-            let most = sql.floor_char_boundary(MAX_READ + 16);
-            self.text = Text::Unreadable(sql.get(..most).unwrap_or_default().to_owned());
+            let max = sql.floor_char_boundary(MAX_READ + 16);
+            self.text = Text::Unreadable(sql.get(..max).unwrap_or_default().to_owned());
         }
     }
 
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_end_is_a_record_and_so_is_none() {
+    async fn every_outcome_is_recorded_including_abandonment() {
         let folder = tempfile::tempdir().unwrap();
         let log = open(folder.path(), AuditTarget::File);
         let begin = |sql: &str| {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_that_cannot_be_written_stops_nobody_until_it_can() {
+    async fn unwritable_directory_does_not_block_callers() {
         let folder = tempfile::tempdir().unwrap();
         // A file occupies the directory's path.
         std::fs::write(folder.path().join("audit"), "").unwrap();
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn turned_off_it_writes_nothing() {
+    async fn disabled_audit_log_writes_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let log = open(folder.path(), AuditTarget::Off);
         log.begin(None).done();

@@ -13,7 +13,7 @@ pub(super) const MAX_READ: usize = 2 * MAX_TEXT;
 const MAX_NAME: usize = 256;
 const MAX_OBJECTS: usize = 32;
 /// The keywords that a statement may begin with. The first word of unparsable text is logged only if it is one of these.
-const FIRST_WORDS: [&str; 40] = [
+const STATEMENT_KEYWORDS: [&str; 40] = [
     "ALTER", "BEGIN", "CALL", "COMMIT", "CONSUME", "COPY", "CREATE", "DELETE", "DESC", "DESCRIBE", "DROP",
     "EXECUTE", "EXPLAIN", "FROM", "GET", "GRANT", "INSERT", "LIST", "MERGE", "OPTIMIZE", "PRESIGN", "PUT",
     "REMOVE", "RENAME", "REPLACE", "REVERT", "REVOKE", "ROLLBACK", "SELECT", "SET", "SETTINGS", "SHOW",
@@ -156,11 +156,11 @@ pub(super) fn first_word(sql: &str) -> Option<&'static str> {
     let sql = sql.trim_start();
     let end = sql.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(sql.len());
     let first = sql.get(..end)?;
-    FIRST_WORDS.into_iter().find(|word| word.eq_ignore_ascii_case(first))
+    STATEMENT_KEYWORDS.into_iter().find(|word| word.eq_ignore_ascii_case(first))
 }
 
-fn cut(text: &str, most: usize) -> String {
-    match text.get(..text.floor_char_boundary(most)) {
+fn cut(text: &str, max: usize) -> String {
+    match text.get(..text.floor_char_boundary(max)) {
         Some(begin) if begin.len() < text.len() => format!("{begin}…"),
         _ => text.to_owned(),
     }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_text_that_is_no_statement_only_a_known_first_word_shows() {
+    fn unparsable_statement_logs_only_a_known_first_keyword() {
         assert_eq!(first_word("  create USR a IDENTIFIED BY 'pw'"), Some("CREATE"));
         for text in ["hunter2", "", "'pw'", "select1", "createpassword"] {
             assert_eq!(first_word(text), None, "{text}");
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_not_see_an_object_does_not_learn_of_it_from_his_records() {
+    fn audit_records_do_not_reveal_hidden_objects() {
         let mut record: Record = serde_json::from_str(
             r#"{"time": "2026-12-23T08:15:30.123Z", "coordinator": "c", "outcome": "done", "duration_ms": 1}"#,
         )

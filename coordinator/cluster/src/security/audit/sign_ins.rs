@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_guesses_gets_few_records_and_leaves_room_for_those_of_others() {
+    fn failed_sign_in_records_are_rate_limited_per_client() {
         let sign_ins = SignIns::default();
         let address = |last: u8| Some(IpAddr::from([10, 0, 0, last]));
         let taken = (0..1_000).filter(|_| sign_ins.take_failure(address(1), 0).is_some()).count();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_with_each_call_is_one_sign_in_an_hour() {
+    fn repeated_password_sign_ins_are_recorded_once_an_hour() {
         let sign_ins = SignIns::default();
         assert!(sign_ins.is_new("ada", None, 5) && !sign_ins.is_new("ada", None, 6));
         assert!(sign_ins.is_new("bob", None, 6) && sign_ins.is_new("ada", None, 5 + SHOWN_AGAIN_MS));

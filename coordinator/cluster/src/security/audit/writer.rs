@@ -21,7 +21,7 @@ const QUEUE: usize = 4_096;
 /// Bytes written at a time.
 const BATCH: usize = 256 << 10;
 /// How often to check for old files while the log is idle.
-const TIDY_EVERY: Duration = Duration::from_secs(3_600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(super) const DROPPED: &str = "stevedore_audit_records_dropped_total";
 
 /// A record's statement text, before masking.
@@ -81,12 +81,12 @@ impl Queue {
         }
     }
 
-    /// Waits up to `patience` for the queued records to be written.
-    pub(super) async fn written(&self, patience: Duration) {
-        let (answer, written) = oneshot::channel();
+    /// Waits up to `max_wait` for the queued records to be written.
+    pub(super) async fn written(&self, max_wait: Duration) {
+        let (reply, written) = oneshot::channel();
         // If the queue is full, the writer is too far behind to wait for.
-        if self.messages.try_send(Message::Written(answer)).is_ok() {
-            let _ = tokio::time::timeout(patience, written).await;
+        if self.messages.try_send(Message::Written(reply)).is_ok() {
+            let _ = tokio::time::timeout(max_wait, written).await;
         }
     }
 }
@@ -104,10 +104,10 @@ struct Writer {
 impl Writer {
     fn run(mut self, queued: &Receiver<Message>) {
         loop {
-            let first = match queued.recv_timeout(TIDY_EVERY) {
+            let first = match queued.recv_timeout(CLEANUP_INTERVAL) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => {
-                    if let Err(error) = self.files.tidy_at(self.clock.now_ms()) {
+                    if let Err(error) = self.files.delete_old_at(self.clock.now_ms()) {
                         tracing::debug!(%error, "old files of the audit log were not deleted");
                     }
                     continue;
@@ -122,16 +122,16 @@ impl Writer {
                         records += 1;
                         add_line(&mut lines, *record, &text);
                     }
-                    Message::Written(answer) => waiting.push(answer),
+                    Message::Written(reply) => waiting.push(reply),
                 }
                 next = if lines.len() < BATCH { queued.try_recv().ok() } else { None };
             }
             if records > 0 {
                 self.write(&lines, records);
             }
-            for answer in waiting {
+            for reply in waiting {
                 // The requester may have stopped waiting.
-                let _ = answer.send(());
+                let _ = reply.send(());
             }
         }
     }

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_has_the_number_and_the_secret_of_its_token() {
+    fn token_string_contains_id_and_secret() {
         let (secret, hash) = new_secret();
         let text = text_of(7, &secret);
         assert!(is_access_token(text.expose()) && !format!("{text:?}").contains(secret.expose()));

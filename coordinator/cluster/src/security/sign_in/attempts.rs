@@ -58,7 +58,7 @@ impl Tries {
 pub(super) struct Attempts {
     tries: Mutex<HashMap<Key, Tries>>,
     /// Striped locks, selected by the hash of the name.
-    turns: [tokio::sync::Mutex<()>; 32],
+    name_locks: [tokio::sync::Mutex<()>; 32],
     hasher: RandomState,
 }
 
@@ -73,7 +73,7 @@ fn too_many(wait_ms: i64) -> Error {
 impl Attempts {
     /// Waits until no other password for this name is being checked, so that the connections of a pool count as one attempt.
     pub(super) async fn lock_of(&self, user: &str) -> tokio::sync::MutexGuard<'_, ()> {
-        self.turns[self.hasher.hash_one(normalized(user)) as usize % self.turns.len()].lock().await
+        self.name_locks[self.hasher.hash_one(normalized(user)) as usize % self.name_locks.len()].lock().await
     }
 
     /// Begins an attempt, which counts as failed until it succeeds. Returns how long it must wait first.
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_guesses_waits_longer_each_time() {
+    fn delay_grows_with_each_failed_sign_in() {
         let attempts = Attempts::default();
         for _ in 0..4 {
             attempts.begin("ada", address(1), 0).unwrap();
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_sign_in_and_time_wipe_the_slate() {
+    fn failures_reset_after_success_or_expiry() {
         let attempts = Attempts::default();
         for _ in 0..3 {
             attempts.begin("ada", address(1), 0).unwrap();

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_founder_owes_a_first_user_and_still_does_after_a_restart() {
+    fn only_the_bootstrap_node_must_create_the_first_user_even_after_restart() {
         let folder = tempfile::tempdir().unwrap();
         assert!(!note_if_owed(folder.path(), Start::Join).unwrap());
         assert!(!note_if_owed(folder.path(), Start::Open).unwrap());

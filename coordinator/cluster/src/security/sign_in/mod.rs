@@ -256,7 +256,7 @@ impl SignIn {
     /// # Errors
     /// Internal if the cipher fails.
     pub fn token_lasting(&self, session: &SessionToken, life_ms: i64) -> Result<String> {
-        self.tokens.seal(&session.lasting(life_ms, self.replica.now_ms()))
+        self.tokens.seal(&session.with_lifetime(life_ms, self.replica.now_ms()))
     }
 
     /// Creates a session, without encrypting its token yet.

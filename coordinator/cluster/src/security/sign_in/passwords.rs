@@ -18,18 +18,19 @@ use super::access_tokens::is_access_token;
 
 /// Hashes computed concurrently; each takes 19 MiB.
 const CONCURRENCY: usize = 2;
-static TURNS: Semaphore = Semaphore::const_new(CONCURRENCY);
+static HASH_PERMITS: Semaphore = Semaphore::const_new(CONCURRENCY);
 /// The allowed length of a password, in bytes.
 const LENGTH: std::ops::RangeInclusive<usize> = 8..=1_024;
 /// A verified password is not hashed again for this long, because some clients send it with every call.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
 const MAX_REMEMBERED: usize = 10_000;
 /// A dummy hash for unknown users, so that timing does not reveal whether a user exists.
-const NOBODYS: &str =
+const DUMMY_HASH: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$c3RldmVkb3Jlc3RldmVkbw$4Xkm0aYNyQYZyF2DBmMFCYcXBcEzFCIRwiDb2Y5LBgk";
 
 async fn computed<T: Send + 'static>(compute: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let _turn = TURNS.acquire().await.map_err(|_| Error::internal("password hashing has shut down"))?;
+    let _turn =
+        HASH_PERMITS.acquire().await.map_err(|_| Error::internal("password hashing has shut down"))?;
     tokio::task::spawn_blocking(compute)
         .await
         .map_err(|e| Error::internal(format!("hashing a password: {e}")))?
@@ -100,7 +101,7 @@ impl Passwords {
         if password.expose().len() > *LENGTH.end() {
             return Ok(false);
         }
-        let hash = user.map_or_else(|| NOBODYS.to_owned(), |user| user.password.0.clone());
+        let hash = user.map_or_else(|| DUMMY_HASH.to_owned(), |user| user.password.0.clone());
         let given = password.clone();
         let is_right = computed(move || {
             let hash = Phc::new(&hash).map_err(|_| Error::internal("the hash of a password is damaged"))?;
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_is_right_for_its_user_and_remembered_until_the_user_changes() {
+    async fn verified_password_is_cached_until_the_user_changes() {
         let hash = hash(&secret("correct horse")).await.unwrap();
         assert!(hash.0.starts_with("$argon2id$") && !format!("{hash:?}").contains("argon2"));
         let user = User {
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_has_no_password_and_lengths_are_limited() {
+    async fn unknown_user_is_rejected_and_password_length_is_limited() {
         let passwords = Passwords::default();
         assert!(!passwords.is_right(None, &secret("anything")).await.unwrap());
         let token = secret("stevedore_token_1_0");

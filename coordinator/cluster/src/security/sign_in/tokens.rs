@@ -53,7 +53,7 @@ impl SessionToken {
     }
 
     /// The same session with a token that is valid for `life_ms` from now, or until its credential expires.
-    pub(super) fn lasting(&self, life_ms: i64, now_ms: UnixMillis) -> Self {
+    pub(super) fn with_lifetime(&self, life_ms: i64, now_ms: UnixMillis) -> Self {
         Self { ends_on_ms: end(&self.credential, now_ms).min(now_ms + life_ms), ..self.clone() }
     }
 
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_taken_by_who_has_the_key_until_it_ends() {
+    fn token_is_accepted_with_the_same_key_until_expiry() {
         let (tokens, session) = (tokens(), session(10));
         let token = tokens.seal(&session).unwrap();
         assert!(!token.contains("ada"));
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn a_short_token_ends_before_the_long_one_of_its_session() {
         let (tokens, session) = (tokens(), session(10));
-        let [short, long] = [100, LIFE_MS].map(|life| tokens.seal(&session.lasting(life, 5)).unwrap());
+        let [short, long] = [100, LIFE_MS].map(|life| tokens.seal(&session.with_lifetime(life, 5)).unwrap());
         assert_eq!(tokens.open(&short, None, 104).unwrap().id, tokens.open(&long, None, 105).unwrap().id);
         assert!(tokens.open(&short, None, 105).is_err());
     }
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_go_on_when_the_sealing_key_changes() {
+    fn sessions_survive_sealing_key_rotation() {
         let (old, new) = (key(), key());
         let keys = KeyRing::new(vec![new.clone(), old]).unwrap();
         let tokens = Tokens::new(keys.clone());
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_on_under_newer_tokens_in_the_second_half_of_a_life() {
+    fn token_is_renewed_in_the_second_half_of_its_lifetime() {
         let session = session(LIFE_MS);
         assert_eq!(session.renewed(LIFE_MS / 2 - 1), None);
         let renewed = session.renewed(LIFE_MS / 2 + 1).unwrap();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_key_before_opens_tokens_and_only_for_a_life_after_the_change() {
+    fn previous_key_is_accepted_for_one_token_lifetime() {
         let held = vec![key(), key(), key(), key()];
         let keys = KeyRing::new(held.clone()).unwrap();
         let used = SealingKeys { key_id: held[1].id().to_owned(), since_ms: 5, older: Vec::new() };

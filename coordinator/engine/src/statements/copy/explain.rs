@@ -300,8 +300,8 @@ impl Engine {
         let slices = pack(&found.packed, rule).len() as u64;
         report.fact("slices", Some(slices), Some("units of work for the workers".to_owned()));
         let portion_bytes = rule.lane_bytes.map(|_| self.scheduling.portion_bytes());
-        if let Some((most, cause)) = found.spread.limit(files, slices, portion_bytes) {
-            report.fact("parallelism", Some(most), Some(format!("workers that the load can use, {cause}")));
+        if let Some((max, cause)) = found.spread.limit(files, slices, portion_bytes) {
+            report.fact("parallelism", Some(max), Some(format!("workers that the load can use, {cause}")));
         }
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
         report.fact("workers", Some(workers as u64), Some(format!("{slots} slices at a time{of_group}")));

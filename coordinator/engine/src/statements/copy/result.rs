@@ -23,7 +23,7 @@ impl Engine {
         let spec = jobs::job_spec(&*self.replica.local(), job.id)?
             .ok_or_else(|| Error::not_found(format!("job {} is no longer in the job history", job.id)))?;
         let plan = JobPlan::load(&spec.plan, self.stores.warehouse().store()).await?;
-        let told = ReportedFiles {
+        let reported = ReportedFiles {
             failed_only: matches!(&plan, JobPlan::Copy(plan) if plan.return_failed_only),
             tolerated: spec.on_error.mode == ErrorMode::AbortN,
         };
@@ -32,14 +32,15 @@ impl Engine {
         if job.files as usize <= MAX_SORTED {
             let mut rows: Vec<(String, Vec<Value>)> = Vec::new();
             while let Some(page) = pages.try_next().await? {
-                rows.extend(page.into_iter().filter_map(|file| told.row(file)));
+                rows.extend(page.into_iter().filter_map(|file| reported.row(file)));
             }
             rows.sort_by(|a, b| a.0.cmp(&b.0));
             let rows: Vec<Vec<Value>> = rows.into_iter().map(|(_, row)| row).collect();
             return Ok(Execution::rows(COPY_INTO, &rows)?.with_affected(affected));
         }
         let batches = pages.and_then(move |page| {
-            let rows: Vec<Vec<Value>> = page.into_iter().filter_map(|file| Some(told.row(file)?.1)).collect();
+            let rows: Vec<Vec<Value>> =
+                page.into_iter().filter_map(|file| Some(reported.row(file)?.1)).collect();
             std::future::ready(batch_of(COPY_INTO, &rows))
         });
         Ok(Execution {

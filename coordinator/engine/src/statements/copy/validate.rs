@@ -25,7 +25,7 @@ fn question_of(mode: ValidationMode) -> CopyQuestion {
     match mode {
         ValidationMode::ReturnErrors | ValidationMode::ReturnAllErrors => CopyQuestion::Errors,
         ValidationMode::ReturnRejects => CopyQuestion::Rejects,
-        ValidationMode::ReturnRows(most) => CopyQuestion::Rows(most),
+        ValidationMode::ReturnRows(max) => CopyQuestion::Rows(max),
     }
 }
 

@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_has_a_row_for_each_row_that_goes() {
+    fn delete_returns_one_row_per_deleted_row() {
         let sql = sql("DELETE FROM t WHERE a > 1", SourceRows::All).unwrap();
         assert!(sql.starts_with("SELECT ") && sql.contains("2 AS \"__target_action\""), "{sql}");
         assert!(sql.contains(" WHERE ") && !sql.contains("__target_value_0"), "{sql}");
     }
 
     #[test]
-    fn an_update_gives_every_column_and_default_is_the_columns_own() {
+    fn update_returns_every_column_and_resolves_defaults() {
         let sql = sql("UPDATE t SET b = DEFAULT", SourceRows::All).unwrap();
         assert!(sql.contains("1 AS \"__target_action\""), "{sql}");
         assert!(sql.contains("\"a\" AS \"__target_value_0\""), "{sql}");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_looks_only_at_the_rows_of_the_source_that_it_needs() {
+    fn merge_reads_only_needed_source_rows() {
         let update = "MERGE INTO t USING s ON t.a = s.a WHEN MATCHED THEN UPDATE SET b = s.b";
         let both = format!("{update} WHEN NOT MATCHED THEN INSERT (a) VALUES (s.a)");
         assert!(sql(update, SourceRows::All).unwrap().contains(" INNER JOIN "));

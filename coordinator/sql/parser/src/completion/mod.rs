@@ -64,9 +64,9 @@ pub fn table_functions() -> impl Iterator<Item = &'static str> {
     crate::query::OWN_FUNCTIONS.iter().copied()
 }
 
-/// Returns the suggestions for the byte offset `place` in a text.
-pub fn expected(text: &str, place: usize) -> Expected {
-    let before = text.get(..place).unwrap_or(text);
+/// Returns the suggestions for the byte offset `position` in a text.
+pub fn expected(text: &str, position: usize) -> Expected {
+    let before = text.get(..position).unwrap_or(text);
     let typed = |part: fn(char) -> bool| before.len() - before.trim_end_matches(part).len();
     let stage = before.len() - typed(|c| is_name_part(c) || c == '-');
     if let Some(head) = before.get(..stage).and_then(|head| head.strip_suffix('@')) {
@@ -409,7 +409,7 @@ fn created(words: &[&str]) -> Expected {
         Some(&"TABLE") => Expected::words(&[&["AS", "PARTITION BY"]]),
         Some(&"STREAM") if words.last() == Some(&"ON") => Expected::words(&[&["TABLE"]]),
         Some(&"STREAM") => Expected::words(&[&["ON TABLE", "APPEND_ONLY", "COMMENT"]]),
-        Some(&("STAGE" | "CONNECTION")) => Expected::words(&[words::PLACES]),
+        Some(&("STAGE" | "CONNECTION")) => Expected::words(&[words::STORAGE_OPTIONS]),
         Some(&"FILE") => Expected::words(&[words::FORMAT]),
         _ => Expected::default(),
     }

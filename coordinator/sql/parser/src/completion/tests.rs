@@ -2,8 +2,8 @@ use super::*;
 
 /// Returns the suggestions at the cursor, which is marked with `|`.
 fn at(text: &str) -> Expected {
-    let place = text.find('|').unwrap_or(text.len());
-    expected(&text.replacen('|', "", 1), place)
+    let position = text.find('|').unwrap_or(text.len());
+    expected(&text.replacen('|', "", 1), position)
 }
 
 fn table(name: &str) -> ObjectRef {
@@ -11,7 +11,7 @@ fn table(name: &str) -> ObjectRef {
 }
 
 #[test]
-fn where_a_name_must_be_there_are_no_keywords() {
+fn keywords_are_not_suggested_where_a_name_is_required() {
     let tables = Names::Tables(None);
     let any = Names::Relations;
     for (text, names) in [
@@ -38,7 +38,7 @@ fn where_a_name_must_be_there_are_no_keywords() {
 }
 
 #[test]
-fn stages_stand_after_their_mark() {
+fn stages_are_suggested_after_the_at_sign() {
     let expected = at("COPY INTO t FROM @land-in|");
     assert_eq!((expected.names, expected.start), (Some(Names::Stages), 18));
     assert_eq!(at("LIST @landing/2024|").names, None);
@@ -70,7 +70,7 @@ fn columns_are_those_of_the_tables_that_the_statement_names() {
 }
 
 #[test]
-fn keywords_stand_where_they_may() {
+fn keywords_are_suggested_where_valid() {
     for (text, word, is_there) in [
         ("|", "SELECT", true),
         ("|", "KILL", true),
@@ -108,7 +108,7 @@ fn keywords_stand_where_they_may() {
 }
 
 #[test]
-fn new_names_texts_and_numbers_are_the_users_own() {
+fn new_names_and_literals_get_no_suggestions() {
     for text in [
         "CREATE TABLE |",
         "CREATE TABLE IF NOT EXISTS |",

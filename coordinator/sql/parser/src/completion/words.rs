@@ -181,7 +181,7 @@ pub(super) const COPY: &[&str] = &[
 ];
 
 /// Options of CREATE STAGE and CREATE CONNECTION.
-pub(super) const PLACES: &[&str] =
+pub(super) const STORAGE_OPTIONS: &[&str] =
     &["COMMENT", "CONNECTION", "COPY_OPTIONS", "ENCRYPTION", "FILE_FORMAT", "STORAGE_TYPE", "URL"];
 
 /// Options within FILE_FORMAT = (…), and of CREATE FILE FORMAT.
@@ -242,7 +242,7 @@ pub(super) const COLUMN: &[&str] = &["COMMENT", "DEFAULT", "NOT NULL", "NULL"];
 
 /// The keywords of the dialect, in alphabetical order.
 pub fn keywords() -> BTreeSet<&'static str> {
-    let lists = [STATEMENTS, OPERANDS, AWAIT_OPERAND, CLAUSES, COPY, PLACES, FORMAT, TYPES, COLUMN];
+    let lists = [STATEMENTS, OPERANDS, AWAIT_OPERAND, CLAUSES, COPY, STORAGE_OPTIONS, FORMAT, TYPES, COLUMN];
     let after_words = AFTER.iter().map(|(_, words)| *words);
     let after_operands = CLAUSES.iter().flat_map(|clause| <[_; 2]>::from(after_operand(clause)));
     let phrases = lists.into_iter().chain(after_words).chain(after_operands).flatten();

@@ -234,11 +234,11 @@ fn enclosed(tokens: &[Token]) -> Option<&[Token]> {
         return None;
     }
     let mut depth = 1_usize;
-    for (place, token) in tokens.iter().enumerate().skip(1) {
+    for (index, token) in tokens.iter().enumerate().skip(1) {
         depth += usize::from(token.is_sym("("));
         depth -= usize::from(token.is_sym(")"));
         if depth == 0 {
-            return (place + 1 == tokens.len()).then_some(inside);
+            return (index + 1 == tokens.len()).then_some(inside);
         }
     }
     None

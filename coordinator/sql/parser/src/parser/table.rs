@@ -170,8 +170,8 @@ impl<'a> Parser<'a> {
 
     /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…']`, the attributes in any order.
     fn column_definition(&mut self) -> Result<(Column, Option<String>)> {
-        let (said, unsupported) = self.column_attributes()?;
-        let ColumnChange { name, ty, nullable, default, comment } = said;
+        let (attributes, unsupported) = self.column_attributes()?;
+        let ColumnChange { name, ty, nullable, default, comment } = attributes;
         let Some(ty) = ty else {
             return Err(self.expected(&format!("the type of column '{name}'")));
         };

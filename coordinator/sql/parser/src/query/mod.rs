@@ -86,9 +86,9 @@ pub(crate) fn analyze_values(text: &str, tokens: &[Token]) -> Result<AnalyzedVal
     let mut places = vec![None; prepared.parameters];
     let (width, rows) = match query.body.as_ref() {
         SetExpr::Values(values) => {
-            for (place, value) in values.rows.iter().flat_map(|row| row.iter().enumerate()) {
+            for (position, value) in values.rows.iter().flat_map(|row| row.iter().enumerate()) {
                 if let Some(parameter) = parameter_of(value).and_then(|number| places.get_mut(number - 1)) {
-                    *parameter = Some(place);
+                    *parameter = Some(position);
                 }
             }
             let width = values.rows.first().map_or(0, Vec::len);
@@ -273,11 +273,11 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => message,
     };
-    let (message, place) = match message.rsplit_once(" at Line: ") {
-        Some((message, place)) => (message, parse_position(place)),
+    let (message, position) = match message.rsplit_once(" at Line: ") {
+        Some((message, position)) => (message, parse_position(position)),
         None => (message.as_str(), None),
     };
-    let known = place.and_then(|(line, column)| {
+    let known = position.and_then(|(line, column)| {
         prepared.places.iter().find(|(l, c, _)| (*l, *c) == (line, column)).map(|(_, _, range)| range.clone())
     });
     let expected = message.strip_prefix("Expected: ").and_then(|rest| rest.split(", found: ").next());
@@ -299,7 +299,7 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
     };
     let what = if prepare::mentions_generated(&what) { "syntax error in the query".to_owned() } else { what };
     let error = Error::invalid(what);
-    match (place, tokens.last()) {
+    match (position, tokens.last()) {
         (Some((line, column)), _) if line > 0 => {
             error.at(u32::try_from(line).unwrap_or(u32::MAX), u32::try_from(column).unwrap_or(u32::MAX))
         }

@@ -10,7 +10,7 @@ use super::rewrite::{call, string};
 /// The maximum precision of a DECIMAL.
 const MAX_DIGITS: usize = 38;
 /// Any number with up to this many digits survives a round trip through DOUBLE.
-const SURE_DIGITS: usize = 15;
+const DOUBLE_EXACT_DIGITS: usize = 15;
 
 /// The number of digits before and after the decimal point.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -51,12 +51,12 @@ impl<'a> Literal<'a> {
     /// Whether reading the literal as BIGINT or DOUBLE preserves the written value.
     fn is_kept(&self) -> bool {
         let Some((whole, fraction)) = self.parts() else { return true };
-        if whole.len() + fraction.len() <= SURE_DIGITS {
+        if whole.len() + fraction.len() <= DOUBLE_EXACT_DIGITS {
             return true;
         }
         if !self.text.contains('.') {
-            let most = if self.negative { 1 << 63 } else { u64::MAX };
-            return self.text.parse::<u64>().is_ok_and(|number| number <= most);
+            let max = if self.negative { 1 << 63 } else { u64::MAX };
+            return self.text.parse::<u64>().is_ok_and(|number| number <= max);
         }
         let shown = self.text.parse::<f64>().unwrap_or(f64::NAN).to_string();
         Literal { text: &shown, negative: false }.parts() == Some((whole, fraction))
@@ -87,24 +87,23 @@ pub(super) fn make_exact(values: &mut Values) -> Result<()> {
         if literals().all(|literal| literal.is_kept()) {
             continue;
         }
-        let mut most = Digits::default();
+        let mut max = Digits::default();
         for digits in literals().filter_map(|literal| literal.digits()) {
-            most =
-                Digits { whole: most.whole.max(digits.whole), fraction: most.fraction.max(digits.fraction) };
+            max = Digits { whole: max.whole.max(digits.whole), fraction: max.fraction.max(digits.fraction) };
         }
-        if most.whole + most.fraction > MAX_DIGITS {
+        if max.whole + max.fraction > MAX_DIGITS {
             return Err(Error::invalid(format!(
                 "column {} of VALUES has numbers with {} digits before the decimal point and {} after it; a \
                  DECIMAL has at most {MAX_DIGITS} in total",
                 column + 1,
-                most.whole,
-                most.fraction,
+                max.whole,
+                max.fraction,
             ))
             .hint("put the numbers in quotes, so that each is parsed as the type of its column"));
         }
         for value in values.rows.iter_mut().filter_map(|row| row.get_mut(column)) {
             let decimal = Literal::of(value).filter(|literal| literal.parts().is_some());
-            if let Some(decimal) = decimal.map(|literal| literal.decimal(most)) {
+            if let Some(decimal) = decimal.map(|literal| literal.decimal(max)) {
                 *value = decimal;
             }
         }

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_that_pick_rows_by_chance_are_told_from_values_that_are_made_once() {
+    fn nondeterministic_row_selection_differs_from_volatile_values() {
         for sql in [
             "DELETE FROM t WHERE random() < 0.5",
             "DELETE FROM t WHERE a IN (SELECT a FROM u)",

@@ -78,12 +78,12 @@ fn item_is_harmless(item: &SelectItem) -> bool {
 }
 
 fn is_harmless(tree: &impl Visit) -> bool {
-    walk(tree, &mut Harm).is_continue()
+    walk(tree, &mut RowByRowCheck).is_continue()
 }
 
-struct Harm;
+struct RowByRowCheck;
 
-impl Visitor for Harm {
+impl Visitor for RowByRowCheck {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {

@@ -34,7 +34,7 @@ struct Signature {
     /// Argument names and types. The first is required.
     arguments: &'static [(&'static str, Holds)],
     /// Whether the first argument may be positional.
-    by_place: bool,
+    allows_positional: bool,
     /// An example call.
     example: &'static str,
 }
@@ -51,7 +51,7 @@ fn signature(function: &str) -> Signature {
                 ("max_file_count", Holds::Count),
                 ("hive_partitioning", Holds::Bool),
             ],
-            by_place: false,
+            allows_positional: false,
             example: "infer_schema(location => '@stage/path', pattern => '…', file_format => '…', \
                       max_records_per_file => 1000, max_file_count => 10)",
         },
@@ -63,37 +63,37 @@ fn signature(function: &str) -> Signature {
                 ("connection", Holds::Text),
                 ("max_file_count", Holds::Count),
             ],
-            by_place: false,
+            allows_positional: false,
             example: "infer_format(location => '@stage/path', pattern => '…', file_format => '…', max_file_count => 4)",
         },
         "inspect_parquet" => Signature {
             arguments: &[("location", Holds::Location), ("connection", Holds::Text)],
-            by_place: true,
+            allows_positional: true,
             example: "inspect_parquet('@stage/file.parquet')",
         },
         "copy_history" => Signature {
             arguments: &[("table_name", Holds::Table), ("result_limit", Holds::Count)],
-            by_place: true,
+            allows_positional: true,
             example: "copy_history('t') or copy_history('database.t', result_limit => 1000)",
         },
         "system.snapshots" => Signature {
             arguments: &[("table_name", Holds::Table), ("result_limit", Holds::Count)],
-            by_place: true,
+            allows_positional: true,
             example: "system.snapshots('t') or system.snapshots('database.t', result_limit => 1000)",
         },
         "stream_status" => Signature {
             arguments: &[("stream_name", Holds::Stream)],
-            by_place: true,
+            allows_positional: true,
             example: "stream_status('s') or stream_status('database.s')",
         },
         "system$pipe_status" => Signature {
             arguments: &[("pipe_name", Holds::Pipe)],
-            by_place: true,
+            allows_positional: true,
             example: "SYSTEM$PIPE_STATUS('p')",
         },
         _ => Signature {
             arguments: &[("location", Holds::Stage), ("pattern", Holds::Pattern)],
-            by_place: false,
+            allows_positional: false,
             example: "list_stage(location => '@stage/path', pattern => '…')",
         },
     }
@@ -110,11 +110,11 @@ pub(super) fn check(function: &str, arguments: &Arguments) -> Result<()> {
     let signature = signature(function);
     let first = signature.arguments.first().map_or("location", |(name, _)| *name);
     let mut has_first = false;
-    for (place, (name, value)) in arguments.iter().enumerate() {
+    for (index, (name, value)) in arguments.iter().enumerate() {
         let name = match name.as_deref() {
             Some(name) => name,
-            None if signature.by_place && place == 0 => first,
-            None if signature.by_place => {
+            None if signature.allows_positional && index == 0 => first,
+            None if signature.allows_positional => {
                 let what = match first {
                     "location" => "file",
                     "stream_name" => "stream",
@@ -155,8 +155,8 @@ fn check_task_history(arguments: &Arguments) -> Result<()> {
     const EXAMPLE: &str = "task_history(scheduled_time_range_start => '…', scheduled_time_range_end => '…', \
                            result_limit => 100, task_name => '…', error_only => true, root_task_id => '…') or \
                            task_history('name', 100)";
-    for (place, (name, value)) in arguments.iter().enumerate() {
-        let name = match (name.as_deref(), place) {
+    for (index, (name, value)) in arguments.iter().enumerate() {
+        let name = match (name.as_deref(), index) {
             (Some(name), _) => name,
             (None, 0) => "task_name",
             (None, 1) => "result_limit",

@@ -172,12 +172,12 @@ impl Visitor for TransformChecks {
             return ControlFlow::Continue(());
         }
         let Some(what) = describe_non_scalar(function) else { return ControlFlow::Continue(()) };
-        let place = match function.name.0.first() {
+        let position = match function.name.0.first() {
             Some(ObjectNamePart::Identifier(ident)) => ident.span.start,
             _ => return ControlFlow::Continue(()),
         };
         let error = transform_error(format!("the {what}"));
-        self.found = Some(match (u32::try_from(place.line), u32::try_from(place.column)) {
+        self.found = Some(match (u32::try_from(position.line), u32::try_from(position.column)) {
             (Ok(line), Ok(column)) if line > 0 => error.at(line, column),
             _ => error,
         });

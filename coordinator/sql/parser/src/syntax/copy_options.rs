@@ -188,7 +188,7 @@ impl<'a> Parser<'a> {
         let mut seen: Vec<String> = Vec::new();
         for OptionPair { name, value, token, .. } in self.option_list()? {
             let wrong = |error: Error| self.at_token(error, Some(token));
-            let most = match name.as_str() {
+            let max = match name.as_str() {
                 "SAMPLE_FILES" => MAX_SAMPLE_FILES,
                 "SAMPLE_RECORDS_PER_FILE" | "SAMPLE_TOTAL_RECORDS" => MAX_SAMPLE_RECORDS,
                 _ => {
@@ -205,11 +205,9 @@ impl<'a> Parser<'a> {
             let number = match is_auto {
                 true => None,
                 false => {
-                    Some(value.as_u64(&name).ok().filter(|n| (1..=most).contains(n)).ok_or_else(|| {
+                    Some(value.as_u64(&name).ok().filter(|n| (1..=max).contains(n)).ok_or_else(|| {
                         let text = value.as_text(&name).unwrap_or("a list");
-                        wrong(Error::invalid(format!(
-                            "option {name} is '{text}'; allowed: AUTO, 1 to {most}"
-                        )))
+                        wrong(Error::invalid(format!("option {name} is '{text}'; allowed: AUTO, 1 to {max}")))
                     })?)
                 }
             };

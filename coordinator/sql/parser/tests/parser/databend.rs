@@ -81,7 +81,7 @@ fn variables_are_set_from_values_and_queries() {
 }
 
 #[test]
-fn variables_stand_wherever_their_values_may() {
+fn variables_are_allowed_wherever_literals_are() {
     let variables: Variables = [
         ("pattern", text_literal(r".*[.]csv")),
         ("place", text_literal("@s/in/")),
@@ -108,7 +108,7 @@ fn variables_stand_wherever_their_values_may() {
 }
 
 #[test]
-fn paths_go_by_name_by_key_and_by_place() {
+fn paths_access_by_name_key_and_index() {
     for (sql, path) in [
         ("SELECT v:a.0.b FROM t", r#"["a",{"field":0},"b"]"#),
         ("SELECT v:a[0].b FROM t", r#"["a",0,"b"]"#),
@@ -137,7 +137,7 @@ fn braces_are_maps() {
 }
 
 #[test]
-fn options_stand_with_and_without_commas() {
+fn commas_between_options_are_optional() {
     for sql in [
         "COPY INTO t FROM 's3://b/' CONNECTION = (ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b',) FILES = ('a', 'b',)",
         "COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV, SKIP_HEADER = 1 FIELD_DELIMITER = ';',)",
@@ -178,7 +178,7 @@ fn every_table_tracks_its_changes() {
 }
 
 #[test]
-fn streams_are_asked_as_elsewhere() {
+fn databend_stream_syntax_is_accepted() {
     let expected = rendered("SELECT stream_status('s') AS x");
     assert_eq!(rendered("SELECT SYSTEM$STREAM_HAS_DATA('s') AS x"), expected);
     let Statement::Query(query) = ok("CALL system$stream_status('db.s')") else { panic!("no query") };

@@ -85,7 +85,7 @@ fn a_merge_keeps_its_clauses_in_order() {
 }
 
 #[test]
-fn what_is_not_matched_sees_the_source_alone() {
+fn not_matched_clause_sees_only_the_source() {
     let merge = mutation(
         "MERGE INTO t USING u ON t.id = u.id WHEN MATCHED THEN UPDATE SET v = v + 1 \
          WHEN NOT MATCHED AND k > 1 AND id IN (SELECT id FROM x) THEN INSERT (id, v) VALUES (id, v:n + U.k)",
@@ -104,8 +104,8 @@ fn what_is_not_matched_sees_the_source_alone() {
 }
 
 #[test]
-fn what_is_wrong_is_told_where_it_stands() {
-    for (sql, expected, place) in [
+fn mutation_errors_have_positions() {
+    for (sql, expected, position) in [
         ("DELETE t", "expected FROM", (1, 8)),
         ("DELETE FROM t WHERE", "expected a condition", (1, 20)),
         ("DELETE FROM t USING u", "not supported: DELETE … USING", (1, 15)),
@@ -163,13 +163,13 @@ fn what_is_wrong_is_told_where_it_stands() {
     ] {
         let error = parse(sql).unwrap_err();
         assert!(error.to_string().contains(expected), "{sql}: {error}");
-        let found = error.position().map(|place| (place.line, place.column));
-        assert_eq!(found, Some(place), "{sql}: {error}");
+        let found = error.position().map(|position| (position.line, position.column));
+        assert_eq!(found, Some(position), "{sql}: {error}");
     }
 }
 
 #[test]
-fn where_the_queries_of_with_go() {
+fn with_clause_placement() {
     for sql in [
         "DELETE FROM t WHERE id IN (WITH a AS (SELECT 1 AS id) SELECT id FROM a)",
         "UPDATE t SET id = 2 FROM (WITH a AS (SELECT 1 AS id) SELECT id FROM a) AS s WHERE t.id = s.id",

@@ -276,7 +276,7 @@ fn transform(sql: &str) -> stevedore_parser::ast::AnalyzedTransform {
 }
 
 #[test]
-fn a_transform_gives_its_pieces() {
+fn transform_is_parsed_into_its_parts() {
     let t = transform(
         "COPY INTO t FROM (SELECT Id::STRING, (t.$2), upper(name) AS N, t.ts::TIMESTAMP, id, $1:x::INT FROM @s/d/ T \
          WHERE $4 > 1) FILE_FORMAT = (TYPE = PARQUET)",
@@ -307,7 +307,7 @@ fn a_transform_gives_its_pieces() {
 }
 
 #[test]
-fn a_transform_refuses_by_name() {
+fn transform_error_names_the_unsupported_construct() {
     for (select, what) in [
         ("SELECT sum(a) FROM @s", "the aggregate function sum"),
         ("SELECT 1 + COUNT(*) FROM @s", "the aggregate function count"),
@@ -385,7 +385,7 @@ fn insert_keeps_a_query() {
 }
 
 #[test]
-fn wrong_queries_point_at_the_place_and_speak_of_the_users_text() {
+fn query_errors_refer_to_the_original_text_and_position() {
     for (sql, message) in [
         (
             "SELECT a FROM t WHERE",
@@ -441,7 +441,7 @@ fn depth_and_length_are_limited_with_clear_errors() {
 }
 
 #[test]
-fn a_table_is_read_as_it_was_at_a_snapshot_or_a_time() {
+fn time_travel_by_snapshot_or_timestamp() {
     let first = |sql: &str| query(sql).relations.remove(0).target;
     let table = ObjectRef { database: Some("d".into()), name: "t".into() };
     assert_eq!(
@@ -466,8 +466,8 @@ fn a_table_is_read_as_it_was_at_a_snapshot_or_a_time() {
 }
 
 #[test]
-fn time_travel_that_means_nothing_is_refused_where_it_stands() {
-    for (sql, expected, place) in [
+fn invalid_time_travel_is_rejected_with_a_position() {
+    for (sql, expected, position) in [
         ("SELECT * FROM t AT (SNAPSHOT => a)", "takes the id of a snapshot", (1, 33)),
         ("SELECT * FROM t AT (OFFSET => -60)", "not supported: AT (OFFSET => …)", (1, 21)),
         ("SELECT * FROM t AT (STREAM => s)", "not supported: AT (STREAM => …)", (1, 21)),
@@ -489,13 +489,13 @@ fn time_travel_that_means_nothing_is_refused_where_it_stands() {
     ] {
         let error = parse(sql).unwrap_err();
         assert!(error.to_string().contains(expected), "{sql}: {error}");
-        let found = error.position().map(|place| (place.line, place.column));
-        assert_eq!(found, Some(place), "{sql}: {error}");
+        let found = error.position().map(|position| (position.line, position.column));
+        assert_eq!(found, Some(position), "{sql}: {error}");
     }
 }
 
 #[test]
-fn a_stream_is_read_as_with_says() {
+fn stream_read_accepts_with_options() {
     let options = |sql: &str| match query(sql).relations.remove(0).target {
         RelationTarget::Stream { stream, options } => {
             assert_eq!(stream.to_string(), "d.s");
@@ -529,7 +529,7 @@ fn a_stream_is_read_as_with_says() {
         tables("SELECT * FROM (WITH consume AS (SELECT 1 FROM u) SELECT * FROM consume, t) x"),
         ["u", "t"]
     );
-    for (sql, expected, place) in [
+    for (sql, expected, position) in [
         ("SELECT * FROM s WITH (CONSUME = 1)", "CONSUME must be TRUE or FALSE", (1, 33)),
         ("SELECT * FROM s WITH (MAX_BATCH_SIZE = 0)", "at least 1", (1, 40)),
         ("SELECT * FROM s WITH (MAX_BATCH_SIZE = 5, X = 1)", "unknown stream option X", (1, 43)),
@@ -540,13 +540,13 @@ fn a_stream_is_read_as_with_says() {
     ] {
         let error = parse(sql).unwrap_err();
         assert!(error.to_string().contains(expected), "{sql}: {error}");
-        let found = error.position().map(|place| (place.line, place.column));
-        assert_eq!(found, Some(place), "{sql}: {error}");
+        let found = error.position().map(|position| (position.line, position.column));
+        assert_eq!(found, Some(position), "{sql}: {error}");
     }
 }
 
 #[test]
-fn a_query_of_single_rows_is_known_as_one_and_no_other_is() {
+fn row_by_row_queries_are_recognized() {
     for sql in [
         "SELECT * FROM t",
         "SELECT a, b + 1 AS c, upper(d)::STRING, CASE WHEN a > 1 THEN 'x' END FROM d.t AS x WHERE x.a IN (1, 2)",
@@ -627,7 +627,7 @@ fn snapshots_are_a_table_function_of_the_database_system() {
 }
 
 #[test]
-fn functions_become_what_the_engine_knows() {
+fn functions_are_rewritten_for_the_engine() {
     for (call, expected) in [
         ("if(a > 1, 'x', b)", r#"CASE WHEN "a" > 1 THEN 'x' ELSE "b" END"#),
         ("IFF(a, 1, b, 2, 3)", r#"CASE WHEN "a" THEN 1 WHEN "b" THEN 2 ELSE 3 END"#),

@@ -148,7 +148,7 @@ fn all(text: &str) {
 }
 
 #[test]
-fn a_secret_behind_a_quote_too_many_never_shows() {
+fn secret_after_a_stray_quote_is_never_shown() {
     for junk in ["@\"", "\"", "@~\"", "'"] {
         let text = format!("CREATE CONNECTION c {junk} SECRET_ACCESS_KEY = 'hush+++hush' {junk}");
         let error = parse(&text).unwrap_err().to_string();
@@ -160,29 +160,29 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_text_is_answered(text in "\\PC{0,80}") {
+    fn arbitrary_text_never_panics(text in "\\PC{0,80}") {
         all(&text);
     }
 
     #[test]
-    fn a_text_is_what_its_variable_stands_for(text in any::<String>()) {
+    fn string_variable_expands_to_its_value(text in any::<String>()) {
         let variables = [("x".to_owned(), text_literal(&text))].into();
         let expected = Statement::Set { global: false, settings: vec![("a".to_owned(), text)] };
         prop_assert_eq!(parse_with("SET a = $x", &variables).unwrap(), expected);
     }
 
     #[test]
-    fn any_bytes_are_answered(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
         all(&String::from_utf8_lossy(&bytes));
     }
 
     #[test]
-    fn any_words_are_answered(words in proptest::collection::vec(proptest::sample::select(WORDS), 0..25)) {
+    fn arbitrary_words_never_panic(words in proptest::collection::vec(proptest::sample::select(WORDS), 0..25)) {
         all(&words.join(" "));
     }
 
     #[test]
-    fn any_words_after_a_start_are_answered(
+    fn arbitrary_words_after_a_valid_prefix_never_panic(
         start in proptest::sample::select(&[
             "SELECT * FROM", "SELECT", "COPY INTO t FROM", "CREATE TABLE t (", "CREATE STAGE s", "INSERT INTO t VALUES (",
             "CREATE CONNECTION c STORAGE_TYPE = 's3'", "CREATE FILE FORMAT f TYPE = CSV", "WITH x AS (SELECT",

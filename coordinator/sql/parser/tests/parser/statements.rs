@@ -186,8 +186,12 @@ fn alter_table() {
     else {
         panic!()
     };
-    let said: Vec<_> = changes.iter().map(|c| (c.ty.is_some(), c.nullable, c.default.as_deref())).collect();
-    assert_eq!(said, [(true, Some(false), None), (false, None, None), (false, Some(true), Some("1 + 1"))]);
+    let attributes: Vec<_> =
+        changes.iter().map(|c| (c.ty.is_some(), c.nullable, c.default.as_deref())).collect();
+    assert_eq!(
+        attributes,
+        [(true, Some(false), None), (false, None, None), (false, Some(true), Some("1 + 1"))]
+    );
     assert_eq!(ok("RENAME TABLE a TO d.b"), ok("ALTER TABLE a RENAME TO d.b"));
     let Statement::CreateTable(create) = ok("CREATE TABLE IF NOT EXISTS t LIKE d.u") else { panic!() };
     assert_eq!(create.like, Some(object(Some("d"), "u")));
@@ -400,7 +404,7 @@ fn copy_into_may_only_validate() {
 }
 
 #[test]
-fn explain_copy_reads_on_after_options_that_are_wrong() {
+fn explain_copy_continues_after_invalid_options() {
     let sql = "EXPLAIN COPY INTO t (a) FROM (SELECT $1, $2 FROM @s) MAX_FILES = 0 PATTERN = '(' \
                FILE_FORMAT = (TYPE = CSV FOO = 1) ON_EROR = x FORCE = true FORCE = 7";
     let Statement::ExplainCopy { copy, problems } = ok(sql) else { panic!() };
@@ -562,7 +566,7 @@ fn explain() {
 }
 
 #[test]
-fn what_is_not_built_is_answered_by_name_and_is_no_syntax_error() {
+fn unsupported_features_are_named_and_are_not_syntax_errors() {
     for (sql, what) in [
         ("CREATE TASK t SCHEDULE = 1 MINUTE AS CREATE SEQUENCE n", "CREATE SEQUENCE"),
         ("REPLACE INTO t ON (a) VALUES (1)", "REPLACE INTO"),

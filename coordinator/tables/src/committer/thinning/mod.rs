@@ -32,8 +32,8 @@ impl Retention {
         let snapshots = newest_first(metadata);
         let retained: Vec<i64> = snapshots
             .iter()
-            .filter(|(place, _, replaced_ms)| {
-                *place < self.at_least || *replaced_ms >= moment.now_ms - self.age_ms
+            .filter(|(index, _, replaced_ms)| {
+                *index < self.at_least || *replaced_ms >= moment.now_ms - self.age_ms
             })
             .map(|(_, snapshot, _)| snapshot.snapshot_id())
             .collect();
@@ -87,7 +87,7 @@ impl Retention {
         let head = read.map(|snapshot| snapshot.sequence_number()).min();
         let (Some(from), Some(head)) = (from, head) else { return Vec::new() };
         let mut kept = Vec::new();
-        for (place, snapshot, replaced_ms) in &snapshots {
+        for (index, snapshot, replaced_ms) in &snapshots {
             if snapshot.sequence_number() < from || *replaced_ms < moment.now_ms - self.held_ms() {
                 continue;
             }
@@ -95,7 +95,7 @@ impl Retention {
             if offsets.contains(&Some(id)) || self.is_stream_stop(snapshot, head) {
                 kept.push(id);
             }
-            if !is_explained(snapshot) && snapshot.sequence_number() > from && *place < self.held() {
+            if !is_explained(snapshot) && snapshot.sequence_number() > from && *index < self.held() {
                 kept.push(id);
                 kept.extend(snapshot.parent_snapshot_id());
             }

@@ -20,7 +20,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             "date_diff",
             arguments,
             |inputs| Unit::argument(inputs, 0).map(|_| SqlType::Int64),
-            |call| between(call, crossed),
+            |call| between(call, boundaries_crossed),
         )
         .or(&["datediff", "timestamp_diff", "timestampdiff"]),
         Definition::new(
@@ -69,7 +69,7 @@ fn months_of(time: &NaiveDateTime) -> i64 {
     i64::from(time.year()) * 12 + i64::from(time.month0())
 }
 
-fn crossed(unit: Unit, from: NaiveDateTime, to: NaiveDateTime) -> Option<i64> {
+fn boundaries_crossed(unit: Unit, from: NaiveDateTime, to: NaiveDateTime) -> Option<i64> {
     let seconds = |unit_seconds: i64| {
         let number = |time: &NaiveDateTime| time.and_utc().timestamp().div_euclid(unit_seconds);
         number(&to) - number(&from)

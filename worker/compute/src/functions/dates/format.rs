@@ -60,7 +60,7 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
             }
             _ => Ok(SqlType::String),
         },
-        write_texts,
+        format_strings,
     );
     [
         (date.clone(), TO_DATE),
@@ -241,7 +241,7 @@ fn parse_timestamps(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-fn write_texts(call: &Call<'_>) -> Result<ArrayRef> {
+fn format_strings(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, formats) = (Moments::new(call, 0)?, call.text(1)?);
     let mut known = Formats::default();
     call.texts(|row, out| {

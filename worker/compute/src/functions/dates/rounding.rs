@@ -18,7 +18,7 @@ const STARTS: &[(&str, &[&str], Unit)] = &[
     ("to_monday", &[], Unit::Week),
 ];
 
-const LASTS: &[(&str, Unit)] = &[
+const LAST_DAY_FUNCTIONS: &[(&str, Unit)] = &[
     ("to_last_of_year", Unit::Year),
     ("to_last_of_quarter", Unit::Quarter),
     ("to_last_of_month", Unit::Month),
@@ -101,7 +101,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             .or(aliases),
         );
     }
-    for (name, unit) in LASTS {
+    for (name, unit) in LAST_DAY_FUNCTIONS {
         all.push(Definition::new(name, &[Kind::Moment], date, |call| {
             dates(call, |_, date| Ok(last_of(*unit, date)))
         }));

@@ -96,19 +96,19 @@ pub(super) fn definitions() -> Vec<Definition> {
             .or(&["object_construct"])
             .optional(1)
             .repeats()
-            .sees_nulls(),
+            .receives_nulls(),
         Definition::new("json_object_keep_null", &[Any], construct::object_type, |call| {
             construct::object(call, true)
         })
         .or(&["object_construct_keep_null"])
         .optional(1)
         .repeats()
-        .sees_nulls(),
+        .receives_nulls(),
         Definition::new("json_array", &[Any], json, construct::array)
             .or(&["array_construct"])
             .optional(1)
             .repeats()
-            .sees_nulls(),
+            .receives_nulls(),
         Definition::new(
             "as_boolean",
             &[Any],
@@ -223,10 +223,10 @@ fn push_text(value: Option<&str>, out: &mut String) -> bool {
 
 fn get(call: &Call<'_>) -> Result<ArrayRef> {
     let source = call.text(0)?;
-    if let Ok(places) = call.int(1) {
+    if let Ok(indexes) = call.int(1) {
         return call.texts(|row, out| {
-            let place = usize::try_from(places.at(row)).ok();
-            Ok(push(place.and_then(|place| scan::elements(source.at(row)).nth(place)), out))
+            let index = usize::try_from(indexes.at(row)).ok();
+            Ok(push(index.and_then(|index| scan::elements(source.at(row)).nth(index)), out))
         });
     }
     let names = call.text(1)?;
@@ -255,8 +255,8 @@ fn array_size(call: &Call<'_>) -> Result<ArrayRef> {
     let (array, _, constant) = call.raw(0)?;
     if let Some(list) = array.as_list_opt::<i32>() {
         return call.integers(|row| {
-            let place = if constant { 0 } else { row };
-            Ok(list.is_valid(place).then(|| list.value_length(place).into()))
+            let index = if constant { 0 } else { row };
+            Ok(list.is_valid(index).then(|| list.value_length(index).into()))
         });
     }
     let source = call.text(0)?;

@@ -45,7 +45,7 @@ fn texts(short: usize, long: usize) -> ArrayRef {
 }
 
 #[test]
-fn a_text_that_stands_once_and_in_all_rows_comes_in_short_batches() {
+fn large_dictionary_value_limits_batch_size() {
     let dictionary = WriterProperties::builder().set_dictionary_page_size_limit(4 * MIB);
     check(&file(texts(0, 150), dictionary), "VARCHAR", 150);
     // Long values are detected even after short ones.

@@ -79,7 +79,7 @@ async fn a_row_group_larger_than_the_budget_is_read_as_it_is_decoded() {
 }
 
 #[tokio::test]
-async fn rows_that_do_not_pass_are_left_out_and_counted() {
+async fn filtered_rows_are_skipped_and_counted() {
     let store = Store::in_memory();
     let whole = put(&store, 0, "a.parquet", file(10_000, 1000)).await;
     let mut spec = spec(FormatKind::Parquet).as_ref().clone();

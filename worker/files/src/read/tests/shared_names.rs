@@ -53,7 +53,7 @@ async fn a_file_without_any_field_of_its_table_fails_alone() {
 }
 
 #[tokio::test]
-async fn elements_of_json_are_looked_at_too() {
+async fn json_array_elements_are_checked_too() {
     let store = Store::in_memory();
     let tasks = vec![put(&store, 0, "a.json", "[{\"b\": 1}, {\"c\": 2}]").await];
     let seen = read_all(tasks, &store, of_table(FormatKind::Json), resources(64 << 20)).await;

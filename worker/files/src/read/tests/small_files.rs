@@ -11,7 +11,7 @@ fn file(kind: FormatKind, rows: i64) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn they_come_in_order_and_a_damaged_one_fails_alone() {
+async fn small_files_keep_their_order_and_a_damaged_one_fails_alone() {
     const DAMAGED: usize = 20;
     for kind in [FormatKind::Parquet, FormatKind::Orc, FormatKind::Avro] {
         let (store, mut tasks) = (Store::in_memory(), Vec::new());
@@ -39,7 +39,7 @@ async fn they_come_in_order_and_a_damaged_one_fails_alone() {
 }
 
 #[tokio::test]
-async fn one_that_becomes_large_is_read_all_the_same() {
+async fn small_file_that_expands_is_still_read() {
     let zeros =
         RecordBatch::try_from_iter([("a", Arc::new(Int64Array::from(vec![0; 100_000])) as _)]).unwrap();
     let mut writer = ArrowWriter::try_new(Vec::new(), zeros.schema(), None).unwrap();
@@ -89,7 +89,7 @@ async fn read_joining(
 }
 
 #[tokio::test]
-async fn parquet_comes_joined_but_for_the_group_of_a_file_that_fills_batches() {
+async fn parquet_files_are_joined_unless_one_in_the_group_fills_batches() {
     let rows_of = |n: u32| if n == 40 { 9000 } else { u64::from(n % 9) };
     let (store, mut tasks) = (Store::in_memory(), Vec::new());
     for n in 0..95 {
@@ -109,7 +109,7 @@ async fn parquet_comes_joined_but_for_the_group_of_a_file_that_fills_batches() {
 }
 
 #[tokio::test]
-async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
+async fn text_files_are_joined_unless_one_in_the_group_is_bad() {
     const BAD: usize = 40;
     let (store, mut tasks) = (Store::in_memory(), Vec::new());
     for n in 0..100 {

@@ -138,7 +138,7 @@ fn whole_column(batches: &[RecordBatch], column: usize) -> ArrayRef {
 }
 
 #[tokio::test]
-async fn row_groups_are_taken_as_they_are_stored_between_rows_that_are_encoded() {
+async fn copied_row_groups_interleave_with_encoded_rows() {
     let table = Table::new(STORED_ALIKE);
     let mut numbers = Numbers(3);
     let (before, whole, after) =
@@ -167,7 +167,7 @@ async fn row_groups_are_taken_as_they_are_stored_between_rows_that_are_encoded()
 }
 
 #[test]
-fn columns_in_codecs_that_some_engines_lack_are_not_taken() {
+fn columns_with_unportable_codecs_are_not_copied() {
     let table = Table::new(STORED_ALIKE);
     let rows = table.batch(6_000, &mut Numbers(3));
     let layout = table.writer(0).stored_layout().unwrap();
@@ -309,7 +309,7 @@ fn a_compatible_table_copies_no_pages_of_version_2() {
 }
 
 #[test]
-fn columns_go_their_own_ways() {
+fn passthrough_is_decided_per_column() {
     let rows = 1000;
     let table = Table::new(&["VARCHAR", "TIMESTAMP", "INT"]);
     let layout = table.writer(0).stored_layout().unwrap();
@@ -359,9 +359,9 @@ fn columns_go_their_own_ways() {
     // Values that are valid for their own type but out of range for the table's.
     let tiny = Table::new(&["TINYINT UNSIGNED", "INT"]);
     let layout = tiny.writer(0).stored_layout().unwrap();
-    for (most, expected) in [(255, "cc"), (256, "")] {
+    for (max, expected) in [(255, "cc"), (256, "")] {
         let numbers =
-            || Arc::new(Int32Array::from_iter((0..=most).map(|n| (n != 3).then_some(n)))) as ArrayRef;
+            || Arc::new(Int32Array::from_iter((0..=max).map(|n| (n != 3).then_some(n)))) as ArrayRef;
         let batch = RecordBatch::try_from_iter([("c0", numbers()), ("c1", numbers())]).unwrap();
         let file = foreign_file(&batch, Compression::SNAPPY);
         assert_eq!(tiny.load(&file, layout.clone(), |_| ()).ways(), expected);
@@ -539,8 +539,8 @@ proptest! {
 /// Replaces each NULL with another value.
 fn without_nulls(array: &ArrayRef) -> ArrayRef {
     let Some(there) = (0..array.len()).find(|row| array.is_valid(*row)) else { return array.clone() };
-    let places = (0..array.len()).map(|row| if array.is_valid(row) { row } else { there } as u64);
-    arrow::compute::take(array, &UInt64Array::from_iter_values(places), None).unwrap()
+    let indexes = (0..array.len()).map(|row| if array.is_valid(row) { row } else { there } as u64);
+    arrow::compute::take(array, &UInt64Array::from_iter_values(indexes), None).unwrap()
 }
 
 /// The same rows with non-nullable columns.
@@ -626,7 +626,7 @@ proptest! {
 
     /// For any corruption of a file: a row group that loads column by column must also load row by row, with the same result.
     #[test]
-    fn what_is_copied_of_a_damaged_file_is_what_it_says(
+    fn data_copied_from_a_damaged_file_matches_its_metadata(
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
         dictionary in any::<bool>(),
         compression in 0usize..2,

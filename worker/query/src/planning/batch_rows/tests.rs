@@ -40,7 +40,7 @@ async fn batches_of_documents_have_few_rows() {
     let files = [text("documents.csv", &lines)];
     let stage = stage(&fixture, FormatKind::Csv, &files).await;
     let table = documents_in_table(&fixture).await;
-    let most = DecodeSpec::BATCH_BYTES / DOCUMENT;
+    let max = DecodeSpec::BATCH_BYTES / DOCUMENT;
     for (document, relation) in [("$1", stage), ("document", table)] {
         for rest in [
             String::new(),
@@ -49,13 +49,13 @@ async fn batches_of_documents_have_few_rows() {
         ] {
             let sql = format!("SELECT \"{document}\" FROM \"__rel_0\"{rest}");
             let rows = largest(&fixture, &sql, relation.clone(), ROWS).await;
-            assert!(rows <= most, "{rows} rows in a batch of {sql}, {most} may be");
+            assert!(rows <= max, "{rows} rows in a batch of {sql}, {max} may be");
         }
     }
 }
 
 #[tokio::test]
-async fn what_is_not_read_does_not_count() {
+async fn unread_data_does_not_limit_batch_size() {
     let fixture = Fixture::new();
     let table = documents_in_table(&fixture).await;
     let sql = "SELECT id FROM \"__rel_0\" ORDER BY id";

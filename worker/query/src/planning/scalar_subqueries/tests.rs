@@ -89,7 +89,7 @@ async fn a_correlated_subquery_looks_a_value_up() {
 }
 
 #[tokio::test]
-async fn what_a_subquery_cannot_do_is_told_in_words_of_sql() {
+async fn unsupported_subquery_errors_use_sql_terms() {
     const NOT_HERE: &str = "not supported: a subquery in this position, or with these references to the outer query; \
                             correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM";
     for sql in [

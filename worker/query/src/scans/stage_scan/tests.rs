@@ -81,7 +81,7 @@ async fn an_empty_match_has_no_rows_and_no_columns() {
 }
 
 #[tokio::test]
-async fn folders_are_columns_and_a_where_on_them_leaves_files_out() {
+async fn hive_partitions_are_columns_and_prune_files() {
     let fixture = Fixture::new();
     let files = [
         text("d=2024-05-01/n=01/a.ndjson", "{\"a\":1}\n"),

@@ -215,7 +215,7 @@ async fn fields_of_nested_columns_are_found_by_field_id() {
 }
 
 #[tokio::test]
-async fn columns_of_files_without_field_ids_are_found_as_the_table_says() {
+async fn files_without_field_ids_use_the_name_mapping() {
     let fixture = Fixture::new();
     let columns = vec![
         column("id", "INT"),
@@ -306,7 +306,7 @@ async fn rows_deleted_by_equality_are_gone_from_older_files_only() {
 }
 
 #[tokio::test]
-async fn the_shares_of_a_table_are_all_its_rows_each_once() {
+async fn table_shares_cover_each_row_once() {
     let fixture = Fixture::new();
     let mut table = TestTable::create(&fixture, "shared", vec![column("a", "INT")]);
     for n in 0..7 {
@@ -388,7 +388,7 @@ fn ints_as_texts(count: usize) -> ArrayRef {
 }
 
 #[tokio::test]
-async fn progress_goes_by_the_files_that_are_read() {
+async fn progress_counts_scanned_files() {
     let fixture = Fixture::new();
     let mut table = TestTable::create(&fixture, "counted", vec![column("a", "INT")]);
     for a in 0..3 {

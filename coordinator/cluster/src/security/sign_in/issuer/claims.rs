@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_token_is_said() {
+    fn invalid_token_error_states_the_reason() {
         signatures::install();
         let pair = pair();
         let es256 = json!({"alg": "ES256"});

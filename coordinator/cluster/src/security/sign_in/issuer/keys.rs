@@ -25,7 +25,7 @@ struct Known {
     tried_ms: UnixMillis,
     pause: Duration,
     /// Whether the last fetch has failed.
-    is_away: bool,
+    is_unreachable: bool,
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Keys {
         }
         drop(turn);
         let found = self.fitting(header);
-        match self.known.lock().is_away {
+        match self.known.lock().is_unreachable {
             _ if !found.is_empty() => Ok(found),
             true => {
                 Err(Error::unavailable("the token cannot be checked: the issuer's keys cannot be fetched")
@@ -93,7 +93,7 @@ impl Keys {
             if known.keys.is_empty() || now_ms - known.fetched_ms < OLD_AFTER_MS {
                 return;
             }
-            known.is_away && now_ms - known.tried_ms < 2 * MAX_PAUSE.as_millis() as i64
+            known.is_unreachable && now_ms - known.tried_ms < 2 * MAX_PAUSE.as_millis() as i64
         };
         let keys = self.clone();
         // Runs in a separate task, so that it continues if the caller is cancelled.
@@ -123,7 +123,7 @@ impl Keys {
         let fetched = self.source.keys().await;
         let mut known = self.known.lock();
         known.pause = BACKOFF.after(known.pause);
-        known.is_away = fetched.is_err();
+        known.is_unreachable = fetched.is_err();
         match fetched {
             Ok(keys) => {
                 if keys.iter().any(|key| known.keys.iter().all(|old| old.id != key.id)) {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unknown_key_is_looked_for_at_most_every_so_often() {
+    async fn fetches_for_unknown_keys_are_rate_limited() {
         let (file, keys) = keys(&["a"]);
         assert_eq!(keys.of(&header("a"), 0).await.unwrap().len(), 1);
         file.write(&["a", "b"]);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn known_keys_serve_while_the_issuer_is_away_and_withdrawn_ones_go() {
+    async fn cached_keys_survive_issuer_outage_and_withdrawn_keys_are_dropped() {
         let (file, keys) = keys(&["a"]);
         keys.of(&header("a"), 0).await.unwrap();
         std::fs::write(file.0.path(), "no keys").unwrap();

@@ -152,12 +152,12 @@ fn keys_in(text: &[u8]) -> Result<Vec<PublicKey>> {
 async fn get(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
     let failed =
         |e: reqwest::Error| Error::unavailable(format!("{url} does not respond: {}", root_cause(&e)));
-    let mut answer = client.get(url.clone()).timeout(RESPONSE_TIMEOUT).send().await.map_err(failed)?;
-    if !answer.status().is_success() {
-        return Err(Error::unavailable(format!("{url} answers {}", answer.status())));
+    let mut response = client.get(url.clone()).timeout(RESPONSE_TIMEOUT).send().await.map_err(failed)?;
+    if !response.status().is_success() {
+        return Err(Error::unavailable(format!("{url} answers {}", response.status())));
     }
     let mut text = Vec::new();
-    while let Some(piece) = answer.chunk().await.map_err(failed)? {
+    while let Some(piece) = response.chunk().await.map_err(failed)? {
         if text.len() + piece.len() > MAX_RESPONSE_BYTES {
             return Err(Error::invalid(format!("{url} returned more than {MAX_RESPONSE_BYTES} bytes")));
         }
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_issuer_of_this_machine_may_do_without_tls() {
+    fn only_a_loopback_issuer_may_omit_tls() {
         for good in ["https://id.example.com", "http://127.0.0.1:1", "http://localhost/a", "http://[::1]/"] {
             check_transport(&good.parse().unwrap()).unwrap();
         }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_nobody_signs_tokens_with_are_passed_over() {
+    fn non_signing_keys_are_skipped() {
         let point = r#""kty":"EC","crv":"P-256","x":"AAAA","y":"AAAA""#;
         let set = format!(
             r#"{{"keys":[{{{point},"kid":"a"}},{{{point},"kid":"b","use":"enc"}},{{"kty":"oct","k":"AAAA","kid":"c"}},

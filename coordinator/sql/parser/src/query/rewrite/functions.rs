@@ -133,7 +133,7 @@ pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()>
 /// Invalid input, for a wrong number of arguments.
 pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
     let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() else { return Ok(None) };
-    let place = line_and_column_of(ident);
+    let position = line_and_column_of(ident);
     let name = ident.value.to_lowercase();
     let replaced = match name.as_str() {
         "if" | "iff" => conditional(&name, arguments(function)).map(Some),
@@ -143,13 +143,14 @@ pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
         "mod" => two(&name, function).map(|(left, right)| Some(remainder(left, right))),
         "to_decimal" | "try_to_decimal" => decimal(&name, function).map(Some),
         "count_if" | "countif" => match <[Expr; 1]>::try_from(arguments(function)) {
-            Ok([condition]) => conditioned("count", None, condition, &name, function),
+            Ok([condition]) => filtered_aggregate("count", None, condition, &name, function),
             Err(_) => Err(wrong_arguments(&format!("{name}(condition)"))),
         },
         "sum_if" | "avg_if" | "min_if" | "max_if" => {
             let plain = name.trim_end_matches("_if");
-            two(&name, function)
-                .and_then(|(value, condition)| conditioned(plain, Some(value), condition, &name, function))
+            two(&name, function).and_then(|(value, condition)| {
+                filtered_aggregate(plain, Some(value), condition, &name, function)
+            })
         }
         "uniq" => distinct_count(&name, function),
         "arg_max" | "max_by" => extreme(&name, function, false),
@@ -174,7 +175,7 @@ pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
             Ok(None)
         }
     };
-    replaced.map_err(|error| error.at(place.0, place.1))
+    replaced.map_err(|error| error.at(position.0, position.1))
 }
 
 fn rename(function: &mut Function, name: &str) {
@@ -292,7 +293,7 @@ fn decimal(name: &str, function: &Function) -> Result<Expr> {
 }
 
 /// Builds an aggregate over the rows that satisfy a condition. Without a value, it counts them.
-fn conditioned(
+fn filtered_aggregate(
     plain: &str,
     value: Option<Expr>,
     condition: Expr,
@@ -351,9 +352,9 @@ fn quantile(name: &str, function: &mut Function) -> Result<Option<Expr>> {
 
 /// `date_trunc(MONTH, x)`: converts the unit keyword to the string that the engine expects.
 fn unit_argument(name: &str, function: &mut Function) {
-    let Some((_, place)) = UNIT_ARGUMENTS.iter().find(|(known, _)| *known == name) else { return };
+    let Some((_, position)) = UNIT_ARGUMENTS.iter().find(|(known, _)| *known == name) else { return };
     let FunctionArguments::List(list) = &mut function.args else { return };
-    if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))) = list.args.get_mut(*place)
+    if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))) = list.args.get_mut(*position)
         && let Expr::Identifier(Ident { value, quote_style: None, .. }) = argument
     {
         *argument = string(&value.to_lowercase());
