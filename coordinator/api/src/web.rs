@@ -101,12 +101,12 @@ impl Backend {
         Call::authenticate(&self.authenticator, headers, remote, begins_session).boxed()
     }
 
-    /// [`Engine::execute`], boxed so that the caller's crate does not compile every statement again.
+    /// [`Engine::execute`], boxed.
     pub fn execute<'a>(&'a self, handle: &'a StatementHandle) -> BoxFuture<'a, Result<Execution>> {
         self.engine.execute(handle).boxed()
     }
 
-    /// [`Engine::submit`], boxed for the same reason.
+    /// [`Engine::submit`], boxed.
     pub fn submit<'a>(
         &'a self,
         handle: &'a StatementHandle,

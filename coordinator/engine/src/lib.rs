@@ -43,6 +43,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
@@ -108,18 +109,25 @@ impl Engine {
         Some(self.describe(handle).await.ok()?.schema)
     }
 
-    async fn describe_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<Description> {
-        let parsed = self.parsed(handle, entry).await;
-        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
-        if let Some((statement, _)) = self.or_fail(handle, first).await? {
-            return self.describe_statement(handle, &statement).boxed().await;
-        }
-        let (statement, handle) = self.enter(handle, parsed).await?;
-        let described = self.describe_statement(&handle, &statement).boxed().await;
-        let mut described =
-            self.or_fail(&handle, described.map_err(|error| with_name_position(error, &handle))).await?;
-        described.notes = self.notes(&handle, &statement).await?;
-        Ok(described)
+    /// Boxed, so that it is compiled in this crate and not in its caller's.
+    fn describe_for<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
+        entry: &'a mut Entry,
+    ) -> BoxFuture<'a, Result<Description>> {
+        Box::pin(async move {
+            let parsed = self.parsed(handle, entry).await;
+            let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+            if let Some((statement, _)) = self.or_fail(handle, first).await? {
+                return self.describe_statement(handle, &statement).boxed().await;
+            }
+            let (statement, handle) = self.enter(handle, parsed).await?;
+            let described = self.describe_statement(&handle, &statement).boxed().await;
+            let mut described =
+                self.or_fail(&handle, described.map_err(|error| with_name_position(error, &handle))).await?;
+            described.notes = self.notes(&handle, &statement).await?;
+            Ok(described)
+        })
     }
 
     /// Notes for the client about a statement that is allowed to run.
@@ -178,36 +186,43 @@ impl Engine {
     }
 
     /// Also returns whether the statement keeps running while its rows are read.
-    async fn execute_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<(Execution, bool)> {
-        let parsed = self.parsed(handle, entry).await;
-        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
-        if let Some((statement, first)) = self.or_fail(handle, first).await? {
-            let repeated = self.repeat(handle, &statement, first).boxed().await;
-            return Ok((
-                self.or_fail(handle, repeated.map_err(|error| with_name_position(error, handle))).await?,
-                false,
-            ));
-        }
-        if let Err(error) = parsed {
-            let failed = self.finish(handle, Err(error)).boxed().await;
-            return Ok((self.or_fail(handle, failed).await?, false));
-        }
-        let (statement, handle) = self.enter(handle, parsed).await?;
-        let is_recorded = Class::has_recorded_result(&statement);
-        let class = Class::of(&statement);
-        let is_read = matches!(class.result_kind, ResultKind::Query(..));
-        if class.is_job {
-            entry.job(handle.id.to_string());
-        }
-        if let Statement::Transaction(_) = statement {
-            return Ok((self.run_statement(&handle, statement).await?, false));
-        }
-        let mut execution = self.run_statement(&handle, statement).await;
-        if is_recorded {
-            execution = self.finish(&handle, execution).boxed().await;
-        }
-        let execution = self.or_fail(&handle, execution).await?;
-        Ok((self.watched(&handle, execution), is_read))
+    /// Boxed, so that it is compiled in this crate and not in its caller's.
+    fn execute_for<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
+        entry: &'a mut Entry,
+    ) -> BoxFuture<'a, Result<(Execution, bool)>> {
+        Box::pin(async move {
+            let parsed = self.parsed(handle, entry).await;
+            let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+            if let Some((statement, first)) = self.or_fail(handle, first).await? {
+                let repeated = self.repeat(handle, &statement, first).boxed().await;
+                return Ok((
+                    self.or_fail(handle, repeated.map_err(|error| with_name_position(error, handle))).await?,
+                    false,
+                ));
+            }
+            if let Err(error) = parsed {
+                let failed = self.finish(handle, Err(error)).boxed().await;
+                return Ok((self.or_fail(handle, failed).await?, false));
+            }
+            let (statement, handle) = self.enter(handle, parsed).await?;
+            let is_recorded = Class::has_recorded_result(&statement);
+            let class = Class::of(&statement);
+            let is_read = matches!(class.result_kind, ResultKind::Query(..));
+            if class.is_job {
+                entry.job(handle.id.to_string());
+            }
+            if let Statement::Transaction(_) = statement {
+                return Ok((self.run_statement(&handle, statement).await?, false));
+            }
+            let mut execution = self.run_statement(&handle, statement).await;
+            if is_recorded {
+                execution = self.finish(&handle, execution).boxed().await;
+            }
+            let execution = self.or_fail(&handle, execution).await?;
+            Ok((self.watched(&handle, execution), is_read))
+        })
     }
 
     async fn run_statement(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
@@ -215,8 +230,7 @@ impl Engine {
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
-        // Boxed, as below. Otherwise the compiler would process the code of all statements again for each service that runs
-        // them.
+        // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
         tracing::info!(

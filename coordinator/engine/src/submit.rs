@@ -1,5 +1,6 @@
 //! Statements that are submitted as jobs, without waiting for them to end.
 
+use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
@@ -62,60 +63,65 @@ impl Engine {
         submitted
     }
 
-    async fn submit_for(
-        &self,
-        handle: &StatementHandle,
+    /// Boxed, so that it is compiled in this crate and not in its caller's.
+    fn submit_for<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
         key: Option<String>,
-        entry: &mut Entry,
-    ) -> Result<SubmittedJob> {
-        stevedore_parser::check_length(&handle.sql)?;
-        let rights = self.access.rights(&handle.who).await?;
-        let view = rights.view().clone();
-        let request = digest(handle);
-        let key = key.map(|key| stored_key(&rights, &key)).transpose()?;
-        // Look up the key first, since the statement's objects may no longer exist. The state decides whether the key belongs
-        // to a different request.
-        if let Some(key) = &key
-            && let Some(job) = jobs::job_by_key(&*view, key)?
-        {
-            let known = jobs::job_spec(&*view, job)?.map(|spec| spec.request);
-            if known.as_ref() == Some(&request) {
-                return Ok(SubmittedJob { job, existing: true });
+        entry: &'a mut Entry,
+    ) -> BoxFuture<'a, Result<SubmittedJob>> {
+        Box::pin(async move {
+            stevedore_parser::check_length(&handle.sql)?;
+            let rights = self.access.rights(&handle.who).await?;
+            let view = rights.view().clone();
+            let request = digest(handle);
+            let key = key.map(|key| stored_key(&rights, &key)).transpose()?;
+            // Look up the key first, since the statement's objects may no longer exist. The state decides whether the key belongs
+            // to a different request.
+            if let Some(key) = &key
+                && let Some(job) = jobs::job_by_key(&*view, key)?
+            {
+                let known = jobs::job_spec(&*view, job)?.map(|spec| spec.request);
+                if known.as_ref() == Some(&request) {
+                    return Ok(SubmittedJob { job, existing: true });
+                }
             }
-        }
-        if jobs::job(&*view, JobId(handle.id))?.is_some()
-            && self.access.may_see_job(&handle.who, JobId(handle.id)).await?
-        {
-            return Ok(SubmittedJob { job: JobId(handle.id), existing: true });
-        }
-        let (statement, handle) = &self.parsed(handle, entry).await?;
-        let mut load_options = None;
-        let mut spec = match statement {
-            Statement::CopyIntoTable(copy) => {
-                let (spec, options) = self.bind_copy(handle, copy).await?;
-                load_options = Some(options);
-                spec
+            if jobs::job(&*view, JobId(handle.id))?.is_some()
+                && self.access.may_see_job(&handle.who, JobId(handle.id)).await?
+            {
+                return Ok(SubmittedJob { job: JobId(handle.id), existing: true });
             }
-            Statement::Revert(revert) => self.bind_revert(handle, revert).await?,
-            Statement::Insert(insert) => self.bind_insert(handle, insert).await?,
-            Statement::Mutation(mutation) => self.bind_mutation(handle, JobId(handle.id), mutation).await?,
-            Statement::Unload(unload) => self.bind_unload(handle, unload).await?,
-            Statement::CreateTable(create) if create.as_query.is_some() => {
-                self.bind_create_table_as(handle, create).await?
-            }
-            other => {
-                return Err(other.unsupported().unwrap_or_else(|| {
-                    Error::invalid(format!("{} does not run as a job", other.name()))
-                        .hint(
-                            "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO, REVERT and CREATE TABLE AS; run others \
-                             through Flight SQL",
-                        )
-                }));
-            }
-        };
-        spec.idempotency_key = key;
-        spec.request = request;
-        self.create_job_with(JobId(handle.id), spec, load_options).await
+            let (statement, handle) = &self.parsed(handle, entry).await?;
+            let mut load_options = None;
+            let mut spec = match statement {
+                Statement::CopyIntoTable(copy) => {
+                    let (spec, options) = self.bind_copy(handle, copy).await?;
+                    load_options = Some(options);
+                    spec
+                }
+                Statement::Revert(revert) => self.bind_revert(handle, revert).await?,
+                Statement::Insert(insert) => self.bind_insert(handle, insert).await?,
+                Statement::Mutation(mutation) => {
+                    self.bind_mutation(handle, JobId(handle.id), mutation).await?
+                }
+                Statement::Unload(unload) => self.bind_unload(handle, unload).await?,
+                Statement::CreateTable(create) if create.as_query.is_some() => {
+                    self.bind_create_table_as(handle, create).await?
+                }
+                other => {
+                    return Err(other.unsupported().unwrap_or_else(|| {
+                        Error::invalid(format!("{} does not run as a job", other.name()))
+                            .hint(
+                                "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO, REVERT and CREATE TABLE AS; run others \
+                                 through Flight SQL",
+                            )
+                    }));
+                }
+            };
+            spec.idempotency_key = key;
+            spec.request = request;
+            self.create_job_with(JobId(handle.id), spec, load_options).await
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::{panic_as_error, propagate_panic};
@@ -25,17 +26,20 @@ use crate::{alerts, events};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until shutdown.
-pub async fn run(
+/// Boxed, so that it is compiled in this crate and not in its caller's.
+pub fn run(
     replica: Replica,
     binder: Arc<dyn Binder>,
     stores: Arc<Stores>,
     shutdown: CancellationToken,
-) {
-    while_leading(replica.status(), shutdown, |term| {
-        let (replica, binder, stores) = (replica.clone(), binder.clone(), stores.clone());
-        Driver { replica, binder, stores, running: HashMap::new(), tasks: JoinSet::new() }.lead(term)
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        while_leading(replica.status(), shutdown, |term| {
+            let (replica, binder, stores) = (replica.clone(), binder.clone(), stores.clone());
+            Driver { replica, binder, stores, running: HashMap::new(), tasks: JoinSet::new() }.lead(term)
+        })
+        .await;
     })
-    .await;
 }
 
 struct Driver {

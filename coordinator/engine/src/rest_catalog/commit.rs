@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use iceberg::TableUpdate;
 use iceberg::spec::{MAIN_BRANCH, Operation as SnapshotOperation, TableMetadataRef};
 use stevedore_cluster::security::audit::Entry;
@@ -237,58 +238,68 @@ impl RestCatalog {
         entry.end(committed)
     }
 
-    async fn commit_for(
-        &self,
-        handle: &StatementHandle,
+    /// Boxed, so that it is compiled in this crate and not in its caller's.
+    fn commit_for<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
         commits: Vec<(TableName, ExternalCommit)>,
-        entry: &mut Entry,
-    ) -> Result<()> {
-        let names: HashSet<&TableName> = commits.iter().map(|(name, _)| name).collect();
-        if names.len() < commits.len() || commits.len() > MAX_TABLES {
-            return Err(Error::invalid(format!("a commit may name at most {MAX_TABLES} tables, each once")));
-        }
-        let mut needs = Needs::default();
-        for (name, commit) in &commits {
-            if commit.creates() {
-                needs.on(Privilege::Create, On::DatabaseOf(name.object()));
-            } else {
-                needs.0.push(Need::Sight(On::Relation(name.object())));
-                privileges(commit)
-                    .into_iter()
-                    .for_each(|privilege| needs.relation(privilege, &name.object()));
+        entry: &'a mut Entry,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let names: HashSet<&TableName> = commits.iter().map(|(name, _)| name).collect();
+            if names.len() < commits.len() || commits.len() > MAX_TABLES {
+                return Err(Error::invalid(format!(
+                    "a commit may name at most {MAX_TABLES} tables, each once"
+                )));
             }
-        }
-        let Some(Authorized { handle, rights }) = self.authorize_change(handle, &needs, entry).await? else {
-            return Ok(());
-        };
-        let mut targets = Vec::new();
-        for (name, commit) in commits {
-            if let Some(base) = self.base_of(&rights, &name, &commit).await? {
-                targets.push(Target { base, name, commit: commit.into() });
-            }
-        }
-        drop(rights);
-        let locking = match targets.as_slice() {
-            [Target { base: Base::Existing(table), .. }] => Locking::Table(*table),
-            _ => Locking::AfterConflict,
-        };
-        let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
-        let mut commit = CommitTables { context: &self.context, statement: key_of(&handle), owner, targets };
-        match CommitRunner::new(&self.context, locking).run(&mut commit).await? {
-            Finished::TooManyConflicts => Err(Error::conflict("the table changes too often")),
-            Finished::Ended(reason) => Err(reason),
-            Finished::Committed(_) | Finished::NothingToCommit => {
-                for Target { base, .. } in &commit.targets {
-                    if let Base::Staged(staged) = base {
-                        self.context
-                            .committer
-                            .discard_staged(self.context.stores.warehouse().store(), staged.metadata.uuid())
-                            .await;
-                    }
+            let mut needs = Needs::default();
+            for (name, commit) in &commits {
+                if commit.creates() {
+                    needs.on(Privilege::Create, On::DatabaseOf(name.object()));
+                } else {
+                    needs.0.push(Need::Sight(On::Relation(name.object())));
+                    privileges(commit)
+                        .into_iter()
+                        .for_each(|privilege| needs.relation(privilege, &name.object()));
                 }
-                Ok(())
             }
-        }
+            let Some(Authorized { handle, rights }) = self.authorize_change(handle, &needs, entry).await?
+            else {
+                return Ok(());
+            };
+            let mut targets = Vec::new();
+            for (name, commit) in commits {
+                if let Some(base) = self.base_of(&rights, &name, &commit).await? {
+                    targets.push(Target { base, name, commit: commit.into() });
+                }
+            }
+            drop(rights);
+            let locking = match targets.as_slice() {
+                [Target { base: Base::Existing(table), .. }] => Locking::Table(*table),
+                _ => Locking::AfterConflict,
+            };
+            let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
+            let mut commit =
+                CommitTables { context: &self.context, statement: key_of(&handle), owner, targets };
+            match CommitRunner::new(&self.context, locking).run(&mut commit).await? {
+                Finished::TooManyConflicts => Err(Error::conflict("the table changes too often")),
+                Finished::Ended(reason) => Err(reason),
+                Finished::Committed(_) | Finished::NothingToCommit => {
+                    for Target { base, .. } in &commit.targets {
+                        if let Base::Staged(staged) = base {
+                            self.context
+                                .committer
+                                .discard_staged(
+                                    self.context.stores.warehouse().store(),
+                                    staged.metadata.uuid(),
+                                )
+                                .await;
+                        }
+                    }
+                    Ok(())
+                }
+            }
+        })
     }
 
     /// Returns `None` if the commit has created the table already.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use stevedore_cluster::leadership::while_leading;
@@ -129,55 +130,59 @@ impl Driver {
         self.supervisor.watch(leading).await;
     }
 
-    async fn lead(self: Arc<Self>, term: CancellationToken) {
-        tracing::info!("leading: driving jobs");
-        self.leasing.lock().clear();
-        *self.helpers.lock() = Helpers::default();
-        let led_since = self.context.replica.real_now_ms();
-        let mut events = self.context.replica.events();
-        let mut jobs: JoinSet<JobId> = JoinSet::new();
-        let mut driven: HashSet<JobId> = HashSet::new();
-        let mut small: HashMap<JobId, bool> = HashMap::new();
-        let housekeeping = JobCleanup::new(self.context.clone(), self.workers.clone());
-        let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
-        let keeper = self.supervisor.spawn(TableMaintenance::new(self.context.clone()).run(term.clone()));
-        let upkeep = self.supervisor.spawn(external_upkeep::run(self.context.clone(), self.workers.clone()));
-        let mut next_look = Instant::now();
-        let mut is_due = true;
-        loop {
-            if is_due && next_look <= Instant::now() {
-                pause_point("scheduler").await;
-                let began = Instant::now();
-                if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut small) {
-                    tracing::error!(%error, "the state could not be read");
-                }
-                // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
-                next_look = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(POLL_INTERVAL);
-                is_due = false;
-            }
-            let look_at = if is_due { next_look } else { next_look + POLL_INTERVAL };
-            tokio::select! {
-                () = term.cancelled() => break,
-                () = self.wake.notified() => {}
-                () = tokio::time::sleep_until(look_at.into()) => {}
-                Some(ended) = jobs.join_next() => {
-                    if let Some(job) = propagate_panic(ended) {
-                        driven.remove(&job);
+    /// Boxed, so that it is compiled in this crate and not in its caller's.
+    fn lead(self: Arc<Self>, term: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tracing::info!("leading: driving jobs");
+            self.leasing.lock().clear();
+            *self.helpers.lock() = Helpers::default();
+            let led_since = self.context.replica.real_now_ms();
+            let mut events = self.context.replica.events();
+            let mut jobs: JoinSet<JobId> = JoinSet::new();
+            let mut driven: HashSet<JobId> = HashSet::new();
+            let mut small: HashMap<JobId, bool> = HashMap::new();
+            let housekeeping = JobCleanup::new(self.context.clone(), self.workers.clone());
+            let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
+            let keeper = self.supervisor.spawn(TableMaintenance::new(self.context.clone()).run(term.clone()));
+            let upkeep =
+                self.supervisor.spawn(external_upkeep::run(self.context.clone(), self.workers.clone()));
+            let mut next_look = Instant::now();
+            let mut is_due = true;
+            loop {
+                if is_due && next_look <= Instant::now() {
+                    pause_point("scheduler").await;
+                    let began = Instant::now();
+                    if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut small) {
+                        tracing::error!(%error, "the state could not be read");
                     }
+                    // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
+                    next_look = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(POLL_INTERVAL);
+                    is_due = false;
                 }
-                event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
-                    self.plans.lock().remove(&job);
-                    self.levels.lock().remove(&job);
-                    self.stop_slices(job);
-                },
+                let look_at = if is_due { next_look } else { next_look + POLL_INTERVAL };
+                tokio::select! {
+                    () = term.cancelled() => break,
+                    () = self.wake.notified() => {}
+                    () = tokio::time::sleep_until(look_at.into()) => {}
+                    Some(ended) = jobs.join_next() => {
+                        if let Some(job) = propagate_panic(ended) {
+                            driven.remove(&job);
+                        }
+                    }
+                    event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
+                        self.plans.lock().remove(&job);
+                        self.levels.lock().remove(&job);
+                        self.stop_slices(job);
+                    },
+                }
+                is_due = true;
             }
-            is_due = true;
-        }
-        jobs.shutdown().await;
-        housekeeping.abort();
-        keeper.abort();
-        upkeep.abort();
-        tracing::info!("no longer leading");
+            jobs.shutdown().await;
+            housekeeping.abort();
+            keeper.abort();
+            upkeep.abort();
+            tracing::info!("no longer leading");
+        })
     }
 
     fn stop_slices(&self, job: JobId) {
