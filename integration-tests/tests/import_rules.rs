@@ -8,12 +8,11 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
 }
 
-/// The crates that `package` depends on when built with `cargo build -p`: direct dependencies if `depth` is 1, otherwise all.
-fn dependencies(package: &str, depth: u32) -> BTreeSet<String> {
+/// The crates that `package` depends on when built with `cargo build -p`, directly or not.
+fn dependencies(package: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .current_dir(root())
         .args(["tree", "--offline", "--edges", "normal", "--prefix", "none", "--package", package])
-        .args(["--depth", &depth.to_string()])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -40,10 +39,18 @@ fn members() -> BTreeSet<String> {
 fn crates_import_only_what_the_architecture_allows() {
     let crates = table_in_document("## Crates");
     assert_eq!(crates.iter().map(|row| row[1].clone()).collect::<BTreeSet<_>>(), members());
+    let arguments = ["metadata", "--offline", "--no-deps", "--format-version", "1"];
+    let output = Command::new(env!("CARGO")).current_dir(root()).args(arguments).output().unwrap();
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let packages = metadata["packages"].as_array().unwrap();
     for row in crates.iter().filter(|row| row[3] != "any") {
         let package = if row[1] == "cli" { "stevedore".to_owned() } else { format!("stevedore-{}", row[0]) };
         let allowed = row[3].replace("shared", "types, storage, iceberg, server, status, proto");
-        for dependency in dependencies(&package, 1) {
+        let manifest = packages.iter().find(|manifest| manifest["name"] == *package).unwrap();
+        for dependency in
+            manifest["dependencies"].as_array().unwrap().iter().filter(|one| one["kind"] != "dev")
+        {
+            let dependency = dependency["name"].as_str().unwrap();
             let Some(ours) = dependency.strip_prefix("stevedore-") else { continue };
             assert!(allowed.split(", ").any(|name| name == ours), "{package} may not depend on {dependency}");
         }
@@ -53,7 +60,7 @@ fn crates_import_only_what_the_architecture_allows() {
 #[test]
 fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_and_iceberg() {
     for name in ["types", "state", "raft", "sql", "decode", "encode"] {
-        let all = dependencies(&format!("stevedore-{name}"), u32::MAX);
+        let all = dependencies(&format!("stevedore-{name}"));
         assert!(all.contains("serde"), "{all:?}");
         for heavy in ["tonic", "iceberg", "axum", "reqwest", "rustls", "object_store", "datafusion"] {
             assert!(!all.contains(heavy), "stevedore-{name} depends on {heavy}");
@@ -63,9 +70,9 @@ fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_an
 
 #[test]
 fn only_the_worker_links_datafusion() {
-    assert!(dependencies("stevedore-worker", u32::MAX).contains("datafusion"));
-    assert!(!dependencies("stevedore-files", u32::MAX).contains("datafusion"));
-    assert!(!dependencies("stevedore-coordinator", u32::MAX).contains("datafusion"));
+    assert!(dependencies("stevedore-worker").contains("datafusion"));
+    assert!(!dependencies("stevedore-files").contains("datafusion"));
+    assert!(!dependencies("stevedore-coordinator").contains("datafusion"));
 }
 
 fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
