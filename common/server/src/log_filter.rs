@@ -1,5 +1,7 @@
 //! Lets a log filter name a module by its public path, although its events carry the name of an internal crate.
 
+use tracing::level_filters::LevelFilter;
+
 /// Public paths, and the targets of their events.
 const MOVED: &[(&str, &str)] = &[
     ("stevedore_coordinator::api", "stevedore_api"),
@@ -30,25 +32,41 @@ const MOVED: &[(&str, &str)] = &[
 
 /// Adds directives for the internal targets that the directives of `filter` select by their public paths.
 pub(crate) fn with_moved_targets(filter: &str) -> String {
-    let mut directives: Vec<(&str, &str)> = filter
-        .split(',')
-        .map(str::trim)
-        .map(|directive| directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
-        .filter(|(target, _)| target.starts_with("stevedore_"))
-        .collect();
+    let mut directives: Vec<_> =
+        filter.split(',').map(str::trim).filter(|text| !text.is_empty()).map(split_target).collect();
     // Of two directives for one target, the later wins. So specific paths follow general ones, and the user's own come last.
     directives.sort_by_key(|(target, _)| target.len());
-    let mut all = Vec::new();
-    for (target, rest) in directives {
+    let mut moved = Vec::new();
+    for (target, rest) in directives.iter().filter(|(target, _)| target.starts_with("stevedore_")) {
         for (public, internal) in MOVED {
             // Targets match by prefix.
             if let Some(below) = target.strip_prefix(public).or(public.starts_with(target).then_some("")) {
-                all.push(format!("{internal}{below}{rest}"));
+                moved.push((format!("{internal}{below}"), rest));
             }
         }
     }
+    // A module that moved below another one keeps the level of its own public path.
+    let mut all = Vec::new();
+    for (public, internal) in MOVED {
+        if moved.iter().any(|(target, _)| internal.starts_with(target)) {
+            let own = directives
+                .iter()
+                .rfind(|(target, rest)| public.starts_with(target) && !rest.starts_with('['));
+            all.push(format!("{internal}{}", own.map_or("=off", |(_, level)| level)));
+        }
+    }
+    all.extend(moved.iter().map(|(target, rest)| format!("{target}{rest}")));
     all.push(filter.to_owned());
     all.join(",")
+}
+
+/// Splits a directive after its target. A level alone has the empty target, which matches everything.
+fn split_target(directive: &str) -> (&str, String) {
+    if directive.parse::<LevelFilter>().is_ok() {
+        return ("", format!("={directive}"));
+    }
+    let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+    (target, rest.to_owned())
 }
 
 #[cfg(test)]
@@ -79,6 +97,18 @@ mod tests {
             assert!(!logs_debug(&filter, "stevedore_api::auth"));
             assert!(logs_debug(&filter, "stevedore_engine"));
         }
+    }
+
+    #[test]
+    fn module_does_not_inherit_the_level_of_its_new_parent() {
+        let sign_in = "stevedore_cluster::security::sign_in";
+        assert!(!logs_debug("stevedore_coordinator::cluster=debug", sign_in));
+        assert!(logs_debug("debug,stevedore_coordinator::cluster=off", sign_in));
+        assert!(!logs_debug("debug,stevedore_coordinator::cluster=off", "stevedore_cluster::replica"));
+        assert!(logs_debug(
+            "warn,stevedore=debug,stevedore_coordinator::jobs=off",
+            "stevedore_jobs::maintenance"
+        ));
     }
 
     #[test]
