@@ -11,6 +11,7 @@ const MOVED: &[(&str, &str)] = &[
     ("stevedore_coordinator::config", "stevedore_cluster::config"),
     ("stevedore_coordinator::context", "stevedore_tables::context"),
     ("stevedore_coordinator::engine", "stevedore_engine"),
+    ("stevedore_coordinator::engine::statements::accounts", "stevedore_engine::accounts"),
     ("stevedore_coordinator::jobs", "stevedore_jobs"),
     ("stevedore_coordinator::pipes", "stevedore_pipes"),
     ("stevedore_coordinator::security", "stevedore_cluster::security"),
@@ -87,6 +88,7 @@ mod tests {
         assert!(logs_debug(planner, "stevedore_jobs::planner::copy"));
         assert!(!logs_debug(planner, "stevedore_jobs::scheduler"));
         assert!(logs_debug("stevedore_coordinator", "stevedore_admin::backup"));
+        assert!(logs_debug("stevedore_coordinator::engine::statements", "stevedore_engine::accounts"));
         assert!(!logs_debug("stevedore_coordinator", "stevedore_raft"));
     }
 
