@@ -71,7 +71,8 @@ pub fn compress(codec: &str, content: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
+/// An archive of these names and contents.
+pub fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {
         writer.start_file(*name, zip::write::SimpleFileOptions::default()).unwrap();

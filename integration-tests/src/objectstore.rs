@@ -1,9 +1,10 @@
-//! An in-process S3 server backed by a directory. It implements the real protocol, including signatures.
+//! An in-process S3 server whose requests a test can hold or reject. Backed by a directory, it implements the real protocol,
+//! including signatures. It can also serve a [`MemoryStore`].
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -20,6 +21,8 @@ use s3s::service::S3ServiceBuilder;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+use crate::memory_store::MemoryStore;
 
 /// The only access key that the server accepts.
 pub const ACCESS_KEY: &str = "AKIASTEVEDORE";
@@ -59,9 +62,10 @@ impl Operation {
 /// A running server. Buckets are the directories under [`S3Server::folder`].
 pub struct S3Server {
     address: SocketAddr,
-    root: TempDir,
+    root: Option<TempDir>,
     gate: Arc<watch::Sender<Gate>>,
-    task: JoinHandle<()>,
+    app: Router,
+    tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// Holds selected requests, so that a test can act in the middle of an operation, and rejects others.
@@ -90,8 +94,11 @@ impl S3Error {
     pub const EXPIRED: Self = Self { status: 403, code: "ExpiredToken", retry_after: None };
     /// The bucket is busy and asks for an immediate retry.
     pub const BUSY: Self = Self { status: 503, code: "SlowDown", retry_after: Some(0) };
+    pub const DENIED: Self = Self { status: 403, code: "AccessDenied", retry_after: None };
+    pub const MISSING: Self = Self { status: 404, code: "NoSuchKey", retry_after: None };
+    pub const INTERNAL: Self = Self { status: 500, code: "InternalError", retry_after: None };
 
-    fn into_s3_response(self) -> Response {
+    pub(crate) fn into_s3_response(self) -> Response {
         let body = format!("<Error><Code>{0}</Code><Message>{0}</Message></Error>", self.code);
         let mut response = Response::builder().status(self.status);
         if let Some(seconds) = self.retry_after {
@@ -138,6 +145,8 @@ struct Hold {
     moment: Moment,
     /// How many may still pass.
     left: usize,
+    /// How many more may be held.
+    capacity: usize,
 }
 
 /// When a request is held.
@@ -175,7 +184,9 @@ async fn pass(gate: &watch::Sender<Gate>, operation: Operation, target: &str, mo
             Some(hold)
                 if hold.operation == operation && hold.moment == moment && target.contains(&hold.part) =>
             {
-                may = hold.left > 0;
+                let is_new = held.is_none();
+                may = hold.left > 0 || (is_new && hold.capacity == 0);
+                hold.capacity -= usize::from(is_new && !may);
                 hold.left = hold.left.saturating_sub(1);
                 may
             }
@@ -210,6 +221,12 @@ async fn with_etags(response: Response, bucket: &Path) -> Response {
     Response::from_parts(parts, listing.into())
 }
 
+/// Serves `app` on a free loopback port.
+pub(crate) async fn listen(app: Router) -> (SocketAddr, JoinHandle<()>) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    (listener.local_addr().unwrap(), tokio::spawn(async move { axum::serve(listener, app).await.unwrap() }))
+}
+
 impl S3Server {
     /// Starts a server with these empty buckets on a free port.
     pub async fn start(buckets: &[&str]) -> Self {
@@ -225,14 +242,32 @@ impl S3Server {
         let service = HandleError::new(service, |error: s3s::HttpError| async move {
             (StatusCode::INTERNAL_SERVER_ERROR, HeaderMap::new(), format!("{error:?}"))
         });
+        let buckets = root.path().to_owned();
+        let etags = from_fn(move |request: Request, next: Next| {
+            let bucket = buckets.join(request.uri().path().trim_matches('/'));
+            async move {
+                match Operation::of(&request) {
+                    Some(Operation::List) => with_etags(next.run(request).await, &bucket).await,
+                    _ => next.run(request).await,
+                }
+            }
+        });
+        Self::serve(Router::new().fallback_service(service).layer(etags), Some(root)).await
+    }
+
+    /// Starts a server for objects in memory. It has no directories and checks no signatures.
+    pub async fn in_memory(store: &MemoryStore) -> Self {
+        Self::serve(store.routes(), None).await
+    }
+
+    async fn serve(backend: Router, root: Option<TempDir>) -> Self {
         let gate = Arc::new(watch::Sender::new(Gate::default()));
-        let (of_requests, buckets) = (gate.clone(), root.path().to_owned());
-        let hold = from_fn(move |request: Request, next: Next| {
-            let (gate, buckets) = (of_requests.clone(), buckets.clone());
+        let of_requests = gate.clone();
+        let app = backend.layer(from_fn(move |request: Request, next: Next| {
+            let gate = of_requests.clone();
             async move {
                 let Some(operation) = Operation::of(&request) else { return next.run(request).await };
                 let target = request.uri().to_string();
-                let bucket = buckets.join(request.uri().path().trim_matches('/'));
                 let mut refusal = None;
                 gate.send_modify(|gate| refusal = gate.refuse(operation, &target));
                 if let Some(refusal) = refusal {
@@ -241,19 +276,24 @@ impl S3Server {
                 pass(&gate, operation, &target, Moment::Before).await;
                 let response = next.run(request).await;
                 pass(&gate, operation, &target, Moment::Answer).await;
-                match operation {
-                    Operation::List => with_etags(response, &bucket).await,
-                    _ => response,
-                }
+                response
             }
-        });
-        let app = Router::new().fallback_service(service).layer(hold);
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let task = tokio::spawn(async move {
-            axum::serve(listener, app).await.unwrap();
-        });
-        Self { address, root, gate, task }
+        }));
+        let (address, task) = listen(app.clone()).await;
+        Self { address, root, gate, app, tasks: Mutex::new(vec![task]) }
+    }
+
+    /// Serves the same objects on one more port, and returns its URL.
+    pub async fn add_endpoint(&self) -> String {
+        let (address, task) = listen(self.app.clone()).await;
+        self.tasks.lock().unwrap().push(task);
+        format!("http://{address}")
+    }
+
+    /// Like [`Self::hold`], but holds only the next such request. Later ones overtake it.
+    pub fn hold_next(&self, operation: Operation, part: &str) {
+        let hold = Hold { operation, part: part.to_owned(), moment: Moment::Before, left: 0, capacity: 1 };
+        self.gate.send_modify(|gate| gate.hold = Some(hold));
     }
 
     /// Holds all requests of a kind whose target (`/bucket/path?query`, as sent) contains `part`, except the next `pass` of
@@ -268,7 +308,7 @@ impl S3Server {
     }
 
     fn hold_at(&self, moment: Moment, operation: Operation, part: &str, left: usize) {
-        let hold = Hold { operation, part: part.to_owned(), moment, left };
+        let hold = Hold { operation, part: part.to_owned(), moment, left, capacity: usize::MAX };
         self.gate.send_modify(|gate| gate.hold = Some(hold));
     }
 
@@ -323,17 +363,17 @@ impl S3Server {
 
     /// The local directory for a path in a bucket (`bucket/path`).
     pub fn folder(&self, path: &str) -> PathBuf {
-        self.root.path().join(path)
+        self.root().join(path)
     }
 
     /// The directory that contains the buckets.
     pub fn root(&self) -> &Path {
-        self.root.path()
+        self.root.as_ref().expect("the objects are in a directory").path()
     }
 }
 
 impl Drop for S3Server {
     fn drop(&mut self) {
-        self.task.abort();
+        self.tasks.lock().unwrap().iter().for_each(JoinHandle::abort);
     }
 }

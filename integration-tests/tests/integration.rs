@@ -19,6 +19,7 @@ mod lanes;
 mod large_listing;
 mod load;
 mod members;
+mod model;
 mod operations;
 mod pipeline;
 mod random_kills;

@@ -1,0 +1,196 @@
+//! S3 objects in memory, for tests that change them while they are being read. Unlike files in a directory, each change is
+//! atomic, every request honors its conditions, and objects can have version ids. Keys are `bucket/path`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::DefaultBodyLimit;
+use axum::http::{HeaderMap, Method, Uri};
+use axum::response::Response;
+use chrono::{DateTime, Utc};
+use md5::{Digest, Md5};
+use percent_encoding::percent_decode_str;
+
+use crate::objectstore::S3Error;
+
+const PAGE: usize = 1_000;
+const CHANGED: S3Error = S3Error { status: 412, code: "PreconditionFailed", retry_after: None };
+const UNSUPPORTED: S3Error = S3Error { status: 400, code: "NotImplemented", retry_after: None };
+
+/// Clones share their objects.
+#[derive(Clone, Default)]
+pub struct MemoryStore(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// Every object that was written. Its index is its version.
+    versions: Vec<Object>,
+    current: BTreeMap<String, usize>,
+    is_versioned: bool,
+}
+
+struct Object {
+    content: Bytes,
+    etag: String,
+    modified: DateTime<Utc>,
+    is_deleted_by_request: bool,
+}
+
+impl MemoryStore {
+    /// Returns the new version, which is unique among all keys.
+    pub fn put(&self, key: &str, content: impl AsRef<[u8]>) -> usize {
+        self.0.lock().unwrap().put(key, Bytes::copy_from_slice(content.as_ref()))
+    }
+
+    pub fn remove(&self, key: &str) {
+        self.0.lock().unwrap().current.remove(key);
+    }
+
+    pub fn contains(&self, key: &str) -> bool {
+        self.0.lock().unwrap().current.contains_key(key)
+    }
+
+    /// Whether a DELETE request removed this version.
+    pub fn was_deleted(&self, version: usize) -> bool {
+        self.0.lock().unwrap().versions[version].is_deleted_by_request
+    }
+
+    /// From now on, GET and HEAD return version ids. As in S3, listings do not.
+    pub fn enable_versioning(&self) {
+        self.0.lock().unwrap().is_versioned = true;
+    }
+
+    pub(crate) fn routes(&self) -> Router {
+        let state = self.0.clone();
+        let respond = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
+            state
+                .lock()
+                .unwrap()
+                .respond(method, &uri, &headers, body)
+                .unwrap_or_else(S3Error::into_s3_response)
+        };
+        Router::new().fallback(respond).layer(DefaultBodyLimit::disable())
+    }
+}
+
+fn decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8().unwrap().into_owned()
+}
+
+impl State {
+    fn put(&mut self, key: &str, content: Bytes) -> usize {
+        let (version, etag) = (self.versions.len(), format!("\"{:x}\"", Md5::digest(&content)));
+        self.versions.push(Object { content, etag, modified: Utc::now(), is_deleted_by_request: false });
+        self.current.insert(key.to_owned(), version);
+        version
+    }
+
+    fn respond(
+        &mut self,
+        method: Method,
+        uri: &Uri,
+        headers: &HeaderMap,
+        body: Bytes,
+    ) -> Result<Response, S3Error> {
+        let key = decode(uri.path().trim_matches('/'));
+        let pairs =
+            uri.query().unwrap_or("").split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let query: HashMap<_, _> =
+            pairs.map(|(name, value)| (name, decode(&value.replace('+', " ")))).collect();
+        if query.contains_key("list-type") {
+            return Ok(Response::new(self.list(&key, &query).into()));
+        }
+        if method == Method::GET && query.contains_key("uploads") {
+            return Ok(Response::new("<ListMultipartUploadsResult></ListMultipartUploadsResult>".into()));
+        }
+        let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap());
+        let current = self.current.get(&key).copied();
+        let version = query.get("versionId").map(|id| id.parse().unwrap()).or(current);
+        if let Some(etag) = header("if-match")
+            && etag.trim_matches('"')
+                != self.versions[version.ok_or(S3Error::MISSING)?].etag.trim_matches('"')
+        {
+            return Err(CHANGED);
+        }
+        match method {
+            Method::GET | Method::HEAD => Ok(self.read(version.ok_or(S3Error::MISSING)?, header("range"))),
+            Method::PUT if current.is_some() && header("if-none-match") == Some("*") => Err(CHANGED),
+            Method::PUT if header("x-amz-copy-source").is_none() => {
+                let version = self.put(&key, body);
+                Ok(Response::builder()
+                    .header("etag", &self.versions[version].etag)
+                    .body(Body::empty())
+                    .unwrap())
+            }
+            Method::DELETE if !query.contains_key("versionId") => {
+                if let Some(version) = self.current.remove(&key) {
+                    self.versions[version].is_deleted_by_request = true;
+                }
+                Ok(Response::builder().status(204).body(Body::empty()).unwrap())
+            }
+            _ => Err(UNSUPPORTED),
+        }
+    }
+
+    fn read(&self, version: usize, range: Option<&str>) -> Response {
+        let Object { content, etag, modified, .. } = &self.versions[version];
+        let modified = modified.format("%a, %d %b %Y %T GMT").to_string();
+        let mut response = Response::builder().header("etag", etag).header("last-modified", modified);
+        if self.is_versioned {
+            response = response.header("x-amz-version-id", version);
+        }
+        let size = content.len();
+        let part = match range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-')) {
+            None => return response.header("content-length", size).body(content.clone().into()).unwrap(),
+            Some(("", length)) => size.saturating_sub(length.parse().unwrap())..size,
+            Some((first, last)) => {
+                first.parse().unwrap()..last.parse().map_or(size, |last: usize| size.min(last + 1))
+            }
+        };
+        if part.is_empty() {
+            return S3Error { status: 416, code: "InvalidRange", retry_after: None }.into_s3_response();
+        }
+        let range = format!("bytes {}-{}/{size}", part.start, part.end - 1);
+        response.status(206).header("content-range", range).body(content.slice(part).into()).unwrap()
+    }
+
+    fn list(&self, bucket: &str, query: &HashMap<&str, String>) -> String {
+        let value = |name: &str| query.get(name).map_or("", String::as_str);
+        let (prefix, after) = (value("prefix"), value("continuation-token").max(value("start-after")));
+        let start = format!("{bucket}/{prefix}");
+        // A directory has no object.
+        let mut entries = BTreeMap::new();
+        for (key, version) in
+            self.current.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start))
+        {
+            let path = &key[bucket.len() + 1..];
+            match path[prefix.len()..].find('/').filter(|_| value("delimiter") == "/") {
+                Some(end) => entries.insert(&path[..=prefix.len() + end], None),
+                None => entries.insert(path, Some(&self.versions[*version])),
+            };
+        }
+        entries.retain(|path, _| *path > after);
+        let (mut objects, mut directories, mut end) = (String::new(), String::new(), String::new());
+        for (index, (path, object)) in entries.iter().take(PAGE).enumerate() {
+            let path = path.replace('&', "&amp;").replace('<', "&lt;");
+            match object {
+                None => directories += &format!("<CommonPrefixes><Prefix>{path}</Prefix></CommonPrefixes>"),
+                Some(Object { content, etag, modified, .. }) => {
+                    let (size, modified) = (content.len(), modified.format("%FT%T.000Z"));
+                    objects += &format!(
+                        "<Contents><Key>{path}</Key><Size>{size}</Size><ETag>{etag}</ETag>\
+                         <LastModified>{modified}</LastModified></Contents>"
+                    );
+                }
+            }
+            if index + 1 == PAGE && entries.len() > PAGE {
+                end = format!(
+                    "<IsTruncated>true</IsTruncated><NextContinuationToken>{path}</NextContinuationToken>"
+                );
+            }
+        }
+        format!("<ListBucketResult>{objects}{directories}{end}</ListBucketResult>")
+    }
+}

@@ -1,0 +1,70 @@
+//! A model test of exactly-once loading: random histories of deliveries, loads, statements and faults run on the whole product.
+//!
+//! Every delivered row must be in the table once, have been removed by a statement that could see it, or be reported as
+//! rejected, failed or waiting; and VERIFY may say `ok` only if that is so. CONTRIBUTING.md shows how to run more seeds and how to
+//! replay a script.
+//!
+//! To add an operation or option, declare it in [`operations`], draw it in [`generator`], translate it in [`statements`], and
+//! state its effect in [`oracle`].
+
+mod content;
+mod driver;
+mod generator;
+mod operations;
+mod oracle;
+mod shrinker;
+mod statements;
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use stevedore_integration_tests::settings::{number, seed};
+
+use self::operations::Script;
+use self::oracle::Rule;
+
+const FIXED_SEEDS: u64 = 30;
+
+/// Shrinks the first failure of each rule, and returns all failed seeds.
+async fn run_seeds() -> BTreeMap<Rule, Vec<u64>> {
+    let (first, seconds, started) = (seed(), number("STEVEDORE_MODEL_SECONDS", 0), Instant::now());
+    let count = number("STEVEDORE_MODEL_SEEDS", if seconds == 0 { FIXED_SEEDS } else { u64::MAX });
+    let mut failed: BTreeMap<Rule, Vec<u64>> = BTreeMap::new();
+    let (mut histories, mut steps) = (0, 0);
+    while histories < count && (seconds == 0 || started.elapsed().as_secs() < seconds) {
+        let seed = first + histories;
+        let mut script = generator::script(seed);
+        if let Err(failure) = driver::run(&script, false).await {
+            script.0.truncate(failure.steps);
+            println!("seed {seed} fails: {}\n{script}", failure.violation);
+            let seeds = failed.entry(failure.violation.rule).or_default();
+            if seeds.is_empty() {
+                let (script, violation) = shrinker::shrink(script.clone(), failure.violation).await;
+                println!("seed {seed}, shrunk: {violation}\n{script}");
+            }
+            seeds.push(seed);
+        }
+        histories += 1;
+        steps += script.0.len();
+    }
+    println!("{histories} histories with {steps} steps ran in {:.0?}", started.elapsed());
+    failed
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn every_delivered_row_is_accounted_for() {
+    if let Ok(path) = std::env::var("STEVEDORE_MODEL_SCRIPT") {
+        let script = Script::parse(&std::fs::read_to_string(path).unwrap());
+        return driver::run(&script, true).await.unwrap_or_else(|failure| panic!("{}", failure.violation));
+    }
+    let failed = run_seeds().await;
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+}
+
+#[test]
+fn printed_scripts_can_be_replayed() {
+    for script in (0..100).map(generator::script) {
+        assert_eq!(Script::parse(&script.to_string()), script);
+    }
+}

@@ -1,0 +1,72 @@
+//! The files that are delivered. The nth delivery has the ids from 10 n, so each row names its delivery.
+
+use serde::{Deserialize, Serialize};
+use stevedore_integration_tests::files;
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Content {
+    Good,
+    Gzip,
+    /// Has the column `extra`, which the table lacks at first.
+    Wide,
+    BadRow,
+    /// A quote in the last row but one is never closed.
+    OpenQuote,
+    /// A gzip file that ends before its last row.
+    Truncated,
+    /// A zip file whose last row is in a member that the format does not select.
+    Archive,
+}
+
+pub fn ids(delivery: usize) -> [u32; 4] {
+    [0, 1, 2, 3].map(|row| 10 * delivery as u32 + row)
+}
+
+pub fn delivery_of(id: u32) -> usize {
+    id as usize / 10
+}
+
+/// The value of `v` as it is delivered.
+pub fn value(id: u32) -> &'static str {
+    if id.is_multiple_of(10) { "first" } else { "other" }
+}
+
+pub fn bad_record(delivery: usize) -> String {
+    format!("bad{delivery},other")
+}
+
+impl Content {
+    pub fn has_errors(self) -> bool {
+        matches!(self, Self::BadRow | Self::OpenQuote | Self::Truncated)
+    }
+
+    /// How many of the valid rows a load can read.
+    pub fn readable_rows(self) -> usize {
+        match self {
+            Self::OpenQuote => 2,
+            Self::Truncated | Self::Archive => 3,
+            _ => 4,
+        }
+    }
+
+    pub fn is_complete(self) -> bool {
+        self.readable_rows() == 4
+    }
+
+    pub fn bytes(self, delivery: usize) -> Vec<u8> {
+        let [a, b, c, d] = ids(delivery).map(|id| format!("{id},{}", value(id)));
+        let start = format!("id,v\n{a}\n{b}\n{c}\n");
+        match self {
+            Self::Good => format!("{start}{d}\n").into(),
+            Self::Gzip => files::gzip(&Self::Good.bytes(delivery)),
+            Self::Wide => format!("id,v,extra\n{a},e\n{b},e\n{c},e\n{d},e\n").into(),
+            Self::BadRow => format!("{start}{}\n{d}\n", bad_record(delivery)).into(),
+            Self::OpenQuote => format!("id,v\n{a}\n{b}\n{}\n{d}\n", c.replace(',', ",\"")).into(),
+            Self::Truncated => [&files::gzip(start.as_bytes()), &files::gzip(d.as_bytes())[..11]].concat(),
+            Self::Archive => files::zip(&[
+                ("selected.csv", start.as_bytes()),
+                ("other.csv", format!("id,v\n{d}\n").as_bytes()),
+            ]),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Carries out one operation.
+
+use stevedore::load::{self, Header, Load};
+use stevedore::shell;
+use stevedore_integration_tests::site::{STAGE, connection};
+use stevedore_integration_tests::{files, wait};
+use stevedore_types::file_identity::OnChange;
+
+use super::Driver;
+use crate::model::operations::{LOCAL, Op, Opt, Options, Route};
+use crate::model::oracle::Intent;
+use crate::model::statements;
+
+impl Driver {
+    pub(super) async fn execute(&self, intent: &Intent) -> Result<(), String> {
+        let site = &self.site;
+        match &intent.op {
+            Op::Deliver(name, content) => {
+                let mut oracle = self.oracle.borrow_mut();
+                let bytes = content.bytes(oracle.next_delivery());
+                let version = if name.starts_with(LOCAL) {
+                    files::write(&site.directory().join(name), bytes);
+                    None
+                } else {
+                    self.events.borrow_mut().push(name.clone());
+                    Some(site.put(name, bytes))
+                };
+                oracle.deliver(name, *content, version, site.alerts().len());
+            }
+            Op::Withdraw(name) => site.store.remove(&format!("{STAGE}{name}")),
+            Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),
+            Op::LoseEvents => self.events.borrow_mut().clear(),
+            Op::EnableVersioning => site.store.enable_versioning(),
+            Op::Poll => {
+                self.send_events().await;
+                site.list_and_load().await;
+            }
+            Op::Load(Route::Task, options) => self.run_task(options).await?,
+            Op::Load(Route::Upload, options) => self.upload(options).await?,
+            Op::ChangeEndpoint { alias } => {
+                let endpoint = site.s3.add_endpoint().await;
+                let mut sql = format!(
+                    "CREATE OR REPLACE CONNECTION lake STORAGE_TYPE = 's3' {}",
+                    connection(&endpoint)
+                );
+                if *alias {
+                    sql += &format!(" ENDPOINT_ALIASES = '{}'", self.endpoints.borrow().join(","));
+                }
+                self.endpoints.borrow_mut().push(endpoint);
+                self.run_sql(&sql).await?;
+            }
+            Op::Backup => site.back_up().await,
+            Op::Restart => {
+                self.crash.notify_waiters();
+                site.restart().await;
+            }
+            Op::Restore => {
+                self.crash.notify_waiters();
+                site.restore().await.iter().for_each(|warning| self.trace(warning));
+            }
+            _ => self.run_sql(&statements::of(intent)).await?,
+        }
+        Ok(())
+    }
+
+    async fn run_sql(&self, statements: &str) -> Result<(), String> {
+        for sql in statements.split("; ") {
+            self.trace(format_args!("  {sql}"));
+            let rows = self.site.try_run(sql).await.map_err(|error| error.to_string())?;
+            rows.iter().for_each(|row| self.trace(format_args!("    {row:?}")));
+        }
+        Ok(())
+    }
+
+    /// The first event arrives twice.
+    pub(super) async fn send_events(&self) {
+        let names = self.events.take();
+        if self.oracle.borrow().pipe().is_some_and(|options| options.contains(&Opt::Events)) {
+            for name in names.iter().chain(names.first()) {
+                self.site.announce(name).await;
+            }
+        }
+    }
+
+    async fn run_task(&self, options: &Options) -> Result<(), String> {
+        let name = statements::unique_name();
+        self.run_sql(&format!("CREATE TASK {name} AS {}; EXECUTE TASK {name}", statements::copy(options)))
+            .await?;
+        let ended = format!(
+            "SELECT state, exception_text FROM task_history('{name}', 1) WHERE state NOT IN ('SCHEDULED', 'EXECUTING')"
+        );
+        wait::until("the task has run", async || !self.site.run(&ended).await.is_empty()).await;
+        let run = self.site.run(&ended).await.remove(0);
+        if run["state"] == "SUCCEEDED" { Ok(()) } else { Err(run["exception_text"].clone()) }
+    }
+
+    async fn upload(&self, options: &Options) -> Result<(), String> {
+        let sources = vec![self.site.directory().join(LOCAL).display().to_string()];
+        let mut load = Load { sources, table: "t".to_owned(), header: Header::Yes, ..Load::default() };
+        for option in options {
+            match option {
+                Opt::Continue => load.on_error = Some("continue".to_owned()),
+                Opt::SkipFile => load.on_error = Some("skip_file".to_owned()),
+                Opt::SkipChanged => load.on_change = Some(OnChange::Skip),
+                Opt::Replace => load.on_change = Some(OnChange::Replace),
+                Opt::Append => load.on_change = Some(OnChange::Append),
+                Opt::FailChanged => load.on_change = Some(OnChange::Error),
+                _ => unreachable!("an upload has no option {option:?}"),
+            }
+        }
+        let (quiet, mut report) =
+            (shell::Options { progress: false, ..shell::Options::default() }, Vec::new());
+        let result = load::run(&self.site.client(), &load, &quiet, &mut report).await;
+        self.trace(String::from_utf8_lossy(&report));
+        result.map(drop).map_err(|error| error.to_string())
+    }
+}

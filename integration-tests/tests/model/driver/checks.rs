@@ -1,0 +1,105 @@
+//! Reads the table and the product's reports, and passes them to the oracle.
+
+use std::time::Duration;
+
+use super::Driver;
+use crate::model::oracle::{Check, Setting};
+use crate::model::statements::START_STREAM;
+
+/// How many listings a pipe gets to load or report a file. States and alerts follow their causes asynchronously.
+const MAX_ROUNDS: u32 = 12;
+
+impl Driver {
+    pub(super) async fn observe(&self) -> Check {
+        // A file that is purged by now must be in the table that is read next.
+        self.oracle.borrow_mut().see_purges(|version| self.site.store.was_deleted(version));
+        let rows = self.site.run("SELECT *, source$job AS job FROM t").await;
+        self.trace(format_args!(
+            "  ids: {}",
+            rows.iter().map(|row| row["id"].as_str()).collect::<Vec<_>>().join(" ")
+        ));
+        self.oracle.borrow_mut().see_table(rows)
+    }
+
+    pub(super) async fn settle_and_check(&self) -> Check {
+        self.wait_for_jobs().await;
+        self.send_events().await;
+        if self.oracle.borrow().pipe().is_some() {
+            self.settle_pipe().await?;
+        } else {
+            self.observe().await?;
+        }
+        let verified = self.site.run("VERIFY t FROM @s").await;
+        if self.oracle.borrow().check_verify(&verified).is_err() {
+            // The pipe may have loaded a file between the two statements.
+            self.wait_for_jobs().await;
+            self.observe().await?;
+            let verified = self.site.run("VERIFY t FROM @s").await;
+            self.oracle.borrow().check_verify(&verified)?;
+        }
+        if self.oracle.borrow().expects_rejects() {
+            let rejects = self.site.run("SELECT job, raw_record FROM rejects").await;
+            self.oracle.borrow().check_rejects(&rejects)?;
+        }
+        self.oracle.borrow_mut().end_step();
+        Ok(())
+    }
+
+    /// Jobs and task runs outlive a crash, and a batch outlives its pipe.
+    async fn wait_for_jobs(&self) {
+        let runs = "SELECT name FROM system.task_history WHERE state IN ('SCHEDULED', 'EXECUTING')";
+        let may_run_task = self.oracle.borrow().may_run_task();
+        let is_idle = async || {
+            let has_ended = |phase: &str| ["committed", "aborted", "cancelled"].contains(&phase);
+            (!may_run_task || self.site.run(runs).await.is_empty())
+                && self.site.run("SHOW JOBS").await.iter().all(|job| has_ended(&job["phase"]))
+        };
+        self.site.advance_until("all jobs have ended", is_idle).await;
+    }
+
+    async fn settle_pipe(&self) -> Check {
+        if self.oracle.borrow().setting() != Setting::Calm {
+            // A listing may be under way that began before the last change.
+            self.site.list_and_load().await;
+        }
+        let mut round = 0;
+        loop {
+            let status = self.site.list_and_load().await;
+            let mut files = Vec::new();
+            if ["pending_files", "failed_files", "skipped_files"].iter().any(|count| status[*count] != "0") {
+                files = self.site.run("SELECT file, state, reason FROM system.pipe_files").await;
+            }
+            self.observe().await?;
+            let result = self.oracle.borrow_mut().check_pipe(&status, &files, &self.site.alerts());
+            round += 1;
+            if result.is_ok() || round == MAX_ROUNDS {
+                return result;
+            }
+            tokio::time::sleep(round * Duration::from_millis(20)).await;
+        }
+    }
+
+    pub(super) async fn start_stream(&self) {
+        if self.oracle.borrow_mut().start_stream() {
+            for sql in START_STREAM {
+                self.site.run(sql).await;
+            }
+        }
+    }
+
+    pub(super) async fn check_stream(&self) -> Check {
+        let mirror = self.site.run("SELECT * FROM mirror").await;
+        self.oracle.borrow().check_stream(&mirror)
+    }
+
+    pub(super) async fn trace_state(&self) {
+        let reports = ["SHOW PIPES", "SELECT * FROM system.pipe_files", "SHOW JOBS", "VERIFY t FROM @s"];
+        for sql in reports.into_iter().filter(|_| self.is_verbose) {
+            self.trace(sql);
+            for mut row in self.site.try_run(sql).await.unwrap_or_default() {
+                row.retain(|_, value| value != "NULL");
+                self.trace(format_args!("  {row:?}"));
+            }
+        }
+    }
+}

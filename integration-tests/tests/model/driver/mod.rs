@@ -1,0 +1,194 @@
+//! Runs a script on a new site, and shows the oracle what a user would see.
+//!
+//! The site is idle between steps. Operations overlap only where the script says so, which makes most failures repeatable.
+
+mod actions;
+mod checks;
+
+use std::cell::{Cell, RefCell};
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures::FutureExt;
+use stevedore_integration_tests::objectstore::{Operation, S3Error};
+use stevedore_integration_tests::site::{STAGE, Site};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::operations::{Op, Refusal, Request, Script};
+use super::oracle::{Check, Oracle, Outcome, Rule, Setting, Violation};
+use super::statements;
+
+const STEP_DEADLINE: Duration = Duration::from_secs(50);
+
+pub struct Failure {
+    /// How many steps were begun.
+    pub steps: usize,
+    pub violation: Violation,
+}
+
+struct Driver {
+    site: Site,
+    oracle: RefCell<Oracle>,
+    /// The files whose events have not been sent.
+    events: RefCell<Vec<String>>,
+    endpoints: RefCell<Vec<String>>,
+    crash: Notify,
+    is_verbose: bool,
+}
+
+pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
+    let site = Site::start().await;
+    for sql in ["DROP TABLE t", &statements::create_table(), &statements::create_stage()] {
+        site.run(sql).await;
+    }
+    site.back_up().await;
+    let (endpoints, (oracle, events, crash)) = (RefCell::new(vec![site.s3.endpoint()]), Default::default());
+    let driver = Driver { site, oracle, events, endpoints, crash, is_verbose };
+    for (index, op) in script.0.iter().enumerate() {
+        let step = AssertUnwindSafe(driver.step(op).boxed_local()).catch_unwind();
+        let result = match timeout(STEP_DEADLINE, step).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(panic)) => {
+                Rule::UnexpectedError.broken(panic.downcast_ref::<String>().map_or("a panic", |text| text))
+            }
+            Err(_) => Rule::Hang.broken("the step does not end"),
+        };
+        if let Err(violation) = result {
+            driver.trace_state().await;
+            return Err(Failure { steps: index + 1, violation });
+        }
+    }
+    Ok(())
+}
+
+fn target(request: Request) -> (Operation, &'static str) {
+    match request {
+        Request::List => (Operation::List, "/lake"),
+        Request::Read => (Operation::Read, STAGE),
+        Request::Write => (Operation::Write, ".parquet"),
+        Request::Commit => (Operation::Write, ".metadata.json"),
+        Request::Purge => (Operation::Delete, STAGE),
+    }
+}
+
+impl Driver {
+    fn trace(&self, text: impl std::fmt::Display) {
+        if self.is_verbose {
+            println!("{} {text}", chrono::Utc::now().format("%T%.3f"));
+        }
+    }
+
+    async fn step(&self, op: &Op) -> Check {
+        self.start_stream().await;
+        match op {
+            Op::During(request, held, others) => self.overlap(*request, held, others).await?,
+            Op::Failing(request, refusal, op) => self.with_refusals(*request, *refusal, op).await?,
+            // Every step ends with that.
+            Op::Poll => {}
+            _ if op.is_silent() => return self.perform(op).await.map(drop),
+            _ => match (op, self.perform(op).await?) {
+                (_, None) => return Ok(()),
+                (Op::Load(route, options), Some(Outcome::Done)) => {
+                    self.observe().await?;
+                    self.oracle.borrow().check_load(*route, options)?;
+                }
+                (Op::Consume, _) => self.check_stream().await?,
+                _ => {}
+            },
+        }
+        self.settle_and_check().await
+    }
+
+    /// Returns `None` if the operation does not apply, such as ALTER PIPE without a pipe.
+    async fn perform(&self, op: &Op) -> Check<Option<Outcome>> {
+        let Some(intent) = self.oracle.borrow_mut().begin(op) else { return Ok(None) };
+        self.trace(format_args!("{op:?}"));
+        let outcome = tokio::select! {
+            biased;
+            () = self.crash.notified(), if !matches!(op, Op::Restart | Op::Restore) => Outcome::Unknown,
+            result = self.execute(&intent).boxed_local() => result.map_or_else(Outcome::Failed, |()| Outcome::Done),
+        };
+        if outcome != Outcome::Done {
+            self.trace(format_args!("  {outcome:?}"));
+        }
+        self.oracle.borrow_mut().end(&intent, &outcome)?;
+        Ok(Some(outcome))
+    }
+
+    async fn overlap(&self, request: Request, held: &Op, others: &[Op]) -> Check {
+        self.oracle.borrow_mut().enter(Setting::Overlap);
+        let (s3, (operation, part)) = (&self.site.s3, target(request));
+        s3.hold_next(operation, part);
+        let (ended, is_held) = (watch::Sender::new(false), Cell::new(true));
+        let has_ended = async || drop(ended.subscribe().wait_for(|ended| *ended).await);
+        let release = || {
+            is_held.set(false);
+            s3.release();
+        };
+        let first = async {
+            tokio::select! {
+                // A pipe continues on its own.
+                () = s3.wait_until_held(1), if *held == Op::Poll => {}
+                result = self.perform(held) => {
+                    result?;
+                    release();
+                }
+            }
+            ended.send_replace(true);
+            Ok(())
+        };
+        let meanwhile = async {
+            tokio::select! {
+                () = s3.wait_until_held(1) => {}
+                () = has_ended() => {}
+            }
+            for op in others {
+                self.trace(format_args!("{request:?} is held: {}", is_held.get()));
+                // An operation may have to wait for the held one. The limit only selects the interleaving.
+                let likely_waits = request == Request::Commit || (op, held) == (&Op::Poll, &Op::Poll);
+                let limit = Duration::from_millis(if likely_waits { 300 } else { 1_500 });
+                let mut running = self.perform(op).boxed_local();
+                match timeout(limit, &mut running).await {
+                    Ok(result) => result?,
+                    Err(_) => {
+                        release();
+                        running.await?
+                    }
+                };
+                if !is_held.get() {
+                    has_ended().await;
+                }
+                self.observe().await?;
+            }
+            release();
+            Ok(())
+        };
+        tokio::try_join!(first, meanwhile).map(drop)
+    }
+
+    async fn with_refusals(&self, request: Request, refusal: Refusal, op: &Op) -> Check {
+        self.oracle.borrow_mut().enter(Setting::Faults);
+        // The client of the store retries the last two in real time.
+        let (error, times) = match refusal {
+            Refusal::Denied => (S3Error::DENIED, 6),
+            Refusal::Missing => (S3Error::MISSING, 6),
+            Refusal::Internal => (S3Error::INTERNAL, 2),
+            Refusal::Busy => (S3Error::BUSY, 2),
+        };
+        let (operation, part) = target(request);
+        self.site.s3.refuse(operation, part, 0, times, error);
+        let pass_time = async {
+            loop {
+                sleep(Duration::from_millis(100)).await;
+                self.site.clock.advance(Duration::from_secs(5));
+            }
+        };
+        let result = tokio::select! {
+            result = self.perform(op) => result,
+            never = pass_time => never,
+        };
+        self.site.s3.forgive();
+        result.map(drop)
+    }
+}

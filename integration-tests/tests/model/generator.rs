@@ -1,0 +1,243 @@
+//! Draws a history from a seed. Each history uses only some kinds of operations and files, so that those meet often.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::content::Content;
+use super::operations::{Adoption, Dml, LOCAL, Op, Opt, Options, Refusal, Request, Reversal, Route, Script};
+
+const ROUNDS: usize = 10;
+
+type Draw = fn(&mut Generator) -> Op;
+
+/// Single statements that write to the store, where they can be held or rejected.
+const WRITERS: &[Draw] = &[
+    |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge]), g.pick(&[0, 1, 2, 3])),
+    |g| g.pick(&[Op::Deduplicate, Op::Change(Dml::Overwrite, 1)]),
+    |g| {
+        Op::Revert(
+            g.used_name(),
+            g.pick(&[Reversal::File, Reversal::Forget, Reversal::AllDeliveries, Reversal::Job]),
+        )
+    },
+    |g| g.pick(&[Op::Compact, Op::RewriteColumn]),
+    |_| Op::Consume,
+    |_| Op::Rebuild,
+];
+
+const OTHERS: &[Draw] = &[
+    |g| g.pipe(),
+    |g| g.pick(&[Op::Pause, Op::Resume, Op::Refresh, Op::Retry, Op::DropPipe]),
+    |g| g.pick(&[Op::Truncate, Op::Truncate, Op::Recreate]),
+    |g| g.pick(&[Op::DropAndUndrop, Op::RenameAndBack, Op::AddColumn, Op::RecreateStage]),
+    |g| Op::ChangeEndpoint { alias: g.chance(0.5) },
+    |g| Op::Withdraw(g.used_name()),
+    |_| Op::Restart,
+    |g| g.pick(&[Op::Backup, Op::Restore, Op::Restore]),
+];
+
+struct Generator {
+    random: StdRng,
+    writers: Vec<Draw>,
+    others: Vec<Draw>,
+    contents: Vec<Content>,
+    routes: Vec<Route>,
+    /// The probability that a delivery has the name of an earlier one.
+    reuse: f64,
+    has_markers: bool,
+    has_pipe: bool,
+    names: Vec<String>,
+}
+
+pub fn script(seed: u64) -> Script {
+    use Content::*;
+    let mut random = StdRng::seed_from_u64(seed);
+    let unusual = [Gzip, Wide, BadRow, BadRow, BadRow, OpenQuote, Truncated, Archive];
+    let mut generator = Generator {
+        writers: WRITERS.choose_multiple(&mut random, 2).copied().collect(),
+        others: OTHERS.choose_multiple(&mut random, 3).copied().collect(),
+        contents: unusual.choose_multiple(&mut random, 2).copied().chain([Good; 3]).collect(),
+        routes: vec![Route::Copy, *[Route::Copy, Route::Task, Route::Upload].choose(&mut random).unwrap()],
+        reuse: *[0.0, 0.4, 0.8].choose(&mut random).unwrap(),
+        has_markers: random.random_bool(0.2),
+        has_pipe: random.random_bool(0.8),
+        names: Vec::new(),
+        random,
+    };
+    Script(generator.history())
+}
+
+impl Generator {
+    fn chance(&mut self, probability: f64) -> bool {
+        self.random.random_bool(probability)
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices.choose(&mut self.random).unwrap().clone()
+    }
+
+    fn history(&mut self) -> Vec<Op> {
+        let mut ops = vec![Op::EnableVersioning, Op::EnableEvolution];
+        ops.retain(|_| self.chance(0.4));
+        if self.has_pipe {
+            ops.extend([self.pipe(), Op::Backup]);
+        }
+        let first = self.load();
+        ops.extend(self.with_deliveries(first));
+        for _ in 0..ROUNDS {
+            let round = self.round();
+            let remedy = self.remedy(round.last().unwrap());
+            ops.extend(round.into_iter().chain(remedy));
+        }
+        // Whatever still waits must be loadable.
+        ops.extend([Op::Resume, Op::Retry, Op::Load(Route::Copy, vec![Opt::Continue]), Op::Consume]);
+        ops
+    }
+
+    fn round(&mut self) -> Vec<Op> {
+        use Request::*;
+        let load = self.load();
+        match self.random.random_range(0..40) {
+            0..10 => self.with_deliveries(load),
+            10..19 => vec![self.statement()],
+            // Its statements are not atomic, so a user must not run it during a load.
+            19 => vec![Op::Swap],
+            20..29 => {
+                let mut ops = self.deliveries(&load);
+                let others = (0..self.pick(&[1, 1, 2])).flat_map(|_| self.interruption()).collect();
+                ops.push(Op::During(
+                    self.pick(&[List, Read, Read, Write, Write, Commit, Purge]),
+                    load.into(),
+                    others,
+                ));
+                ops
+            }
+            29..35 => {
+                let others = if self.chance(0.7) { self.with_deliveries(load) } else { self.interruption() };
+                vec![Op::During(self.pick(&[Write, Write, Commit]), self.writer().into(), others)]
+            }
+            35..39 => {
+                let (mut ops, request) =
+                    (self.deliveries(&load), self.pick(&[List, Read, Read, Write, Commit, Purge]));
+                ops.push(Op::Failing(request, self.refusal(request), load.into()));
+                ops
+            }
+            _ => vec![Op::Failing(self.pick(&[Write, Commit]), self.refusal(Write), self.writer().into())],
+        }
+    }
+
+    /// What a user usually does next, without which the pipe would be idle for the rest of the history.
+    fn remedy(&mut self, op: &Op) -> Option<Op> {
+        use Adoption::*;
+        let remedy = match op {
+            Op::Rebuild | Op::Swap | Op::ChangeEndpoint { alias: false } => {
+                Op::Adopt(self.pick(&[History, History, Nothing, Files]))
+            }
+            Op::DropPipe => self.pipe(),
+            Op::Restore => Op::Resume,
+            Op::During(_, held, others) => {
+                return others.iter().chain([&**held]).find_map(|op| self.remedy(op));
+            }
+            _ => return None,
+        };
+        self.chance(0.8).then_some(remedy)
+    }
+
+    fn refusal(&mut self, request: Request) -> Refusal {
+        let lasting = if request == Request::Read { Refusal::Missing } else { Refusal::Denied };
+        self.pick(&[lasting, Refusal::Denied, Refusal::Internal, Refusal::Busy])
+    }
+
+    fn interruption(&mut self) -> Vec<Op> {
+        match self.random.random_range(0..5) {
+            0 => vec![Op::Deliver(self.used_name(), Content::Good)],
+            1 => {
+                let load = self.load();
+                self.with_deliveries(load)
+            }
+            _ => vec![self.statement()],
+        }
+    }
+
+    fn writer(&mut self) -> Op {
+        self.pick(&self.writers.clone())(self)
+    }
+
+    fn statement(&mut self) -> Op {
+        if self.chance(0.4) { self.writer() } else { self.pick(&self.others.clone())(self) }
+    }
+
+    /// Prefers the latest name, whose file may be loading.
+    fn used_name(&mut self) -> String {
+        let skipped = if self.chance(0.5) { self.names.len().saturating_sub(1) } else { 0 };
+        self.names[skipped..].choose(&mut self.random).map_or("day=1/a.csv", String::as_str).to_owned()
+    }
+
+    fn with_deliveries(&mut self, load: Op) -> Vec<Op> {
+        self.deliveries(&load).into_iter().chain([load]).collect()
+    }
+
+    fn deliveries(&mut self, load: &Op) -> Vec<Op> {
+        if matches!(load, Op::Load(Route::Upload, _)) {
+            let name = format!("{LOCAL}{}.csv", self.pick(&["a", "b"]));
+            return vec![Op::Deliver(name, self.pick(&[Content::Good, Content::Good, Content::BadRow]))];
+        }
+        let mut ops = Vec::new();
+        for _ in 0..self.pick(&[1, 1, 2, 3]) {
+            let directory = self.pick(&["day=1/", "day=2/"]);
+            let end = if self.chance(0.03) { "a.csv.part" } else { self.pick(&["a.csv", "b.csv"]) };
+            let name = if self.chance(self.reuse) {
+                self.used_name()
+            } else {
+                format!("{directory}{}{end}", self.names.len())
+            };
+            self.names.push(name.clone());
+            ops.push(Op::Deliver(name, self.pick(&self.contents.clone())));
+            if self.has_markers && self.chance(0.2) {
+                ops.push(Op::Mark(directory.to_owned()));
+            }
+        }
+        ops.extend(self.chance(0.1).then_some(Op::LoseEvents));
+        ops
+    }
+
+    fn load(&mut self) -> Op {
+        if self.has_pipe && self.chance(0.6) {
+            return Op::Poll;
+        }
+        let (route, mut options) = (self.pick(&self.routes.clone()), self.options(0.4));
+        if route == Route::Upload {
+            use Opt::*;
+            options.retain(|option| {
+                matches!(option, Continue | SkipFile | SkipChanged | Replace | Append | FailChanged)
+            });
+        }
+        Op::Load(route, options)
+    }
+
+    fn pipe(&mut self) -> Op {
+        self.has_pipe = true;
+        let mut options = self.options(0.15);
+        options.extend(self.chance(0.4).then_some(Opt::Events));
+        options.extend(self.chance(0.2).then_some(Opt::SmallBatches));
+        Op::CreatePipe(options)
+    }
+
+    /// `filtered` is the probability of a filter.
+    fn options(&mut self, filtered: f64) -> Options {
+        use Opt::*;
+        let groups: [(f64, &[Opt]); 6] = [
+            (0.8, &[Continue, Continue, Continue, SkipFile]),
+            (0.4, &[Rejects]),
+            (0.55, &[Replace, Replace, Replace, Append, SkipChanged, FailChanged]),
+            (0.45, &[Purge]),
+            (if self.has_markers { 0.7 } else { 0.0 }, &[Marker]),
+            (filtered, &[FirstDay, FirstDay, RowFilter, Pattern]),
+        ];
+        groups
+            .into_iter()
+            .filter_map(|(probability, group)| self.chance(probability).then(|| self.pick(group)))
+            .collect()
+    }
+}

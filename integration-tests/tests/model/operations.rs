@@ -1,0 +1,166 @@
+//! What can happen in a history. Any sequence is valid, so that the shrinker can remove any part.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::content::Content;
+
+/// Files in this directory are on the user's machine. All others are in the stage.
+pub const LOCAL: &str = "local/";
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Op {
+    /// Writes a file with new rows, replacing any file of that name.
+    Deliver(String, Content),
+    /// The producer deletes a file.
+    Withdraw(String),
+    /// Writes the marker file of a directory.
+    Mark(String),
+    /// Drops the events that have not been sent yet.
+    LoseEvents,
+    EnableVersioning,
+
+    Load(Route, Options),
+    /// Sends the events, and lets the pipe list and load.
+    Poll,
+    CreatePipe(Options),
+    DropPipe,
+    Pause,
+    Resume,
+    Refresh,
+    Retry,
+    Adopt(Adoption),
+
+    /// Changes the rows seen so far whose id has this remainder, modulo 4.
+    Change(Dml, u32),
+    /// INSERT OVERWRITE with the table's own rows.
+    Deduplicate,
+    Truncate,
+    Revert(String, Reversal),
+    Compact,
+    /// Moves a stream's changes to another table.
+    Consume,
+
+    /// Replaces the table with a copy.
+    Rebuild,
+    /// Likewise, by renaming.
+    Swap,
+    /// Replaces the table with an empty one.
+    Recreate,
+    DropAndUndrop,
+    RenameAndBack,
+    AddColumn,
+    /// A type change that rewrites the data files.
+    RewriteColumn,
+    EnableEvolution,
+    RecreateStage,
+    ChangeEndpoint {
+        alias: bool,
+    },
+
+    Restart,
+    Backup,
+    Restore,
+    /// Holds an operation at a request to the store, and runs others meanwhile.
+    During(Request, Box<Op>, Vec<Op>),
+    /// Runs an operation while the store rejects some requests.
+    Failing(Request, Refusal, Box<Op>),
+}
+
+impl Op {
+    /// Whether the server does not notice it until the next operation.
+    pub fn is_silent(&self) -> bool {
+        matches!(self, Self::Deliver(..) | Self::Withdraw(_) | Self::LoseEvents | Self::EnableVersioning)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Route {
+    Copy,
+    Task,
+    Upload,
+}
+
+pub type Options = Vec<Opt>;
+
+/// An option of a load or pipe.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Opt {
+    Continue,
+    SkipFile,
+    Rejects,
+    SkipChanged,
+    Replace,
+    Append,
+    FailChanged,
+    Purge,
+    Marker,
+    /// A PATTERN for the files named `a.csv`.
+    Pattern,
+    /// A WHERE for the directory `day=1`.
+    FirstDay,
+    /// A WHERE that drops the first row of each file.
+    RowFilter,
+    Events,
+    SmallBatches,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Dml {
+    Delete,
+    Update,
+    /// Deletes with MERGE INTO.
+    Merge,
+    /// Deletes with INSERT OVERWRITE.
+    Overwrite,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Reversal {
+    File,
+    Forget,
+    AllDeliveries,
+    /// The job that last loaded the file.
+    Job,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Adoption {
+    History,
+    Nothing,
+    Files,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Request {
+    List,
+    Read,
+    Write,
+    Commit,
+    Purge,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Refusal {
+    Denied,
+    Missing,
+    Internal,
+    Busy,
+}
+
+/// Printed as one JSON value for each step.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Script(pub Vec<Op>);
+
+impl Script {
+    pub fn parse(text: &str) -> Self {
+        Self(serde_json::Deserializer::from_str(text).into_iter().map(Result::unwrap).collect())
+    }
+}
+
+impl fmt::Display for Script {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|op| writeln!(f, "    {}", serde_json::to_string(op).unwrap()))
+    }
+}

@@ -1,0 +1,196 @@
+//! What is known about each version of each file, and which loads may or must take it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::Oracle;
+use crate::model::content::{self, Content};
+use crate::model::operations::{LOCAL, Op, Opt, Options, Route};
+
+/// What the table's load history must say about a delivery.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum State {
+    New,
+    Loaded,
+    /// Reverted or replaced. It must not load again.
+    Removed,
+    /// Loaded into an earlier table or from an earlier endpoint. A COPY may load it again, but a pipe must ask first.
+    Forgotten,
+    /// It may load once more, but need not: the user allowed that, or the order of two operations is unknown.
+    Undecided,
+}
+
+pub struct Delivery {
+    pub number: usize,
+    pub name: String,
+    pub content: Content,
+    pub state: State,
+    /// Its version in the store. A local file has none.
+    pub version: Option<usize>,
+    /// The producer has overwritten or deleted it.
+    pub is_withdrawn: bool,
+    pub is_purged: bool,
+    /// A statement may have removed its rows before they were seen.
+    pub may_be_removed: bool,
+    /// It had a reason to fail since the last RETRY.
+    pub may_stay_failed: bool,
+    /// The number of alerts before its delivery.
+    pub earlier_alerts: usize,
+    pub load: Option<Load>,
+}
+
+/// The latest load of a delivery.
+pub struct Load {
+    pub tokens: BTreeSet<String>,
+    pub job: Option<String>,
+    /// One of these did it.
+    pub loaders: Vec<Loader>,
+    pub met_faults: bool,
+}
+
+impl Delivery {
+    pub fn exists(&self) -> bool {
+        !self.is_withdrawn && !self.is_purged
+    }
+
+    pub fn job(&self) -> Option<&String> {
+        self.load.as_ref()?.job.as_ref()
+    }
+
+    pub fn surely_loaded_with(&self, option: Opt) -> bool {
+        self.load.as_ref().is_some_and(|load| load.loaders.iter().all(|loader| loader.has(option)))
+    }
+
+    pub fn possibly_loaded_with(&self, option: Opt) -> bool {
+        self.load.as_ref().is_some_and(|load| load.loaders.iter().any(|loader| loader.has(option)))
+    }
+
+    /// Whether the next file of this name is a new delivery, rather than a change.
+    fn frees_its_name(&self) -> bool {
+        let is_undisturbed = self.load.as_ref().is_some_and(|load| !load.met_faults);
+        self.state == State::Loaded
+            && (self.is_purged
+                || (self.surely_loaded_with(Opt::Purge) && self.content.is_complete() && is_undisturbed))
+    }
+}
+
+impl fmt::Display for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "'{}' (ids from {}, {:?}, {:?})",
+            self.name,
+            content::ids(self.number)[0],
+            self.content,
+            self.state
+        )
+    }
+}
+
+/// A statement or pipe that loads files.
+#[derive(Debug, Clone)]
+pub struct Loader {
+    /// `None` is the pipe.
+    pub route: Option<Route>,
+    pub options: Options,
+}
+
+impl Loader {
+    pub fn has(&self, option: Opt) -> bool {
+        self.options.contains(&option)
+    }
+
+    pub fn lists(&self, Delivery { name, .. }: &Delivery) -> bool {
+        name.starts_with(LOCAL) == (self.route == Some(Route::Upload))
+            && !name.ends_with(".part")
+            && (!self.has(Opt::Pattern) || name.ends_with("a.csv"))
+    }
+
+    pub fn selects(&self, delivery: &Delivery) -> bool {
+        self.lists(delivery) && (!self.has(Opt::FirstDay) || delivery.name.starts_with("day=1/"))
+    }
+
+    pub fn loads_changes(&self) -> bool {
+        let by_default =
+            self.route == Some(Route::Upload) && !self.has(Opt::SkipChanged) && !self.has(Opt::FailChanged);
+        by_default || self.has(Opt::Replace) || self.has(Opt::Append)
+    }
+
+    pub fn ids(&self, delivery: &Delivery) -> Vec<u32> {
+        content::ids(delivery.number)[usize::from(self.has(Opt::RowFilter))..delivery.content.readable_rows()]
+            .to_vec()
+    }
+}
+
+impl Oracle {
+    pub fn next_delivery(&self) -> usize {
+        self.deliveries.len()
+    }
+
+    pub fn deliver(&mut self, name: &str, content: Content, version: Option<usize>, earlier_alerts: usize) {
+        self.withdraw(name);
+        self.deliveries.push(Delivery {
+            number: self.deliveries.len(),
+            name: name.to_owned(),
+            content,
+            state: State::New,
+            version,
+            is_withdrawn: false,
+            is_purged: false,
+            may_be_removed: false,
+            may_stay_failed: false,
+            earlier_alerts,
+            load: None,
+        });
+    }
+
+    pub(super) fn withdraw(&mut self, name: &str) {
+        self.deliveries.iter_mut().filter(|old| old.name == name).for_each(|old| old.is_withdrawn = true);
+    }
+
+    /// Oldest first.
+    pub(super) fn versions(&self, name: &str) -> impl DoubleEndedIterator<Item = &Delivery> {
+        self.deliveries.iter().filter(move |delivery| delivery.name == name)
+    }
+
+    pub(super) fn running_pipe(&self) -> Option<Loader> {
+        self.pipe()
+            .filter(|_| !self.catalog.is_paused)
+            .map(|options| Loader { route: None, options: options.clone() })
+    }
+
+    /// All that may have committed since the table was last seen.
+    pub(super) fn loaders(&self) -> Vec<Loader> {
+        let statements = self.step.intents.iter().filter_map(|intent| match &intent.op {
+            Op::Load(route, options) => Some(Loader { route: Some(*route), options: options.clone() }),
+            _ => None,
+        });
+        statements.chain(self.running_pipe()).chain(self.step.former_pipes.clone()).collect()
+    }
+
+    /// The latest earlier version that the load history may have.
+    pub(super) fn predecessor<'a>(&'a self, delivery: &'a Delivery) -> Option<&'a Delivery> {
+        let is_recorded = |old: &Delivery| !matches!(old.state, State::New | State::Removed);
+        self.versions(&delivery.name).rfind(|old| old.number < delivery.number && is_recorded(old))
+    }
+
+    fn may_be_changed(&self, delivery: &Delivery) -> bool {
+        self.predecessor(delivery).is_some_and(|old| !old.frees_its_name())
+    }
+
+    pub(super) fn must_wait(&self, loader: &Loader, delivery: &Delivery) -> bool {
+        loader.has(Opt::Marker) && !self.marked.iter().any(|directory| delivery.name.starts_with(directory))
+    }
+
+    pub(super) fn may_skip(&self, loader: &Loader, delivery: &Delivery) -> bool {
+        !loader.loads_changes() && self.may_be_changed(delivery)
+    }
+
+    pub(super) fn may_fail(&self, loader: &Loader, delivery: &Delivery) -> bool {
+        let replaces = loader.has(Opt::Replace) && self.predecessor(delivery).is_some();
+        (delivery.content.has_errors() && !loader.has(Opt::Continue))
+            || delivery.content == Content::Truncated
+            || (replaces && (!delivery.content.is_complete() || self.has_unknown_sources))
+            || (loader.has(Opt::FailChanged) && self.may_be_changed(delivery))
+    }
+}

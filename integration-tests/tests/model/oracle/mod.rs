@@ -1,0 +1,168 @@
+//! Decides whether what a user sees is correct, by the rules of the manual. It does no I/O and shares no code with the product.
+//!
+//! It does not predict which of two overlapping operations wins. Instead, each row that appears or disappears needs an operation
+//! that explains it ([`table`]), and each file that stays unloaded needs a true reason ([`reports`]).
+
+mod delivery;
+mod effects;
+mod reports;
+mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use stevedore_integration_tests::site::Row;
+
+use self::delivery::{Delivery, Loader};
+use super::operations::{Op, Options, Route};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rule {
+    RowsLost,
+    RowsDoubled,
+    RowsNotRemoved,
+    WrongValue,
+    /// No running load could have loaded exactly these rows.
+    WrongLoad,
+    PurgedUnloaded,
+    NeverLoaded,
+    /// A file is reported as failed, skipped or waiting without a cause.
+    WronglyHeldBack,
+    SilentlySkipped,
+    WrongPipeState,
+    VerifyPasses,
+    VerifyFails,
+    WrongRejects,
+    WrongStream,
+    UnexpectedError,
+    Hang,
+}
+
+impl Rule {
+    pub fn broken(self, detail: impl Into<String>) -> Check {
+        Err(Violation { rule: self, detail: detail.into() })
+    }
+}
+
+pub struct Violation {
+    pub rule: Rule,
+    detail: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.rule, self.detail)
+    }
+}
+
+pub type Check<T = ()> = Result<T, Violation>;
+
+#[derive(Debug, PartialEq)]
+pub enum Outcome {
+    Done,
+    Failed(String),
+    /// The server crashed.
+    Unknown,
+}
+
+/// The circumstances of a step.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub enum Setting {
+    #[default]
+    Calm,
+    Overlap,
+    Faults,
+}
+
+/// An operation, bound to the table as it was when the operation began.
+#[derive(Clone)]
+pub struct Intent {
+    number: usize,
+    pub op: Op,
+    /// The rows that it must remove or update.
+    pub tokens: BTreeSet<String>,
+    /// The job that it reverts.
+    pub job: Option<String>,
+    /// The deliveries that it reverts.
+    deliveries: Vec<usize>,
+    is_done: bool,
+}
+
+/// What a restore resets to the time of the backup.
+#[derive(Clone, Default)]
+struct Catalog {
+    pipe: Option<Options>,
+    is_paused: bool,
+    /// Tells a replaced pipe from one that was dropped and created again.
+    dropped_pipes: usize,
+    /// Differs between endpoints that are not aliases.
+    store: usize,
+}
+
+/// What is known only until the site is idle again.
+#[derive(Default)]
+struct Step {
+    setting: Setting,
+    /// The operations whose effects may still appear.
+    intents: Vec<Intent>,
+    /// Earlier definitions of the pipe, whose last batch may still commit.
+    former_pipes: Vec<Loader>,
+    has_lost_history: bool,
+    has_adopted: bool,
+}
+
+#[derive(Default)]
+pub struct Oracle {
+    deliveries: Vec<Delivery>,
+    /// The table as last seen, by token.
+    rows: BTreeMap<String, Row>,
+    /// The directories that have a marker file.
+    marked: Vec<String>,
+    catalog: Catalog,
+    backup: Catalog,
+    step: Step,
+    operations: usize,
+    /// How often the table or the endpoint was replaced.
+    lost_histories: usize,
+    /// Rows were copied by a query, so the table may not know their files.
+    has_unknown_sources: bool,
+    has_stream: bool,
+    evolves: bool,
+    is_pipe_stopped: bool,
+}
+
+impl Oracle {
+    pub fn pipe(&self) -> Option<&Options> {
+        self.catalog.pipe.as_ref()
+    }
+
+    pub fn may_run_task(&self) -> bool {
+        self.step
+            .intents
+            .iter()
+            .any(|intent| !intent.is_done && matches!(intent.op, Op::Load(Route::Task, _)))
+    }
+
+    /// Returns whether the table needs a new stream, which the caller then creates.
+    pub fn start_stream(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_stream, true)
+    }
+
+    pub fn setting(&self) -> Setting {
+        self.step.setting
+    }
+
+    pub fn enter(&mut self, setting: Setting) {
+        self.step.setting = setting;
+        if setting == Setting::Faults {
+            self.deliveries.iter_mut().for_each(|delivery| delivery.may_stay_failed = true);
+        }
+    }
+
+    pub fn end_step(&mut self) {
+        self.step = Step::default();
+        for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.exists()) {
+            delivery.may_be_removed = false;
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Explains every difference between two readings of the table.
+
+use std::collections::BTreeMap;
+
+use stevedore_integration_tests::site::Row;
+
+use super::delivery::{Delivery, Load, Loader, State};
+use super::{Check, Intent, Oracle, Rule, Setting};
+use crate::model::content::{self, Content, delivery_of};
+use crate::model::operations::{Dml, Op, Opt};
+
+pub fn id_of(row: &Row) -> u32 {
+    row["id"].parse().unwrap_or_else(|_| panic!("no file has the row {row:?}"))
+}
+
+fn updates(intent: &Intent) -> bool {
+    matches!(intent.op, Op::Change(Dml::Update, _))
+}
+
+impl Oracle {
+    pub fn see_purges(&mut self, was_deleted: impl Fn(usize) -> bool) {
+        for delivery in &mut self.deliveries {
+            delivery.is_purged = delivery.version.is_some_and(&was_deleted);
+        }
+    }
+
+    pub fn see_table(&mut self, rows: Vec<Row>) -> Check {
+        let before = std::mem::take(&mut self.rows);
+        let mut loads: BTreeMap<(usize, String), Vec<Row>> = BTreeMap::new();
+        for row in rows {
+            self.check_value(&row, before.get(&row["token"]))?;
+            if !before.contains_key(&row["token"]) {
+                loads.entry((delivery_of(id_of(&row)), row["job"].clone())).or_default().push(row.clone());
+            }
+            if let Some(row) = self.rows.insert(row["token"].clone(), row) {
+                return Rule::RowsDoubled.broken(format!("the table has two copies of {row:?}"));
+            }
+        }
+        let removed: Vec<&Row> =
+            before.values().filter(|row| !self.rows.contains_key(&row["token"])).collect();
+        if removed.len() == before.len() {
+            // A pipe reloads into an empty table without asking.
+            let forgotten = self.deliveries.iter_mut().filter(|delivery| delivery.state == State::Forgotten);
+            forgotten.for_each(|delivery| delivery.state = State::Undecided);
+        }
+        for ((number, _), rows) in &loads {
+            self.see_load(*number, rows)?;
+            self.see_replacement(*number, &removed)?;
+        }
+        let loaded: Vec<usize> = loads.keys().map(|(number, _)| *number).collect();
+        removed.iter().try_for_each(|row| self.check_removal(row, &loaded))?;
+        for intent in self.step.intents.extract_if(.., |intent| intent.is_done) {
+            if let Some(row) = intent.tokens.iter().find_map(|token| self.rows.get(token))
+                && !updates(&intent)
+            {
+                return Rule::RowsNotRemoved.broken(format!("{:?} left the id {}", intent.op, row["id"]));
+            }
+        }
+        self.check_purges()
+    }
+
+    fn check_value(&self, row: &Row, before: Option<&Row>) -> Check {
+        let old = before.map_or(content::value(id_of(row)), |row| &row["v"]);
+        let mut intents = self
+            .step
+            .intents
+            .iter()
+            .filter(|intent| updates(intent) && intent.tokens.contains(&row["token"]));
+        let is_right = match row["v"].as_str() {
+            "updated" => old == "updated" || intents.next().is_some(),
+            value => value == old && !intents.any(|intent| intent.is_done),
+        };
+        if is_right { Ok(()) } else { Rule::WrongValue.broken(format!("{row:?} had the value '{old}'")) }
+    }
+
+    fn could_load(&self, loader: &Loader, delivery: &Delivery, ids: &[u32]) -> bool {
+        let is_change = self.step.setting == Setting::Calm
+            && delivery.state == State::New
+            && self
+                .predecessor(delivery)
+                .is_some_and(|old| old.state == State::Loaded && !old.possibly_loaded_with(Opt::Purge));
+        loader.selects(delivery)
+            && !self.must_wait(loader, delivery)
+            && (!delivery.content.has_errors() || loader.has(Opt::Continue))
+            && (!is_change || loader.loads_changes())
+            && loader.ids(delivery) == ids
+    }
+
+    fn see_load(&mut self, number: usize, rows: &[Row]) -> Check {
+        let delivery = &self.deliveries[number];
+        let mut ids: Vec<u32> = rows.iter().map(id_of).collect();
+        ids.sort_unstable();
+        let mut loaders = self.loaders();
+        loaders.retain(|loader| self.could_load(loader, delivery, &ids));
+        if loaders.is_empty() {
+            return Rule::WrongLoad
+                .broken(format!("{ids:?} of {delivery} appeared under {:?}", self.loaders()));
+        }
+        loaders.retain(|loader| match delivery.state {
+            State::New | State::Undecided => true,
+            State::Forgotten => loader.route.is_some(),
+            State::Loaded | State::Removed => false,
+        });
+        if loaders.is_empty() {
+            return Rule::RowsDoubled.broken(format!("{delivery} was loaded again"));
+        }
+        let has_select = loaders.iter().any(|loader| loader.has(Opt::FirstDay) || loader.has(Opt::RowFilter));
+        let needs_column = self.evolves && delivery.content == Content::Wide && !has_select;
+        if needs_column && rows.iter().any(|row| row.get("extra").is_none_or(|value| value != "e")) {
+            return Rule::WrongValue.broken(format!("{delivery} was loaded without its new column"));
+        }
+        let may_be_forgotten = self.step.has_lost_history && self.step.setting != Setting::Calm;
+        let delivery = &mut self.deliveries[number];
+        delivery.state = if may_be_forgotten { State::Forgotten } else { State::Loaded };
+        delivery.load = Some(Load {
+            tokens: rows.iter().map(|row| row["token"].clone()).collect(),
+            job: Some(rows[0]["job"].clone()).filter(|job| job != "NULL"),
+            loaders,
+            met_faults: self.step.setting == Setting::Faults,
+        });
+        Ok(())
+    }
+
+    /// Updates the earlier versions of a file that has just been loaded.
+    fn see_replacement(&mut self, number: usize, removed: &[&Row]) -> Check {
+        let (earlier, [new, ..]) = self.deliveries.split_at_mut(number) else { unreachable!() };
+        for old in
+            earlier.iter_mut().filter(|old| old.name == new.name && new.possibly_loaded_with(Opt::Replace))
+        {
+            old.may_be_removed = true;
+            let Some(load) = old.load.as_ref().filter(|_| old.state == State::Loaded) else { continue };
+            let is_sure = new.surely_loaded_with(Opt::Replace);
+            if !load.tokens.iter().any(|token| self.rows.contains_key(token)) {
+                let has_lost_rows = removed.iter().any(|row| load.tokens.contains(&row["token"]));
+                old.state = if is_sure || has_lost_rows { State::Removed } else { State::Undecided };
+            } else if is_sure {
+                return Rule::RowsNotRemoved.broken(format!("{new} did not replace {old}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_removal(&self, row: &Row, loaded: &[usize]) -> Check {
+        let delivery = &self.deliveries[delivery_of(id_of(row))];
+        let removes = |intent: &Intent| {
+            (intent.tokens.contains(&row["token"]) && !updates(intent))
+                || intent.reverts(delivery)
+                || intent.job.as_ref() == Some(&row["job"])
+        };
+        let replaces = |new: &Delivery| {
+            loaded.contains(&new.number)
+                && new.number > delivery.number
+                && new.possibly_loaded_with(Opt::Replace)
+                && !matches!(new.content, Content::OpenQuote | Content::Truncated)
+        };
+        if self.step.intents.iter().any(removes) || self.versions(&delivery.name).any(replaces) {
+            return Ok(());
+        }
+        Rule::RowsLost.broken(format!("the id {} of {delivery} disappeared", row["id"]))
+    }
+
+    fn check_purges(&self) -> Check {
+        for delivery in self.deliveries.iter().filter(|delivery| delivery.is_purged) {
+            let is_loaded = delivery.may_be_removed || delivery.possibly_loaded_with(Opt::Purge);
+            if !is_loaded || delivery.content.has_errors() || !delivery.content.is_complete() {
+                return Rule::PurgedUnloaded.broken(format!("{delivery} was deleted from the stage"));
+            }
+        }
+        Ok(())
+    }
+}

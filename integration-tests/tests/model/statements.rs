@@ -1,0 +1,107 @@
+//! The SQL of the operations.
+
+use stevedore_integration_tests::site::{STAGE, create_pipe};
+use uuid::Uuid;
+
+use super::operations::{Dml, Op, Opt, Options, Reversal};
+use super::oracle::Intent;
+
+/// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
+const COLUMNS: &str = "(id INT, v VARCHAR, n INT, token VARCHAR DEFAULT uuid())";
+
+/// Makes `mirror` equal to the table. The weights of a row add up to the number of its copies.
+pub const START_STREAM: [&str; 2] = [
+    "CREATE OR REPLACE STREAM changes ON TABLE t APPEND_ONLY = FALSE",
+    "CREATE OR REPLACE TABLE mirror AS SELECT token, v, 1::INT AS weight FROM t",
+];
+
+pub fn unique_name() -> String {
+    format!("x{}", Uuid::new_v4().simple())
+}
+
+pub fn copy(options: &Options) -> String {
+    let (mut source, mut clauses) = ("FROM @s", Vec::new());
+    let tolerates_errors = options.contains(&Opt::Continue) || options.contains(&Opt::SkipFile);
+    for option in options {
+        match option {
+            Opt::Continue => clauses.push("ON_ERROR = CONTINUE"),
+            Opt::SkipFile => clauses.push("ON_ERROR = SKIP_FILE"),
+            Opt::Rejects => clauses.extend(tolerates_errors.then_some("REJECTS = rejects")),
+            Opt::SkipChanged => clauses.push("ON_CHANGE = SKIP"),
+            Opt::Replace => clauses.push("ON_CHANGE = REPLACE"),
+            Opt::Append => clauses.push("ON_CHANGE = APPEND"),
+            Opt::FailChanged => clauses.push("ON_CHANGE = ERROR"),
+            Opt::Purge => clauses.push("PURGE = TRUE"),
+            Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
+            Opt::Pattern => clauses.push("PATTERN = '.*a[.]csv'"),
+            Opt::FirstDay => source = "(id, v) FROM (SELECT id, v FROM @s WHERE day = 1)",
+            Opt::RowFilter => source = "(id, v) FROM (SELECT id, v FROM @s WHERE v <> 'first')",
+            Opt::Events | Opt::SmallBatches => {}
+        }
+    }
+    format!("COPY INTO t {source} {}", clauses.join(" "))
+}
+
+/// The statements of an operation that consists only of SQL, separated by semicolons.
+pub fn of(intent: &Intent) -> String {
+    let rows = || {
+        let tokens: String = intent.tokens.iter().map(|token| format!(", '{token}'")).collect();
+        format!("token IN (''{tokens})")
+    };
+    let copy_of = |table: &str| format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, token FROM {table}");
+    let name = unique_name();
+    match &intent.op {
+        Op::Load(_, options) => copy(options),
+        Op::CreatePipe(options) => {
+            let events = if options.contains(&Opt::Events) { "INTEGRATION = 'events'" } else { "" };
+            let size = if options.contains(&Opt::SmallBatches) { "BATCH_SIZE = 1" } else { "" };
+            create_pipe(&format!("{events} {size}"), &copy(options))
+        }
+        Op::DropPipe => "DROP PIPE p".into(),
+        Op::Pause => "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE".into(),
+        Op::Resume => "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = FALSE".into(),
+        Op::Refresh => "ALTER PIPE p REFRESH".into(),
+        Op::Retry => "ALTER PIPE p RETRY".into(),
+        Op::Adopt(what) => format!("ALTER PIPE p ADOPT {}", format!("{what:?}").to_uppercase()),
+        Op::Change(Dml::Delete, _) => format!("DELETE FROM t WHERE {}", rows()),
+        Op::Change(Dml::Update, _) => format!("UPDATE t SET v = 'updated' WHERE {}", rows()),
+        Op::Change(Dml::Merge, _) => format!(
+            "MERGE INTO t USING (SELECT token FROM t WHERE {}) AS d ON t.token = d.token WHEN MATCHED THEN DELETE",
+            rows()
+        ),
+        Op::Change(Dml::Overwrite, _) => format!("INSERT OVERWRITE t SELECT * FROM t WHERE NOT ({})", rows()),
+        Op::Deduplicate => "INSERT OVERWRITE t SELECT DISTINCT * FROM t".into(),
+        Op::Truncate => "TRUNCATE TABLE t".into(),
+        Op::Revert(file, reversal) => match reversal {
+            Reversal::File => format!("REVERT FILE '{file}' IN t ON_UPDATED = DELETE"),
+            Reversal::Forget => format!("REVERT FILE '{file}' IN t FORGET ON_UPDATED = DELETE"),
+            Reversal::AllDeliveries => format!("REVERT FILE '{file}' IN t ALL DELIVERIES ON_UPDATED = DELETE"),
+            Reversal::Job => format!("REVERT JOB '{}' IN t ON_UPDATED = DELETE", intent.job.as_ref().unwrap()),
+        },
+        Op::Compact => "OPTIMIZE TABLE t ALL".into(),
+        Op::Consume => {
+            "INSERT INTO mirror SELECT token, v, CASE WHEN change$action = 'INSERT' THEN 1 ELSE -1 END FROM changes".into()
+        }
+        Op::Rebuild => format!("CREATE OR REPLACE TABLE t {}", copy_of("t")),
+        Op::Swap => format!("CREATE TABLE fresh {}; RENAME TABLE t TO {name}; RENAME TABLE fresh TO t", copy_of("t")),
+        Op::Recreate => create_table(),
+        Op::DropAndUndrop => "DROP TABLE t; UNDROP TABLE t".into(),
+        Op::RenameAndBack => format!("RENAME TABLE t TO {name}; RENAME TABLE {name} TO t"),
+        Op::AddColumn => format!("ALTER TABLE t ADD COLUMN {name} INT"),
+        Op::RewriteColumn => "ALTER TABLE t MODIFY COLUMN n VARCHAR".into(),
+        Op::EnableEvolution => "ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)".into(),
+        Op::RecreateStage => format!("DROP STAGE s; {}", create_stage()),
+        op => unreachable!("{op:?} is not a statement"),
+    }
+}
+
+pub fn create_table() -> String {
+    format!("CREATE OR REPLACE TABLE t {COLUMNS}")
+}
+
+pub fn create_stage() -> String {
+    format!(
+        "CREATE OR REPLACE STAGE s URL = 's3://{STAGE}' CONNECTION = (CONNECTION_NAME = 'lake') \
+         FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT MEMBER_PATTERN = 'selected.csv')"
+    )
+}
