@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostic::Diagnostic;
+
 /// The category of an error, coarse enough to map to gRPC codes and exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -106,6 +108,8 @@ struct Inner {
     subject: Option<String>,
     #[serde(default)]
     retryable: bool,
+    #[serde(skip)]
+    diagnostic: Option<Diagnostic>,
 }
 
 /// Stevedore's error type. Messages start in lower case, name the object and contain no secrets.
@@ -135,6 +139,7 @@ impl Error {
             position: None,
             subject: None,
             retryable,
+            diagnostic: None,
         }))
     }
 
@@ -199,6 +204,19 @@ impl Error {
     pub fn retryable(mut self, retryable: bool) -> Self {
         self.0.retryable = retryable;
         self
+    }
+
+    /// Sets the code and the fields by which programs recognize the error.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn diagnosed(mut self, diagnostic: impl Into<Diagnostic>) -> Self {
+        self.0.diagnostic = Some(diagnostic.into());
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn diagnostic(&self) -> Option<&Diagnostic> {
+        self.0.diagnostic.as_ref()
     }
 
     pub fn kind(&self) -> ErrorKind {

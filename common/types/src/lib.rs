@@ -11,6 +11,8 @@ pub mod clock;
 mod compat;
 pub mod connection_options;
 pub mod datetime_pattern;
+#[doc(hidden)]
+pub mod diagnostic;
 pub mod error;
 pub mod feature_level;
 pub mod file_format;
