@@ -2,9 +2,9 @@
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use regex::Regex;
 use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::file_identity::FileEntry;
+pub use stevedore_types::file_selector::StagePattern;
 
 use super::Store;
 
@@ -13,38 +13,6 @@ use super::Store;
 pub const UNFINISHED: &str = ".stevedore-";
 
 pub(crate) const HEAD_CONCURRENCY: usize = 16;
-const MAX_PATTERN_PROGRAM: usize = 4 << 20;
-
-/// PATTERN: a regular expression that must match the whole of the path after `@stage/path`.
-#[derive(Debug, Clone)]
-pub struct StagePattern(Regex);
-
-impl StagePattern {
-    /// Compiles a PATTERN.
-    ///
-    /// # Errors
-    /// Invalid input, describing the error in the expression.
-    pub fn new(pattern: &str) -> Result<Self> {
-        regex::RegexBuilder::new(&format!("^(?:{pattern})$"))
-            .size_limit(MAX_PATTERN_PROGRAM)
-            .dot_matches_new_line(true)
-            .build()
-            .map(Self)
-            .map_err(|e| {
-                let reason = e.to_string();
-                let reason =
-                    reason.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-                Error::invalid(format!("invalid PATTERN '{pattern}': {reason}"))
-                    .hint("PATTERN is a regular expression, as in '.*[.]csv'")
-            })
-    }
-
-    /// Whether the pattern matches `rest`, the part of a path after the prefix. If the prefix has no trailing slash, `rest` may
-    /// start with one, which the expression may omit.
-    pub fn matches(&self, rest: &str) -> bool {
-        self.0.is_match(rest) || rest.strip_prefix('/').is_some_and(|rest| self.0.is_match(rest))
-    }
-}
 
 /// Selects which files under a prefix are listed.
 #[derive(Debug, Clone, Default)]

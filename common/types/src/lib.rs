@@ -17,6 +17,8 @@ pub mod error;
 pub mod feature_level;
 pub mod file_format;
 pub mod file_identity;
+#[doc(hidden)]
+pub mod file_selector;
 pub mod ids;
 pub mod location;
 pub mod manifest;
