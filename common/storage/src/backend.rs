@@ -67,6 +67,16 @@ pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(self.read_only())
     }
 
+    /// Deletes the version that [`Backend::head`] has just returned, and no later one. Returns false if it was kept.
+    async fn delete_version(&self, _path: &str, _version: &FileVersion) -> Result<bool> {
+        Err(self.read_only())
+    }
+
+    /// Completes or undoes a [`Backend::delete_version`] that a crash interrupted.
+    async fn resume_deletion(&self, _path: &str, _version: &FileVersion) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns a time-limited URL that needs no credentials.
     async fn presign(&self, _upload: bool, _path: &str, _expires: Duration) -> Result<Presigned> {
         Err(Error::not_supported("PRESIGN in locations of this kind"))

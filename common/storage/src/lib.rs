@@ -325,6 +325,7 @@ impl Store {
     /// Creates an in-memory store, for tests.
     pub fn in_memory() -> Self {
         let object = ObjectBackend {
+            refuses_conditions: Arc::default(),
             store: Arc::new(InMemory::new()),
             pages: None,
             bucket: None,
@@ -532,11 +533,17 @@ impl Store {
         self.backend.delete(&self.full_path(path)?).await
     }
 
-    /// Deletes a file if it still has the given version. Returns whether it was deleted or was already missing. The check and
-    /// the deletion are not atomic: a file replaced between the two is deleted.
+    /// Deletes a file if it still has the given version. Returns whether it was deleted or was already missing.
+    ///
+    /// A version that arrives during the call is kept, unless the store lacks conditional deletes. On an object store, it counts
+    /// as having arrived after the deletion. Repeat a call that a crash has interrupted.
     pub async fn delete_if_unchanged(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        match self.head(path).await {
-            Ok(entry) if entry.version.same_content(version) => self.delete(path).await.map(|()| true),
+        let full = self.full_path(path)?;
+        self.backend.resume_deletion(&full, version).await?;
+        match self.backend.head(&full).await {
+            Ok(entry) if entry.version.same_content(version) => {
+                self.backend.delete_version(&full, &entry.version).await
+            }
             Ok(_) => Ok(false),
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => Ok(true),
             Err(e) => Err(e),

@@ -4,6 +4,7 @@
 //! checked again. Listings skip links that point outside the roots, and use object store order. Files are written under a
 //! hidden name, synced, and renamed. No blocking system call runs on tokio's core threads.
 
+mod conditional_delete;
 mod listing;
 pub(super) mod protected;
 
@@ -103,6 +104,15 @@ impl FsBackend {
             return Err(self.refused(path));
         }
         Ok(real.join(name))
+    }
+
+    /// Resolves only the directory, so that a link itself is deleted, never its target. `None` if the directory is missing.
+    fn to_delete(&self, path: &str) -> Result<Option<PathBuf>> {
+        let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+        match self.resolve(folder) {
+            Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => Ok(None),
+            folder => Ok(Some(folder?.join(name))),
+        }
     }
 
     fn open_now(&self, path: String, version: FileVersion) -> Result<FsFile> {
@@ -286,17 +296,29 @@ impl Backend for FsBackend {
         .await
     }
 
+    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        let (this, path, version) = (self.clone(), path.to_owned(), version.clone());
+        blocking(move || {
+            let Some(file) = this.to_delete(&path)? else { return Ok(true) };
+            conditional_delete::delete(&file, &version).map_err(|e| explain(e, &path))
+        })
+        .await
+    }
+
+    async fn resume_deletion(&self, path: &str, version: &FileVersion) -> Result<()> {
+        let (this, path, version) = (self.clone(), path.to_owned(), version.clone());
+        blocking(move || {
+            let Some(file) = this.to_delete(&path)? else { return Ok(()) };
+            conditional_delete::resume(&file, &version).map_err(|e| explain(e, &path))
+        })
+        .await
+    }
+
     async fn delete(&self, path: &str) -> Result<()> {
         let (this, path) = (self.clone(), path.to_owned());
         blocking(move || {
-            // Delete a link itself, never its target, so resolve only the directory.
-            let (folder, name) = path.rsplit_once('/').unwrap_or(("", &path));
-            let folder = match this.resolve(folder) {
-                Ok(folder) => folder,
-                Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(()),
-                Err(e) => return Err(e),
-            };
-            match std::fs::remove_file(folder.join(name)) {
+            let Some(file) = this.to_delete(&path)? else { return Ok(()) };
+            match std::fs::remove_file(file) {
                 Err(e) if e.kind() != IoKind::NotFound => Err(explain(e, &path)),
                 _ => Ok(()),
             }

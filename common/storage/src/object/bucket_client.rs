@@ -34,6 +34,23 @@ struct Response {
     body: String,
 }
 
+/// The result of one DELETE request.
+pub(super) enum Deletion {
+    Done,
+    ConditionFailed,
+    ConditionUnsupported,
+    /// A transient failure. The object may have been deleted.
+    Unknown(Error),
+}
+
+fn is_transient(sent: &Result<Response, HttpError>) -> bool {
+    match sent {
+        Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
+        // The client has already exhausted its retries for errors of this kind.
+        Err(error) => error.kind() != HttpErrorKind::Unknown,
+    }
+}
+
 fn transport_error(error: HttpError) -> object_store::Error {
     object_store::Error::Generic { store: "http", source: Box::new(error) }
 }
@@ -42,6 +59,33 @@ impl BucketClient {
     /// A missing object is not an error.
     pub(super) async fn delete(&self, path: &str) -> Result<()> {
         self.send_delete(path, "").await
+    }
+
+    /// Sends one DELETE, with a precondition header if there is one.
+    pub(super) async fn delete_once(
+        &self,
+        path: &str,
+        condition: Option<&(&str, String)>,
+    ) -> Result<Deletion> {
+        let target = format!("/{}", utf8_percent_encode(path, &PATH));
+        let sent = self.execute(self.request(&Method::DELETE, &target, path, condition).await?).await;
+        let may_retry = match sent
+            .as_ref()
+            .map(|response| (response.status.as_u16(), xml_text(&response.body, "Code")))
+        {
+            Ok((412, _)) if condition.is_some() => return Ok(Deletion::ConditionFailed),
+            Ok((400 | 405 | 501, _)) if condition.is_some() => return Ok(Deletion::ConditionUnsupported),
+            Ok((409, Some("ConditionalRequestConflict"))) => true,
+            _ => is_transient(&sent),
+        };
+        match self
+            .label
+            .ok(sent.map_err(transport_error), path)
+            .and_then(|response| self.deleted(response, path))
+        {
+            Err(error) if may_retry => Ok(Deletion::Unknown(error)),
+            deleted => deleted.map(|()| Deletion::Done),
+        }
     }
 
     /// Aborts the unfinished multipart uploads under a prefix. Returns their number.
@@ -108,7 +152,10 @@ impl BucketClient {
 
     async fn send_delete(&self, path: &str, query: &str) -> Result<()> {
         let target = format!("/{}{query}", utf8_percent_encode(path, &PATH));
-        let response = self.send(Method::DELETE, &target, path).await?;
+        self.deleted(self.send(Method::DELETE, &target, path).await?, path)
+    }
+
+    fn deleted(&self, response: Response, path: &str) -> Result<()> {
         let lacks_bucket =
             matches!(xml_text(&response.body, "Code"), Some("NoSuchBucket" | "ContainerNotFound"));
         if response.status == StatusCode::NOT_FOUND && !lacks_bucket {
@@ -124,24 +171,34 @@ impl BucketClient {
         }
     }
 
+    /// A signed request without a body.
+    async fn request(
+        &self,
+        method: &Method,
+        target: &str,
+        path: &str,
+        header: Option<&(&str, String)>,
+    ) -> Result<HttpRequest> {
+        let mut request = http::Request::builder().method(method).uri(format!("{}{target}", self.url));
+        if method == Method::DELETE {
+            request = request.header(CONTENT_LENGTH, 0);
+        }
+        if let Some((name, value)) = header {
+            request = request.header(*name, value);
+        }
+        let mut request = request
+            .body(HttpRequestBody::empty())
+            .map_err(|e| Error::invalid(format!("'{path}' cannot be used in a request: {e}")))?;
+        self.label.ok(self.api.authorize(&mut request, "s3").await, path)?;
+        Ok(request)
+    }
+
     /// Sends an idempotent request without a body, and retries transient failures.
     async fn send(&self, method: Method, target: &str, path: &str) -> Result<Response> {
         let (started, mut attempts) = (Instant::now(), Attempts::default());
         loop {
-            let request =
-                http::Request::builder().method(method.clone()).uri(format!("{}{target}", self.url));
-            let request = if method == Method::DELETE { request.header(CONTENT_LENGTH, 0) } else { request };
-            let mut request = request
-                .body(HttpRequestBody::empty())
-                .map_err(|e| Error::invalid(format!("'{path}' cannot be used in a request: {e}")))?;
-            self.label.ok(self.api.authorize(&mut request, "s3").await, path)?;
-            let sent = self.execute(request).await;
-            let is_transient = match &sent {
-                Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
-                // The client has already exhausted its retries for errors of this kind.
-                Err(error) => error.kind() != HttpErrorKind::Unknown,
-            };
-            match attempts.pause(Failure::Broken, started.elapsed()).filter(|_| is_transient) {
+            let sent = self.execute(self.request(&method, target, path, None).await?).await;
+            match attempts.pause(Failure::Broken, started.elapsed()).filter(|_| is_transient(&sent)) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None => return self.label.ok(sent.map_err(transport_error), path),
             }

@@ -9,6 +9,7 @@ mod assume_role;
 mod azblob;
 mod bucket_client;
 mod cloud_store;
+mod conditional_delete;
 mod directory;
 mod gcs;
 pub(crate) mod identity;
@@ -22,6 +23,7 @@ mod writer;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 pub(crate) use assume_role::AssumedRole;
@@ -69,6 +71,8 @@ pub(crate) struct ObjectBackend {
     pub(crate) hides_prefix: bool,
     /// The store may acknowledge a copy before it is complete.
     pub(crate) copies_later: bool,
+    /// The store has refused a conditional delete, and accepted a plain one.
+    pub(crate) refuses_conditions: Arc<AtomicBool>,
     pub(crate) signing: Signing,
     pub(crate) label: StoreLabel,
 }
@@ -119,6 +123,7 @@ impl ObjectBackend {
             pages: Some(store),
             hides_prefix: false,
             copies_later: false,
+            refuses_conditions: Arc::default(),
             signing,
             label: bucket.label.clone(),
             bucket: Some(bucket),
@@ -307,6 +312,10 @@ impl Backend for ObjectBackend {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             other => self.label.ok(other, path),
         }
+    }
+
+    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        conditional_delete::delete(self, path, version).await.map(|()| true)
     }
 
     async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {

@@ -447,6 +447,10 @@ impl Backend for S3AnyRegion {
         self.bucket().await?.delete(path).await
     }
 
+    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        self.bucket().await?.delete_version(path, version).await
+    }
+
     async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {
         self.bucket().await?.presign(upload, path, expires).await
     }
