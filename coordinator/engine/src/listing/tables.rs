@@ -74,7 +74,7 @@ impl Listings {
                 text.push_str(&format!(" DEFAULT {default}"));
             }
             if let Some(comment) = &column.comment {
-                text.push_str(&format!(" COMMENT '{}'", comment.replace('\'', "''")));
+                text.push_str(&format!(" COMMENT {}", text_literal(comment)));
             }
             text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "\n" });
         }
@@ -90,7 +90,7 @@ impl Listings {
             text.push_str(&format!(" {name} = {}", text_literal(value)));
         }
         if !table.comment.is_empty() {
-            text.push_str(&format!(" COMMENT = '{}'", table.comment.replace('\'', "''")));
+            text.push_str(&format!(" COMMENT = {}", text_literal(&table.comment)));
         }
         Ok(text)
     }
