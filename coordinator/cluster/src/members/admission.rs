@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Admits a coordinator, through the leader.
 ///
 /// # Errors
-/// The reason for rejecting it; unavailable while there is no leader.
+/// The reason for rejecting it; unavailable while there is no leader, or the feature level is too low.
 pub async fn admit(
     replica: &Replica,
     sealing: &KeyRing,
@@ -35,7 +35,10 @@ pub async fn admit(
         let leader = replica.leader().ok_or_else(|| Error::unavailable("the cluster has no leader"))?;
         return replica.peers().join(leader, request).await;
     }
-    replica.require_level(LEVEL, "joining a cluster")?;
+    // A new cluster has not raised its level yet. Coordinators of every release retry after this kind of error.
+    replica
+        .require_level(LEVEL, "joining a cluster")
+        .map_err(|error| Error::unavailable(error.to_string()))?;
     let level = replica.level()?;
     if request.feature_level < level {
         return Err(Error::not_supported(format!(
