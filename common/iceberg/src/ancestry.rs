@@ -127,6 +127,22 @@ impl<'a> Ancestry<'a> {
             .take(self.metadata.snapshots().len())
     }
 
+    /// Whether the table certainly has the same rows as at a snapshot, or as before its first one: since then, there were only
+    /// compactions and empty commits.
+    #[doc(hidden)]
+    pub fn has_rows_of(&self, snapshot: Option<i64>) -> bool {
+        // Other engines may omit the counts.
+        let is_empty =
+            |changes: Changes| changes.changed_files == 0 && !changes.removes_rows && !changes.is_foreign;
+        let keeps_rows = |step: &Step| match step.snapshot.summary().operation {
+            Operation::Replace => is_empty(step.gap),
+            _ => is_empty(step.changes()),
+        };
+        let current = self.metadata.current_snapshot_id();
+        current == snapshot
+            || self.steps_to(current).take_while(keeps_rows).any(|step| step.previous == snapshot)
+    }
+
     fn step(&self, id: Option<i64>) -> Option<Step> {
         let snapshot = self.metadata.snapshot_by_id(id?)?.clone();
         Some(match self.gaps.get(&snapshot.snapshot_id()) {

@@ -16,6 +16,7 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
+use super::replaced_rows::{self, ReadSet};
 use super::{column_rewrite, columns, removal};
 use crate::planner::plan::JobPlan;
 use crate::planner::spec::{columns_changed, data_location, written_table};
@@ -30,7 +31,7 @@ pub(super) struct JobChange {
 pub(super) enum WriteMode {
     Append,
     /// INSERT OVERWRITE.
-    Overwrite,
+    Overwrite(ReadSet),
     /// Replaces these data files, which the job read in that snapshot.
     Rewrite(Vec<String>, Option<i64>, RewrittenRows),
     /// Like `Rewrite`, for all data files and with new column types.
@@ -60,7 +61,7 @@ impl JobChange {
         let mode = match spec.kind {
             JobKind::Copy | JobKind::CreateTableAs | JobKind::Revert => WriteMode::Append,
             _ => match JobPlan::of(context, spec).await? {
-                JobPlan::Query(plan) if plan.overwrite => WriteMode::Overwrite,
+                JobPlan::Query(plan) if plan.overwrite => WriteMode::Overwrite(ReadSet::of(&plan)),
                 JobPlan::ColumnRewrite(plan) => WriteMode::Convert(
                     removed,
                     plan.base_snapshot,
@@ -149,7 +150,7 @@ impl JobChange {
     pub(super) async fn plan(&self, committer: &Committer, base: &TableMetadataRef) -> Result<PendingCommit> {
         match &self.mode {
             WriteMode::Append => committer.plan_append(base, &self.append).await,
-            WriteMode::Overwrite => committer.plan_overwrite(base, &self.append).await,
+            WriteMode::Overwrite(_) => committer.plan_overwrite(base, &self.append).await,
             WriteMode::Convert(removed, snapshot, conversion) => {
                 committer.plan_conversion(base, conversion, &self.append, removed, *snapshot).await
             }
@@ -166,6 +167,11 @@ impl JobChange {
         job: JobId,
         base: &TableMetadataRef,
     ) -> Result<Option<PendingCommit>> {
+        if let WriteMode::Overwrite(read) = &self.mode
+            && replaced_rows::is_stale(&read.snapshots_of(context, base.uuid()).await?, base)
+        {
+            return replaced_rows::abort(context, job).await.map(|()| None);
+        }
         let pending = self.plan(&context.committer, base).await;
         if let Err(error) = &pending
             && error.kind() == ErrorKind::Conflict

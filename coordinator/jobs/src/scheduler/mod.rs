@@ -23,6 +23,7 @@ pub mod phases;
 mod rejected_files;
 #[doc(hidden)]
 pub mod removal;
+mod replaced_rows;
 pub mod table_commits;
 #[doc(hidden)]
 pub mod transaction_commits;

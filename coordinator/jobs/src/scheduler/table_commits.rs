@@ -23,7 +23,8 @@ use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::job_change::{JobChange, WriteMode};
-use crate::planner::plan::NewTablePlan;
+use super::replaced_rows::{self, ReadSet};
+use crate::planner::plan::{JobPlan, NewTablePlan};
 use crate::planner::spec::written_table;
 
 /// How often a group that waits for more jobs checks its size.
@@ -132,7 +133,7 @@ impl Operation for SingleJob<'_> {
             attempt.tables.push(TableChanges::new(base, pending));
         }
         let tables = changes.into_iter().map(|(table, _)| table).collect();
-        let overwrite = matches!(self.change.mode, WriteMode::Overwrite);
+        let overwrite = matches!(self.change.mode, WriteMode::Overwrite(_));
         Ok(Some(Effects::Job { job: self.job, tables, overwrite }))
     }
 }
@@ -194,8 +195,12 @@ pub(super) async fn commit_new_table(
     change: &JobChange,
 ) -> Result<()> {
     let or_replace = table.or_replace && may_replace(context, job, spec, table)?;
+    let read = match JobPlan::of(context, spec).await? {
+        JobPlan::Query(plan) if or_replace => ReadSet::of(&plan),
+        _ => ReadSet::default(),
+    };
     let mut create =
-        CreateTable { context, job, table: NewTablePlan { or_replace, ..table.clone() }, change };
+        CreateTable { context, job, table: NewTablePlan { or_replace, ..table.clone() }, change, read };
     let finished = CommitRunner::new(context, Locking::None).run(&mut create).await?;
     if let Finished::Committed(_) = finished.or_conflict(&spec.table_name)? {
         tracing::info!(%job, table = spec.table_name, "created with rows");
@@ -218,15 +223,32 @@ struct CreateTable<'a> {
     job: JobId,
     table: NewTablePlan,
     change: &'a JobChange,
+    read: ReadSet,
 }
 
 #[async_trait]
 impl Operation for CreateTable<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        let existing =
+            catalog::table(&*self.context.replica.local(), &self.table.database, &self.table.name)?;
+        let mut replaced = None;
+        if let Some(table) = existing {
+            let read = self.read.snapshots_of(self.context, table.uuid).await?;
+            let is_stale = match read.is_empty() {
+                true => self.read.has_predecessor_of(self.context, &table)?,
+                false => replaced_rows::is_stale(
+                    &read,
+                    &attempt.catalog.load(replaced.insert(table)).await?.metadata,
+                ),
+            };
+            if is_stale {
+                return replaced_rows::abort(self.context, self.job).await.map(|()| None);
+            }
+        }
         let (committer, location) = (&self.context.committer, self.table.metadata_location.clone());
         let base = TableVersion { metadata: committer.load(&location).await?, location };
         let pending = committer.plan_append(&base.metadata, &self.change.append).await?;
         attempt.tables.push(TableChanges::new(base, pending));
-        Ok(Some(Effects::CreateTable { job: self.job, table: self.table.clone() }))
+        Ok(Some(Effects::CreateTable { job: self.job, table: self.table.clone(), replaced }))
     }
 }

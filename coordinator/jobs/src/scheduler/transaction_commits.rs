@@ -20,6 +20,7 @@ use stevedore_types::ids::{JobId, TableId, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::job_change::{JobChange, WriteMode};
+use super::replaced_rows::PAUSE_HINT;
 use super::transactions::propose;
 
 /// Adds the rows of a job to its transaction's version of the table.
@@ -65,7 +66,7 @@ impl Operation for PrepareJob<'_> {
         let shape = match self.change.mode {
             WriteMode::Append => TableChangeShape::Appended,
             WriteMode::Rewrite(..) | WriteMode::Convert(..) => TableChangeShape::Rewritten,
-            WriteMode::Overwrite => TableChangeShape::Overwritten,
+            WriteMode::Overwrite(_) => TableChangeShape::Overwritten,
         };
         Ok(Some(Effects::Prepare { job: self.job, table: self.table, shape }))
     }
@@ -160,7 +161,9 @@ impl CommitTransaction<'_> {
         attempt: &mut Attempt<'_>,
     ) -> Result<()> {
         if own.rewritten || own.overwritten {
-            return Err(conflict(own));
+            return Err(
+                conflict(own).hint(format!("nothing was changed; run the transaction again; {PAUSE_HINT}"))
+            );
         }
         let base = attempt.catalog.load(table).await?;
         if own.evolved_from.is_some() {

@@ -72,8 +72,8 @@ pub enum Effects {
     Jobs { jobs: Vec<JobId>, table: Table },
     /// Makes the attempts of the open commit to an external table fail.
     Fence,
-    /// Creates the table and ends the job: CREATE TABLE AS.
-    CreateTable { job: JobId, table: NewTablePlan },
+    /// Creates the table and ends the job: CREATE TABLE AS. The commit conflicts unless `replaced` is still at this version.
+    CreateTable { job: JobId, table: NewTablePlan, replaced: Option<Table> },
     /// Records the result of TRUNCATE or ALTER TABLE, so that a retry of the statement changes nothing.
     Statement {
         statement: StatementKey,

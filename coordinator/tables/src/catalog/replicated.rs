@@ -9,6 +9,7 @@ use stevedore_state::catalog::Table;
 use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{
     Command, FieldIds, GroupCommit, JobCommit, NewTable, TableChange, TableChangeKind, TableCommit,
+    TableContents,
 };
 use stevedore_state::result::{
     self, CommandResult, GroupCommitOutcome, TableCommitOutcome, TransactionOutcome,
@@ -200,7 +201,7 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
         Effects::Jobs { jobs, table } => {
             Command::CommitJobs(GroupCommit { jobs: jobs.clone(), table: version()?.table_commit(table) })
         }
-        Effects::CreateTable { job, table } => {
+        Effects::CreateTable { job, table, replaced } => {
             let table = NewTable {
                 transient: table.transient,
                 options: table.options.clone(),
@@ -208,7 +209,11 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
                 or_replace: table.or_replace,
                 ..version()?.new_table(&table.database, &table.name, &table.comment)
             };
-            Command::CommitJob(JobCommit { job: *job, tables: Vec::new(), new_table: Some(table) })
+            Command::CommitJob(JobCommit {
+                job: *job,
+                tables: replaced.iter().map(unchanged).collect(),
+                new_table: Some(table),
+            })
         }
         Effects::Statement { table, kind, adds_columns, .. } => {
             let version = version()?;
@@ -252,6 +257,26 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
             }
         }
     })
+}
+
+/// A commit that only requires the table to be at this version.
+fn unchanged(table: &Table) -> TableCommit {
+    TableCommit {
+        table: table.id,
+        uuid: table.uuid,
+        epoch: table.epoch,
+        expected_location: table.metadata_location.clone(),
+        new_location: table.metadata_location.clone(),
+        schema_id: table.schema_id,
+        spec_id: table.spec_id,
+        new_schema_id: None,
+        overwrite: false,
+        contents: TableContents {
+            snapshot_id: table.snapshot_id,
+            num_rows: table.num_rows,
+            data_size: table.data_size,
+        },
+    }
 }
 
 fn external_command(versions: &[NewVersion<'_>], tables: &[ExternalTable]) -> Command {
