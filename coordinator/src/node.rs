@@ -202,7 +202,6 @@ impl Coordinator {
             },
         );
         stevedore_cluster::data_folder::protect_warehouse(stores.warehouse());
-        let committer = Committer::new(stores.warehouse().file_io());
         let warehouse = stores.warehouse().store().clone();
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
         let place = match &config.join {
@@ -225,6 +224,7 @@ impl Coordinator {
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
         sealing::take_over(&replica, &keys)?;
+        let committer = Committer::for_cluster(stores.warehouse().file_io(), replica.clone());
 
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());

@@ -6,7 +6,8 @@ use std::time::Duration;
 use chrono::DateTime;
 use clap::Args;
 use stevedore_coordinator::cluster::restore::{
-    BackupSource, Options, Outcome, Progress, Report, RestoredTable, restore_with, store_keys,
+    BackupSource, FullReport, Options, Outcome, Progress, Report, RestoredTable, restore_and_report,
+    store_keys,
 };
 use stevedore_types::Result;
 
@@ -47,14 +48,17 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
     options.accepts_gaps = args.accept_gaps;
     options.discards_unconfirmed = args.discard_unconfirmed;
     let progress = Progress::default();
-    let mut restoring = std::pin::pin!(restore_with(&config, &source, options, &progress));
-    let (report, warnings) = loop {
+    let mut restoring = std::pin::pin!(restore_and_report(&config, &source, options, &progress));
+    let FullReport { report, pipes, warnings } = loop {
         eprintln!("Restoring: {progress}");
         if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut restoring).await {
             break result?;
         }
     };
     print(&report);
+    for pipe in pipes {
+        println!("{pipe}");
+    }
     for warning in warnings {
         println!("Warning: {warning}");
     }
@@ -82,15 +86,19 @@ fn print(report: &Report) {
         report.coordinator
     );
     let is_as_it_was = |table: &&RestoredTable| table.outcome == Outcome::Unchanged && table.note.is_none();
-    println!("{} tables are unchanged.", report.tables.iter().filter(is_as_it_was).count());
+    match report.tables.iter().filter(is_as_it_was).count() {
+        1 => println!("1 table is unchanged."),
+        tables => println!("{tables} tables are unchanged."),
+    }
     for table in report.tables.iter().filter(|table| !is_as_it_was(table)) {
         println!("{}: {}", table.name, describe_table(table));
     }
-    if report.streams > 0 {
-        println!(
-            "{} streams were created or consumed after the backup and have their latest offsets.",
-            report.streams
-        );
+    match report.streams {
+        0 => {}
+        1 => println!("1 stream was created or consumed after the backup and has its latest offset."),
+        streams => println!(
+            "{streams} streams were created or consumed after the backup and have their latest offsets."
+        ),
     }
 }
 

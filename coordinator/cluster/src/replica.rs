@@ -16,6 +16,7 @@ use stevedore_state::command::{Command, Envelope};
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::level::feature_level;
+use stevedore_state::pipes::PipeCommand;
 use stevedore_state::result::CommandResult;
 use stevedore_state::statements::{self, StatementCommand, StatementKey};
 use stevedore_state::transactions::TransactionCommand;
@@ -358,7 +359,14 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     if let Command::External(ExternalCommand::Commit { created, changed }) = command {
         return created.len() + changed.len() > 1;
     }
-    matches!(command, Command::Stream(_) | Command::Transaction(TransactionCommand::Commit { .. }))
+    matches!(
+        command,
+        Command::Stream(_)
+            | Command::Pipe(
+                PipeCommand::Create { .. } | PipeCommand::Alter { .. } | PipeCommand::Drop { .. }
+            )
+            | Command::Transaction(TransactionCommand::Commit { .. })
+    )
 }
 
 /// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.

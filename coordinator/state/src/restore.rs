@@ -16,9 +16,11 @@ use crate::catalog::{self, Table, objects, tables, views};
 use crate::changes::{NewTable, TableContents};
 use crate::external_catalogs::{self, Link};
 use crate::jobs::{self, trim};
+use crate::ledger::aliases::Aliases;
 use crate::ledger::{
     Checksums, LoadDetails, LoadId, LoadOutcome, LoadedBy, PastLoad, Rejection, Removal, TableLedger,
 };
+use crate::pipes::{self, Pipe};
 use crate::streams::{self, Stream, StreamMove};
 use crate::tasks::command::RunEnd;
 use crate::tasks::{self};
@@ -112,7 +114,10 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
         for link in external_catalogs::links(writes.view())? {
             writes.put(keys::link(link.table), &Link { open: None, ..link })?;
         }
-        crate::pipes::list_all_again(writes)?;
+        pipes::list_all_again(writes)?;
+        if writes.level()? >= 2 {
+            pipes::restore::leave_gap(writes, GAP)?;
+        }
         // Passwords may have changed after the backup, and sessions may have been closed.
         accounts::end_all_sessions(writes, GAP)?;
         Ok(writes.count(Counters::leave_gap)?)
@@ -387,6 +392,37 @@ pub fn update_ledger(
         }
         Ok(())
     })
+}
+
+/// Replays the other names of a job's files, which are in `store`.
+#[doc(hidden)]
+pub fn put_aliases(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    store: &StoreIdentity,
+    aliases: &Aliases,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        let ledger = TableLedger::of(&require(writes.view(), table)?);
+        let store = jobs::create::intern_store(writes, store)?;
+        aliases.put(writes, ledger, store)
+    })
+}
+
+#[doc(hidden)]
+pub fn set_pipe_paused(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    pipe: &Pipe,
+    is_paused: bool,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| pipes::restore::set_paused(writes, pipe.clone(), is_paused))
+}
+
+#[doc(hidden)]
+pub fn drop_pipe(view: &dyn ReadView, now_ms: UnixMillis, pipe: &Pipe) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| pipes::restore::remove(writes, pipe))
 }
 
 /// Replays a consumption, if the stream is still at the offset where it started.

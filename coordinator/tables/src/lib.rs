@@ -18,3 +18,4 @@ pub mod new_table;
 pub mod rest_client;
 pub mod stores;
 pub mod table_queues;
+pub mod unpurged;

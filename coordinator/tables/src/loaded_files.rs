@@ -1,6 +1,7 @@
 //! Builds a job's load record from the state: the list of loaded files that is stored with its commit.
 
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobKind, JobSpec};
+use stevedore_state::ledger::aliases::Aliases;
 use stevedore_state::ledger::{self, TableLedger};
 use stevedore_state::level::feature_level;
 use stevedore_state::restore::LedgerUpdate;
@@ -37,11 +38,20 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
         lines.add(&Line::Ledger(update))?;
     }
     let records_failures = feature_level(view)? >= 2;
+    let records_aliases = feature_level(view)? >= 3;
+    if records_aliases && let Some(aliases) = Aliases::of_store(view, job)? {
+        lines.add(&Line::Aliases(aliases))?;
+    }
     let (mut after, mut has_more) = (None, job.files > 0);
     while has_more {
         let page = jobs::file_statuses(view, job, after, PAGE)?;
         after = page.last().map(|file| file.file);
         has_more = page.len() == PAGE;
+        if records_aliases
+            && let Some(aliases) = Aliases::of_files(view, job, page.iter().map(|file| file.path.as_str()))?
+        {
+            lines.add(&Line::Aliases(aliases))?;
+        }
         for file in page {
             let entry = LoadedFile {
                 index: file.file,

@@ -1,4 +1,4 @@
-//! Checkpoints: the current version of every table and the offset of every stream, at one index of the log.
+//! Checkpoints: the current version of every table, the offset of every stream and the state of every pipe, at one index of the log.
 //!
 //! Only the replicated state knows which metadata files were committed and how far streams were consumed, so coordinators
 //! copy that to the warehouse whenever it changes. Each cluster writes to a directory named after its founder, because log
@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use stevedore_jobs::maintenance::descriptions::Description;
+use stevedore_state::level::feature_level;
+use stevedore_state::pipes::{self, Pipe, PipeDefinition, PipeId};
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, jobs};
@@ -35,6 +38,9 @@ pub(crate) struct Checkpoint {
     /// Excludes dropped tables.
     pub(crate) tables: Vec<TableState>,
     pub(crate) streams: Vec<StreamState>,
+    /// From feature level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pipes: Option<Vec<PipeState>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +58,35 @@ pub(crate) struct StreamState {
     pub(crate) stream: Stream,
 }
 
+/// Has no statement: a checkpoint is neither encrypted nor authenticated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PipeState {
+    pub(crate) id: PipeId,
+    pub(crate) name: String,
+    pub(crate) is_paused: bool,
+    /// Of what decides which files it loads, and how.
+    pub(crate) digest: [u8; 32],
+}
+
+impl PipeState {
+    pub(crate) fn of(pipe: &Pipe) -> Result<Self> {
+        let PipeDefinition { statement, database, settings, auto_ingest, only_new_files, is_paused, .. } =
+            &pipe.definition;
+        let location = (&pipe.scope.store.container, &pipe.scope.prefix);
+        let json =
+            serde_json::to_vec(&(statement, database, settings, auto_ingest, only_new_files, location))
+                .map_err(|e| Error::internal(format!("encoding a pipe: {e}")))?;
+        Ok(Self {
+            id: pipe.id,
+            name: pipe.name.clone(),
+            is_paused: *is_paused,
+            digest: Sha256::digest(json).into(),
+        })
+    }
+}
+
 impl Checkpoint {
-    /// Reads every table and stream. Blocks.
+    /// Reads every table, stream and pipe. Blocks.
     pub(crate) fn of(view: &dyn ReadView, taken_on_ms: UnixMillis) -> Result<Self> {
         let (mut tables, mut streams) = (Vec::new(), Vec::new());
         for database in catalog::databases(view)? {
@@ -76,6 +109,9 @@ impl Checkpoint {
             live_jobs: jobs::live_jobs(view)?.into_iter().collect(),
             tables,
             streams,
+            pipes: (feature_level(view)? >= 3)
+                .then(|| pipes::pipes(view)?.iter().map(PipeState::of).collect::<Result<_>>())
+                .transpose()?,
         })
     }
 
@@ -139,6 +175,7 @@ mod tests {
             live_jobs: BTreeSet::new(),
             tables: Vec::new(),
             streams: Vec::new(),
+            pipes: None,
         };
         for (founder, applied, time) in [("new", 10, 1), ("new", 9, 2), ("lost", 500, 3)] {
             warehouse.put(&path(founder, applied), taken_on(time).encode().unwrap()).await.unwrap();

@@ -61,7 +61,7 @@ struct Writer {
     replica: Replica,
     warehouse: Store,
     founder: Option<String>,
-    /// The last checkpoint written. `None` forces the next one, even if no table or stream has changed.
+    /// The last checkpoint written. `None` forces the next one, even if nothing has changed.
     written: Option<Checkpoint>,
     /// Notified with the founder after each write.
     wrote_for: watch::Sender<String>,
@@ -157,7 +157,9 @@ impl Writer {
             read.await.map_err(|e| Error::internal(format!("taking a checkpoint: {e}")))??;
         let (now, pause) = (Instant::now(), MIN_INTERVAL.max(took * PAUSE_FACTOR));
         self.next_write = self.next_write.clamp(now.checked_sub(BURST).unwrap_or(now), now) + pause;
-        if self.written.as_ref().is_some_and(|old| old.tables == new.tables && old.streams == new.streams) {
+        if self.written.as_ref().is_some_and(|old| {
+            old.tables == new.tables && old.streams == new.streams && old.pipes == new.pipes
+        }) {
             return Ok(true);
         }
         self.warehouse.put(&checkpoint::path(&founder, applied), bytes).await?;

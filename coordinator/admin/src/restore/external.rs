@@ -1,9 +1,12 @@
 //! Recovers which files were loaded into external tables after a backup. It does not contact their catalogs: a commit whose
 //! outcome has no record is recovered when its table is loaded next.
 
+use std::collections::HashSet;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_raft::seed::Seed;
 use stevedore_state::external_catalogs::{self, Marker};
+use stevedore_state::ledger::LoadId;
 use stevedore_state::restore;
 use stevedore_storage::{ListOptions, Store};
 use stevedore_tables::catalog::external_records::{FOLDER, parse_path, read_attempt};
@@ -20,6 +23,7 @@ const CONCURRENCY: usize = 32;
 pub(super) async fn replay(
     seed: &Seed,
     warehouse: &Store,
+    unpurged: &HashSet<LoadId>,
     backup_ms: UnixMillis,
     now_ms: UnixMillis,
     gaps: &mut Vec<String>,
@@ -66,6 +70,7 @@ pub(super) async fn replay(
                 seed,
                 link.table,
                 Records::single(location, bytes),
+                unpurged,
                 backup_ms,
                 now_ms,
                 &mut Vec::new(),

@@ -1,11 +1,13 @@
 //! Recovers which files were loaded into a table after a backup, from the load records of its commits.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::TableMetadata;
 use stevedore_raft::seed::Seed;
+use stevedore_state::jobs::{self, PurgeOutcome};
+use stevedore_state::ledger::LoadId;
 use stevedore_state::restore::{self, RestoredFile, RestoredLoad};
 use stevedore_state::streams::StreamMove;
 use stevedore_storage::{ListOptions, Store};
@@ -126,6 +128,7 @@ pub(super) fn replay(
     seed: &Seed,
     table: TableId,
     records: Records,
+    unpurged: &HashSet<LoadId>,
     backup_ms: UnixMillis,
     now_ms: UnixMillis,
     moves: &mut Vec<StreamMove>,
@@ -162,8 +165,16 @@ pub(super) fn replay(
                         )?)?;
                     }
                 }
+                Line::Aliases(aliases) => {
+                    if let Some((_, Some(store), _)) = &job {
+                        seed.write(&restore::put_aliases(&seed.view(), now_ms, table, store, &aliases)?)?;
+                    }
+                }
                 Line::Stream(moved) => moves.push(moved),
-                Line::File(file) => {
+                Line::File(mut file) => {
+                    if let Some((id, ..)) = job.as_ref().filter(|_| file.purged) {
+                        file.purged = was_purged(seed, LoadId { job: *id, file: file.index }, unpurged)?;
+                    }
                     let is_new = job.as_ref().is_some_and(|(_, _, on_ms)| *on_ms >= backup_ms);
                     made_up.files += u64::from(is_new);
                     files.push(file.into());
@@ -176,4 +187,13 @@ pub(super) fn replay(
         record(&job, &mut files)?;
     }
     Ok(made_up)
+}
+
+/// Whether PURGE has deleted a file that it was to delete.
+fn was_purged(seed: &Seed, load: LoadId, unpurged: &HashSet<LoadId>) -> Result<bool> {
+    let view = seed.view();
+    let status =
+        jobs::job(&view, load.job)?.map(|job| jobs::file_status(&view, &job, load.file)).transpose()?;
+    let in_backup = status.flatten().and_then(|status| status.purge);
+    Ok(in_backup.map_or_else(|| !unpurged.contains(&load), PurgeOutcome::is_gone))
 }

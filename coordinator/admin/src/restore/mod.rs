@@ -2,12 +2,14 @@
 //!
 //! Takes a backup and the warehouse's records of later changes. Produces a store that a coordinator can start from, and a
 //! report. Tables move to their newest committed versions, files that were loaded after the backup stay loaded, and streams
-//! keep their latest offsets. Everything else (stages, connections, tasks, users) is as in the backup. Fails without
+//! keep their latest offsets. Pipes that have changed since do not run.
+//! Everything else (stages, connections, tasks, users) is as in the backup. Fails without
 //! creating a store if rows could be lost or duplicated and the operator has not accepted that.
 
 mod external;
 mod loads;
 mod opening;
+mod pipes;
 mod progress;
 mod streams;
 mod tables;
@@ -24,7 +26,7 @@ use stevedore_state::members;
 use stevedore_status::Dialer;
 use stevedore_storage::Store;
 use stevedore_tables::committer::Committer;
-use stevedore_tables::stores;
+use stevedore_tables::{stores, unpurged};
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
@@ -111,7 +113,8 @@ pub async fn restore(
     Ok(restore_with(config, source, options, &Progress::default()).await?.0)
 }
 
-/// Like [`restore`], with more options. Also returns a warning for each uncertainty that `options` accepted.
+/// Like [`restore`], with more options. Also returns a warning for each uncertainty that `options` accepted, and for each
+/// pipe that needs attention.
 ///
 /// # Errors
 /// Already exists if the directory has a store; conflict if the old cluster is still running, or if rows could be lost or
@@ -122,6 +125,27 @@ pub async fn restore_with(
     options: Options,
     progress: &Progress,
 ) -> Result<(Report, Vec<String>)> {
+    let FullReport { report, warnings, .. } = restore_and_report(config, source, options, progress).await?;
+    Ok((report, warnings))
+}
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct FullReport {
+    pub report: Report,
+    /// One line for each pipe that is as it was when the cluster was lost. The others have a warning.
+    pub pipes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// Like [`restore_with`], and reports every pipe.
+#[doc(hidden)]
+pub async fn restore_and_report(
+    config: &CoordinatorConfig,
+    source: &BackupSource,
+    options: Options,
+    progress: &Progress,
+) -> Result<FullReport> {
     if config.peers.len() > 1 {
         return Err(Error::invalid(
             "a backup is restored on a single coordinator, but the configuration lists peers",
@@ -143,15 +167,24 @@ pub async fn restore_with(
     let (committer, warehouse) = (&Committer::new(warehouse.file_io()), warehouse.store());
     let marker = ClusterMarker::read(warehouse).await?;
     let (checkpoint, has_checkpoint) = newest_checkpoint(warehouse, marker.as_ref(), &seed, &backup).await?;
-    let (checkpoint, now_ms) = (&checkpoint, SystemClock.now_ms());
+    // The lost cluster's clock may have been ahead of this machine's.
+    let now_ms = SystemClock.now_ms().max(checkpoint.taken_on_ms).max(backup.created_on_ms);
+    let (checkpoint, unpurged) = (&checkpoint, &unpurged::read_all(warehouse).await?);
     seed.write(&stevedore_state::restore::begin(&seed.view(), now_ms, &config.cluster_id)?)?;
     let streams_before = streams::remove_all(&seed, now_ms)?;
     let versions =
         Versions { committer, warehouse, checkpoint, keeps_unconfirmed: !options.discards_unconfirmed };
-    let tables =
-        Tables { seed: &seed, versions, has_checkpoint, progress, backup_ms: backup.created_on_ms, now_ms };
+    let tables = Tables {
+        seed: &seed,
+        versions,
+        has_checkpoint,
+        unpurged,
+        progress,
+        backup_ms: backup.created_on_ms,
+        now_ms,
+    };
     let mut restored = tables.restore().await?;
-    external::replay(&seed, warehouse, backup.created_on_ms, now_ms, &mut restored.gaps).await?;
+    external::replay(&seed, warehouse, unpurged, backup.created_on_ms, now_ms, &mut restored.gaps).await?;
     let streams = Streams {
         committer,
         seed: &seed,
@@ -163,7 +196,9 @@ pub async fn restore_with(
     };
     let streams = streams.restore(&mut restored.gaps).await?;
     let streams = streams.iter().filter(|stream| !streams_before.contains(stream)).count();
-    let warnings = accept(options, restored.unconfirmed, restored.gaps)?;
+    let mut warnings = accept(options, restored.unconfirmed, restored.gaps)?;
+    let latest_pipes = checkpoint.pipes.as_deref().filter(|_| has_checkpoint);
+    let pipes = pipes::restore(&seed, latest_pipes, now_ms, &mut warnings)?;
 
     let highest = old.iter().map(|member| member.id.0).chain(voters).max().unwrap_or_default();
     // Ids are never reused. A configured id is the operator's responsibility.
@@ -184,7 +219,11 @@ pub async fn restore_with(
     {
         tracing::debug!(%error, "the checkpoints of the lost cluster were not deleted");
     }
-    Ok((Report { backup, tables: restored.tables, streams, coordinator }, warnings))
+    Ok(FullReport {
+        report: Report { backup, tables: restored.tables, streams, coordinator },
+        pipes,
+        warnings,
+    })
 }
 
 /// The newer of the backup's state and the warehouse's checkpoint, and whether the warehouse has one.

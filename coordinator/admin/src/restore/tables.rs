@@ -1,12 +1,13 @@
 //! The tables of a backup, brought up to date with the warehouse.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_jobs::maintenance::descriptions::Description;
 use stevedore_raft::seed::Seed;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{NewTable, TableContents};
+use stevedore_state::ledger::LoadId;
 use stevedore_state::restore::{self, TableVersion};
 use stevedore_state::streams::StreamMove;
 use stevedore_types::clock::UnixMillis;
@@ -27,6 +28,7 @@ pub(super) struct Tables<'a> {
     pub(super) versions: Versions<'a>,
     /// False if the cluster wrote no checkpoints, and the one in `versions` only reflects the backup.
     pub(super) has_checkpoint: bool,
+    pub(super) unpurged: &'a HashSet<LoadId>,
     pub(super) progress: &'a Progress,
     pub(super) backup_ms: UnixMillis,
     pub(super) now_ms: UnixMillis,
@@ -272,8 +274,15 @@ impl Tables<'_> {
             }
             TableToRestore::New(description) => (Outcome::Added, self.add(description, version)?),
         };
-        let loads =
-            loads::replay(self.seed, table.id, records, self.backup_ms, self.now_ms, &mut restored.moves)?;
+        let loads = loads::replay(
+            self.seed,
+            table.id,
+            records,
+            self.unpurged,
+            self.backup_ms,
+            self.now_ms,
+            &mut restored.moves,
+        )?;
         if let Some((from_ms, to_ms)) = loads.gap {
             restored.gaps.push(format!(
                 "table '{name}': it is unknown which files it loaded between {} and {}; COPY would load them again",

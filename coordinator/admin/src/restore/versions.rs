@@ -266,6 +266,7 @@ mod tests {
             live_jobs: [live].into(),
             tables: Vec::new(),
             streams: Vec::new(),
+            pipes: None,
         };
         let is_decided = |jobs: &[JobId], updated_ms| {
             Version { jobs: jobs.to_vec(), ..version("b", "a", updated_ms) }.is_decided_by(&checkpoint)

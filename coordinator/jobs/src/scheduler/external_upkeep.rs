@@ -1,5 +1,5 @@
 //! The leader's background work for external tables: it sends renewed credentials to running slices, and deletes leftover
-//! files and old load records.
+//! files and the old records that are outside any table's directory.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use stevedore_tables::committer::sweep;
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::stores::access_of;
+use stevedore_tables::unpurged;
 use stevedore_types::Result;
 use stevedore_types::ids::JobId;
 use uuid::Uuid;
@@ -33,8 +34,13 @@ type Tables = Vec<(ExternalName, Uuid)>;
 pub(super) async fn run(context: Context, workers: Arc<Workers>) {
     let timer = context.replica.timer();
     let (mut known, mut delete_at) = (HashMap::new(), timer.now());
+    let mut delete_unpurged_at = timer.now() + DELETE_RECORDS_EVERY;
     loop {
         timer.sleep(RENEW_EVERY).await;
+        if delete_unpurged_at <= timer.now() {
+            delete_unpurged_at = timer.now() + DELETE_RECORDS_EVERY;
+            tokio::spawn(delete_old_records(context.clone(), unpurged::FOLDER));
+        }
         if !matches!(external_catalogs::writer(&*context.replica.local()), Ok(Some(_))) {
             continue;
         }
@@ -43,7 +49,7 @@ pub(super) async fn run(context: Context, workers: Arc<Workers>) {
         }
         if delete_at <= timer.now() {
             delete_at = timer.now() + DELETE_RECORDS_EVERY;
-            tokio::spawn(delete_old_records(context.clone()));
+            tokio::spawn(delete_old_records(context.clone(), external_records::FOLDER));
         }
     }
 }
@@ -100,15 +106,13 @@ async fn renew(
     Ok(())
 }
 
-async fn delete_old_records(context: Context) {
+async fn delete_old_records(context: Context, folder: &'static str) {
     let store = context.stores.warehouse().store();
     let before_ms = context.replica.real_now_ms() - context.scheduling.keep_load_records_ms;
-    let delete = async {
-        sweep::delete_files(store, &sweep::files_before(store, external_records::FOLDER, before_ms).await?)
-            .await
-    };
+    let delete =
+        async { sweep::delete_files(store, &sweep::files_before(store, folder, before_ms).await?).await };
     if let Err(error) = delete.await {
-        tracing::info!(%error, "old load records of external tables were not deleted");
+        tracing::info!(%error, folder, "old records were not deleted");
     }
 }
 

@@ -173,5 +173,6 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
             None => break,
         }
     }
+    stevedore_tables::unpurged::record(context, job, is_last_try).await?;
     context.replica.propose(Command::EndPurge { job: job.id }).await.map(|_| ())
 }

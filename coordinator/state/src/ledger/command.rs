@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;
 use stevedore_types::file_identity::StoreIdentity;
-use stevedore_types::ids::{FileIndex, JobId, TableId};
+use stevedore_types::ids::{FileIndex, JobId};
 
 use super::file_links::FileLinks;
 use super::{Checksums, Comparison, LoadId, LoadedBy, Rejection, TableLedger, linked_stores};
+use crate::jobs;
 use crate::jobs::create::{intern_store, require, wrong_phase};
-use crate::jobs::{self, Job};
 use crate::keys;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -58,7 +58,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
                 ledger.mark(writes, *load, |marks| marks.compared = Some(compared.clone()))?;
             }
         }
-        LedgerChange::LinkStores(stores) => link(writes, &job, table, stores)?,
+        LedgerChange::LinkStores(stores) => link(writes, ledger, job.store, stores)?,
         LedgerChange::AdoptLoads(files) => {
             for (path, loaded) in files {
                 ledger.adopt(writes, (job.store, path), loaded)?;
@@ -83,14 +83,19 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
     Ok(CommandResult::Done)
 }
 
-/// Merges the job's store, the given stores and all their existing aliases into one group.
-fn link(writes: &mut WriteSet<'_>, job: &Job, table: TableId, stores: &[StoreIdentity]) -> Outcome<()> {
-    let mut group = BTreeSet::from([job.store]);
+/// Merges a store, the given stores and all their existing aliases into one group.
+pub(super) fn link(
+    writes: &mut WriteSet<'_>,
+    ledger: TableLedger,
+    store: u32,
+    stores: &[StoreIdentity],
+) -> Outcome<()> {
+    let mut group = BTreeSet::from([store]);
     for store in stores {
         group.insert(intern_store(writes, store)?);
     }
     for store in group.clone() {
-        group.extend(linked_stores(writes.view(), table, job.ledger_generation, store)?);
+        group.extend(linked_stores(writes.view(), ledger.table, ledger.generation, store)?);
     }
     if group.len() > MAX_LINKED_STORES {
         return refuse(
@@ -102,7 +107,7 @@ fn link(writes: &mut WriteSet<'_>, job: &Job, table: TableId, stores: &[StoreIde
     }
     for store in &group {
         let others: Vec<u32> = group.iter().copied().filter(|other| other != store).collect();
-        writes.put(keys::linked_stores(table, job.ledger_generation, *store), &others)?;
+        writes.put(keys::linked_stores(ledger.table, ledger.generation, *store), &others)?;
     }
     Ok(())
 }

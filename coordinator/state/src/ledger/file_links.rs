@@ -44,6 +44,11 @@ impl FileLinks {
         Ok(view.scan(&self.key(""), None, 1)?.is_empty())
     }
 
+    /// Whether the path has ever been a link or a target.
+    pub(crate) fn has(self, view: &dyn ReadView, path: &str) -> Result<bool> {
+        Ok(view.get(&self.key(path))?.is_some())
+    }
+
     pub(crate) fn target(self, view: &dyn ReadView, path: &str) -> Result<Option<String>> {
         Ok(self.read(view, path)?.target)
     }

@@ -9,6 +9,8 @@
 //! Never loses a `loaded_by`, except through TRUNCATE, which starts a new generation. REVERT and ON_CHANGE = REPLACE leave entries
 //! as they are, and mark the loads instead ([`TableLedger`]).
 
+#[doc(hidden)]
+pub mod aliases;
 pub(crate) mod command;
 mod file_links;
 pub(crate) mod finalize;

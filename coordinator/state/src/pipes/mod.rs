@@ -11,6 +11,7 @@ mod define;
 mod files;
 mod keys;
 mod progress;
+pub(crate) mod restore;
 
 use std::collections::BTreeMap;
 

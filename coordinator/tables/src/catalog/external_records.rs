@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use stevedore_state::external_catalogs::{CommitStep, Link, Marker};
+use stevedore_state::restore::RestoredFile;
 use stevedore_state::{CHUNK_BYTES, jobs};
 use stevedore_storage::Store;
 use stevedore_types::ids::JobId;
@@ -84,7 +85,8 @@ pub(super) fn recovery_steps(location: String, bytes: Bytes) -> Result<Vec<Commi
                 (job, size) = (store.map(|store| (id, store, on_ms)), CHUNK_BYTES)
             }
             Line::File(file) => {
-                let file = file.into();
+                // PURGE starts only after the outcome has been recorded.
+                let file = RestoredFile { purged: false, ..file.into() };
                 let bytes = serde_json::to_vec(&file)
                     .map_err(|e| Error::internal(format!("encoding a file: {e}")))?;
                 if let Some((job, store, on_ms)) = job.as_ref().filter(|_| size + bytes.len() > CHUNK_BYTES) {
@@ -101,7 +103,12 @@ pub(super) fn recovery_steps(location: String, bytes: Bytes) -> Result<Vec<Commi
                     size += bytes.len();
                 }
             }
-            Line::After(_) | Line::Forgotten | Line::Stream(_) | Line::Ledger(_) | Line::Link { .. } => {}
+            Line::After(_)
+            | Line::Forgotten
+            | Line::Stream(_)
+            | Line::Ledger(_)
+            | Line::Link { .. }
+            | Line::Aliases(_) => {}
         }
     }
     Ok(steps)

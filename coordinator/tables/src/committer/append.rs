@@ -190,7 +190,7 @@ impl Committer {
             properties.extend(one.or(several).map(|jobs| (key.to_owned(), jobs)));
         }
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
-        let record = NewRecord::of(&base.metadata, appends, now_ms)?;
+        let record = NewRecord::of(self, &base.metadata, appends, now_ms)?;
         let recorded = async {
             match &record {
                 Some(record) => self.write_record(record).await.map(Some),

@@ -356,7 +356,7 @@ impl Committer {
         let totals = if has_new_snapshot { &files.reader } else { self }.totals(&metadata).await?;
         let mut pending = PendingCommit::new(base, commit.updates.clone(), totals);
         if commit.replaces() {
-            let record = NewRecord::forgetting(base, now_ms)?;
+            let record = NewRecord::forgetting(self, base, now_ms)?;
             pending.written.push(self.write_record(&record).await?);
             pending.updates.push(TableUpdate::SetProperties { updates: [record.property].into() });
         }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
 use stevedore_state::external_catalogs::Link;
+use stevedore_state::ledger::aliases::Aliases;
 use stevedore_state::restore::{LedgerUpdate, RestoredFile};
 use stevedore_state::streams::StreamMove;
 use stevedore_types::clock::UnixMillis;
@@ -25,6 +26,8 @@ use super::{Append, Committer, failed};
 pub(super) const NEWEST: &str = "stevedore.loads";
 /// The records' subdirectory within the table's directory.
 const FOLDER: &str = "loads";
+/// Starts the names of records from feature level 3. The orphan file cleanup of Java's Iceberg skips such names.
+const HIDDEN: &str = "_";
 
 /// What a commit records about loaded files.
 #[derive(Debug, Clone, Default)]
@@ -67,6 +70,9 @@ pub enum Line {
         /// The snapshot id of the attempt whose record has the loaded files.
         attempt: Option<i64>,
     },
+    /// Other names of the job's files. Feature level 3.
+    #[doc(hidden)]
+    Aliases(Aliases),
 }
 
 /// A file's entry in a record.
@@ -129,7 +135,7 @@ pub fn newest(metadata: &TableMetadata) -> Option<&str> {
 
 /// When a record was written, parsed from its name.
 pub fn written_ms(name: &str) -> Option<UnixMillis> {
-    name.split_once('-')?.0.parse().ok()
+    name.trim_start_matches(HIDDEN).split_once('-')?.0.parse().ok()
 }
 
 /// Like [`written_ms`], but takes a path. Returns `None` for any other file of a table.
@@ -148,6 +154,7 @@ pub(super) struct NewRecord {
 impl NewRecord {
     /// Returns `None` if the commit has nothing to record.
     pub(super) fn of(
+        committer: &Committer,
         metadata: &TableMetadata,
         appends: &[&Append],
         now_ms: UnixMillis,
@@ -168,19 +175,29 @@ impl NewRecord {
                 bytes.extend_from_slice(lines);
             }
         }
-        Ok(Some(Self::with(metadata, bytes.into(), now_ms)))
+        Self::with(committer, metadata, bytes.into(), now_ms).map(Some)
     }
 
     /// The record of a commit that clears the load history and loads nothing.
-    pub(super) fn forgetting(metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
+    pub(super) fn forgetting(
+        committer: &Committer,
+        metadata: &TableMetadata,
+        now_ms: UnixMillis,
+    ) -> Result<Self> {
         let mut lines = LineWriter::new()?;
         lines.add(&Line::Forgotten)?;
-        Ok(Self::with(metadata, lines.finish()?, now_ms))
+        Self::with(committer, metadata, lines.finish()?, now_ms)
     }
 
-    fn with(metadata: &TableMetadata, bytes: Bytes, now_ms: UnixMillis) -> Self {
-        let name = format!("{:013}-{}", now_ms.max(0), Uuid::new_v4().simple());
-        Self { location: location(metadata, &name), bytes, property: (NEWEST.to_owned(), name) }
+    fn with(
+        committer: &Committer,
+        metadata: &TableMetadata,
+        bytes: Bytes,
+        now_ms: UnixMillis,
+    ) -> Result<Self> {
+        let prefix = if committer.level()? >= 3 { HIDDEN } else { "" };
+        let name = format!("{prefix}{:013}-{}", now_ms.max(0), Uuid::new_v4().simple());
+        Ok(Self { location: location(metadata, &name), bytes, property: (NEWEST.to_owned(), name) })
     }
 }
 

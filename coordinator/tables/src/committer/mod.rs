@@ -35,6 +35,7 @@ mod thinning;
 pub mod timeline;
 mod unused;
 
+use std::fmt;
 use std::sync::Arc;
 
 pub use alter::check_column_name;
@@ -72,6 +73,7 @@ use merges::Merges;
 pub use pending::PendingCommit;
 pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
+use stevedore_cluster::replica::Replica;
 pub use stevedore_iceberg::ancestry::{COMMIT_ID, INSERTED_ROWS};
 use stevedore_iceberg::metadata_cache::MetadataCache;
 pub use stevedore_iceberg::row_lineage::JOB_ID;
@@ -159,6 +161,16 @@ pub struct Committer {
     merges: Arc<Merges>,
     unused: Arc<Unused>,
     is_external: bool,
+    cluster: Option<Cluster>,
+}
+
+#[derive(Clone)]
+struct Cluster(Replica);
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Cluster")
+    }
 }
 
 impl Committer {
@@ -169,7 +181,18 @@ impl Committer {
             merges: Arc::default(),
             unused: Arc::default(),
             is_external: false,
+            cluster: None,
         }
+    }
+
+    /// A committer that follows the feature level and the clock of a cluster.
+    #[doc(hidden)]
+    pub fn for_cluster(file_io: FileIO, replica: Replica) -> Self {
+        Self { cluster: Some(Cluster(replica)), ..Self::new(file_io) }
+    }
+
+    fn level(&self) -> Result<u32> {
+        self.cluster.as_ref().map_or(Ok(0), |Cluster(replica)| replica.level())
     }
 
     /// A committer for the store of a table in an external catalog. It shares this one's caches.
@@ -286,6 +309,13 @@ impl Committer {
         metadata: TableMetadata,
         location: &MetadataLocation,
     ) -> Result<(TableMetadata, String)> {
+        let metadata = match &self.cluster {
+            Some(Cluster(replica)) if !replica.clock().skipped().is_zero() => {
+                snapshot::at_clock_time(metadata, replica.now_ms())
+                    .map_err(|e| failed("dating table metadata", e))?
+            }
+            _ => metadata,
+        };
         let encoded = tokio::task::spawn_blocking(move || table_metadata::encode(&metadata))
             .await
             .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;

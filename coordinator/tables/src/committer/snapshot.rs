@@ -220,8 +220,7 @@ impl NewSnapshot {
 
 /// A builder for a version that adds no snapshot. `location` is that of the previous version.
 ///
-/// The library timestamps such a version with this machine's clock, and rejects it if the table is ahead of that clock. Only a
-/// new snapshot can set a different timestamp, so one is added and removed again.
+/// The library timestamps such a version with this machine's clock, and rejects it if the table is ahead of that clock.
 pub(super) fn next_version(
     metadata: &TableMetadata,
     location: Option<&str>,
@@ -230,7 +229,26 @@ pub(super) fn next_version(
     if metadata.last_updated_ms() <= SystemClock.now_ms() {
         return Ok(builder);
     }
-    let NewSnapshot { id, timestamp_ms, .. } = NewSnapshot::new(metadata, 0);
+    dated(builder, metadata, 0)
+}
+
+/// Gives a version without a new snapshot the time of a clock that is ahead of this machine's.
+pub(super) fn at_clock_time(metadata: TableMetadata, now_ms: UnixMillis) -> iceberg::Result<TableMetadata> {
+    let updated_ms = metadata.last_updated_ms();
+    let is_later = metadata.metadata_log().last().is_none_or(|previous| previous.timestamp_ms < updated_ms);
+    if is_later && metadata.current_snapshot().is_some_and(|snapshot| snapshot.timestamp_ms() == updated_ms) {
+        return Ok(metadata);
+    }
+    Ok(dated(metadata.clone().into_builder(None), &metadata, now_ms)?.build()?.metadata)
+}
+
+/// Only a new snapshot can set the timestamp of a version, so one is added and removed again.
+fn dated(
+    builder: TableMetadataBuilder,
+    metadata: &TableMetadata,
+    now_ms: UnixMillis,
+) -> iceberg::Result<TableMetadataBuilder> {
+    let NewSnapshot { id, timestamp_ms, .. } = NewSnapshot::new(metadata, now_ms);
     let dated = Snapshot::builder()
         .with_snapshot_id(id)
         .with_sequence_number(metadata.last_sequence_number())
