@@ -17,11 +17,13 @@ use prost::Message;
 use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_QUERY_PROGRESS};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
+use stevedore_proto::v1::diagnostic_service_client::DiagnosticServiceClient;
 use stevedore_proto::v1::job_service_client::JobServiceClient;
 use stevedore_proto::v1::ledger_service_client::LedgerServiceClient;
 use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_server::tls::{Authorities, ClientTls, HTTP_2};
-use stevedore_status::{dial, error_of_status, is_broken};
+use stevedore_status::{diagnosed_error_of, diagnostic_of, dial, error_of_status, is_broken};
+use stevedore_types::diagnostic::{Note, older_releases};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -53,6 +55,14 @@ pub struct ResultRows {
     /// Has no fields if the statement returns no rows.
     pub schema: SchemaRef,
     pub batches: BoxStream<'static, Result<RecordBatch>>,
+}
+
+/// A job's error and notes, with their codes and fields.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct JobDiagnostics {
+    pub error: Option<Error>,
+    pub notes: Vec<Note>,
 }
 
 /// Whether the connection broke without a response from the server.
@@ -285,6 +295,29 @@ impl Client {
         let answer = answer.await.map_err(|status| error_of_status(&status))?.unwrap_or_default();
         v1::Progress::decode(answer.body)
             .map_err(|e| Error::internal(format!("the server returned invalid progress: {e}")))
+    }
+
+    /// Falls back to the job's texts if the server is older or does not respond.
+    #[doc(hidden)]
+    pub async fn job_diagnostics(&self, job: &v1::Job) -> JobDiagnostics {
+        let mut found = v1::JobDiagnostics::default();
+        let request = v1::GetJobRequest { job_id: job.job_id.clone(), ..Default::default() };
+        if (job.error.is_some() || !job.notes.is_empty())
+            && let Ok(response) =
+                DiagnosticServiceClient::new(self.session.clone()).get_job_diagnostics(request).await
+        {
+            found = response.into_inner();
+        }
+        let note = |text: &String| {
+            let diagnostic =
+                found.notes.iter().find(|note| note.text == *text).and_then(|note| note.diagnostic.as_ref());
+            diagnostic
+                .map_or_else(|| older_releases::note(text), |message| Note::new(diagnostic_of(message), text))
+        };
+        JobDiagnostics {
+            error: job.error.as_ref().map(|info| diagnosed_error_of(info, found.error.as_ref())),
+            notes: job.notes.iter().map(note).collect(),
+        }
     }
 
     /// Streams the state of a job until it ends.

@@ -47,6 +47,7 @@ use stevedore_jobs::scheduler::outages;
 use stevedore_jobs::scheduler::outages::Outages;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::admin_service_server::AdminServiceServer;
+use stevedore_proto::v1::diagnostic_service_server::DiagnosticServiceServer;
 use stevedore_proto::v1::job_service_server::JobServiceServer;
 use stevedore_proto::v1::ledger_service_server::LedgerServiceServer;
 use stevedore_proto::v1::raft_service_server::RaftServiceServer;
@@ -417,6 +418,10 @@ impl Coordinator {
             )
             .add_service(
                 JobServiceServer::new(Jobs::new(engine.clone()))
+                    .max_decoding_message_size(config.limits.message_bytes),
+            )
+            .add_service(
+                DiagnosticServiceServer::new(Jobs::new(engine.clone()))
                     .max_decoding_message_size(config.limits.message_bytes),
             )
             .add_service(

@@ -12,7 +12,8 @@ mod token;
 
 pub use dial::{Dialer, dial};
 use prost::Message;
-use stevedore_proto::v1::{ErrorInfo, RpcDetail, RpcStatus};
+use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
+use stevedore_types::diagnostic::{Diagnostic, older_releases};
 use stevedore_types::{Error, ErrorKind};
 pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
@@ -21,6 +22,36 @@ pub use crate::compat::in_root::*;
 
 /// The type URL of the `Any` in the status details.
 const DETAIL_TYPE: &str = "type.googleapis.com/stevedore.v1.ErrorInfo";
+
+const DIAGNOSTIC_TYPE: &str = "type.googleapis.com/stevedore.v1.Diagnostic";
+
+#[doc(hidden)]
+pub fn diagnostic_message(diagnostic: &Diagnostic) -> v1::Diagnostic {
+    let Diagnostic { code, file, line, column, value, option } = diagnostic.clone();
+    v1::Diagnostic { code: code.as_str().to_owned(), file, line, column, value, option }
+}
+
+#[doc(hidden)]
+pub fn diagnostic_of(message: &v1::Diagnostic) -> Diagnostic {
+    let v1::Diagnostic { code, file, line, column, value, option } = message.clone();
+    Diagnostic { code: code.into(), file, line, column, value, option }
+}
+
+/// The message that accompanies [`error_info`]. It is empty if the error has no diagnostic.
+#[doc(hidden)]
+pub fn error_diagnostic(error: &Error) -> v1::Diagnostic {
+    error.diagnostic().map(diagnostic_message).unwrap_or_default()
+}
+
+/// Combines the two messages of an error. Only older releases omit the second.
+#[doc(hidden)]
+pub fn diagnosed_error_of(info: &ErrorInfo, diagnostic: Option<&v1::Diagnostic>) -> Error {
+    match diagnostic {
+        None => older_releases::error(error_of(info)),
+        Some(diagnostic) if diagnostic.code.is_empty() => error_of(info),
+        Some(diagnostic) => error_of(info).diagnosed(diagnostic_of(diagnostic)),
+    }
+}
 
 /// Converts an error to its protobuf message.
 pub fn error_info(error: &Error) -> ErrorInfo {
@@ -70,15 +101,18 @@ pub fn status_of(error: Error) -> Status {
     };
     let text = error.to_string();
     let detail = RpcDetail { type_url: DETAIL_TYPE.to_owned(), value: error_info(&error).encode_to_vec() };
-    let details = RpcStatus { code: code as i32, message: text.clone(), details: vec![detail] };
+    let diagnostic =
+        RpcDetail { type_url: DIAGNOSTIC_TYPE.to_owned(), value: error_diagnostic(&error).encode_to_vec() };
+    let details = RpcStatus { code: code as i32, message: text.clone(), details: vec![detail, diagnostic] };
     Status::with_details(code, text, details.encode_to_vec().into())
 }
 
 /// The error in the status details, if one of our processes put it there.
-fn info_of_status(status: &Status) -> Option<ErrorInfo> {
+fn error_in_details(status: &Status) -> Option<Error> {
     let details = RpcStatus::decode(status.details()).ok()?.details;
-    let detail = details.into_iter().find(|detail| detail.type_url == DETAIL_TYPE)?;
-    ErrorInfo::decode(detail.value.as_slice()).ok()
+    let detail = |url: &str| Some(details.iter().find(|detail| detail.type_url == url)?.value.as_slice());
+    let diagnostic = detail(DIAGNOSTIC_TYPE).and_then(|bytes| v1::Diagnostic::decode(bytes).ok());
+    Some(diagnosed_error_of(&ErrorInfo::decode(detail(DETAIL_TYPE)?).ok()?, diagnostic.as_ref()))
 }
 
 /// Whether the connection broke before the call got a response. tonic's status code for that depends on when it broke.
@@ -94,8 +128,8 @@ pub fn is_broken(status: &Status) -> bool {
 /// Returns the error in a status from one of our processes. Any other status is converted by its code. A broken connection is
 /// an unknown outcome.
 pub fn error_of_status(status: &Status) -> Error {
-    if let Some(info) = info_of_status(status) {
-        return error_of(&info);
+    if let Some(error) = error_in_details(status) {
+        return error;
     }
     let kind = match status.code() {
         _ if is_broken(status) => ErrorKind::OutcomeUnknown,

@@ -3,6 +3,7 @@
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::location::{Location, can_be_named, is_hidden, refuse_table_directory};
@@ -80,34 +81,40 @@ impl Rule {
         true
     }
 
-    fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+    fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         let mut notes = Vec::new();
         if self.is_file && self.others.count() > 0 && !self.has_pattern {
             let name = self.prefix.rsplit('/').next().unwrap_or_default();
             let others = self.others.examples(&name_of);
             let more = self.others.count();
-            notes.push(format!(
+            notes.push(Note::new(self.others.diagnostic(Code::PREFIX_MATCH, &name_of), format!(
                 "the path is a prefix: besides '{name}' it matches {more} more {}, {others}; to select only \
                  that file, use its directory with FILES = ('{name}')",
                 self.others.noun()
-            ));
+            )));
         }
         if self.unnameable.count() > 0 {
-            notes.push(format!(
-                "{} {} skipped, {}: names that begin or end with '/', or contain '.' or '..' between \
+            notes.push(Note::new(
+                self.unnameable.diagnostic(Code::SKIPPED_NAME, &name_of),
+                format!(
+                    "{} {} skipped, {}: names that begin or end with '/', or contain '.' or '..' between \
                  slashes, cannot be read; rename them",
-                self.unnameable.count(),
-                self.unnameable.noun(),
-                self.unnameable.examples(&name_of)
+                    self.unnameable.count(),
+                    self.unnameable.noun(),
+                    self.unnameable.examples(&name_of)
+                ),
             ));
         }
         if self.hidden.count() > 0 {
-            notes.push(format!(
-                "{} marker or hidden {} skipped, {}: names that begin with '_' or '.' are ignored unless \
+            notes.push(Note::new(
+                self.hidden.diagnostic(Code::SKIPPED_NAME, &name_of),
+                format!(
+                    "{} marker or hidden {} skipped, {}: names that begin with '_' or '.' are ignored unless \
                  FILES or the path names them",
-                self.hidden.count(),
-                self.hidden.noun(),
-                self.hidden.examples(&name_of)
+                    self.hidden.count(),
+                    self.hidden.noun(),
+                    self.hidden.examples(&name_of)
+                ),
             ));
         }
         notes
@@ -144,6 +151,11 @@ impl DataFiles {
 
     /// Returns notes for the user about the files listed so far. `name_of` maps a path to the name that the user knows.
     pub fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+        Note::texts(self.typed_notes(name_of))
+    }
+
+    #[doc(hidden)]
+    pub fn typed_notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         let of_manifests = self.manifests.iter().flat_map(|manifests| manifests.notes(&name_of));
         of_manifests.chain(self.rule.notes(&name_of)).collect()
     }
@@ -182,7 +194,7 @@ mod tests {
 
     fn taken(mut rule: Rule, paths: &[&str]) -> (Vec<String>, Vec<String>) {
         let taken = paths.iter().filter(|path| rule.takes(path)).map(|path| (*path).to_owned()).collect();
-        (taken, rule.notes(|path| path.trim_start_matches("in/").to_owned()))
+        (taken, Note::texts(rule.notes(|path| path.trim_start_matches("in/").to_owned())))
     }
 
     fn prefix(prefix: &str) -> Rule {

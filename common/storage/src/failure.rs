@@ -1,6 +1,7 @@
 //! Turns store failures into user-facing errors. Each message names the file, the bucket and the endpoint, suggests a remedy,
 //! and contains no secret.
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint, find_source, root_cause};
@@ -65,7 +66,9 @@ impl StoreLabel {
         }
         let (status, code) = (status_of(error), xml_text(&cause, "Code").unwrap_or_default());
         if matches!(code, "NoSuchBucket" | "ContainerNotFound") {
-            return Error::not_found(format!("{place} does not exist")).hint(MISSING_BUCKET_HINT);
+            return Error::not_found(format!("{place} does not exist"))
+                .diagnosed(Code::MISSING_BUCKET)
+                .hint(MISSING_BUCKET_HINT);
         }
         if matches!(code, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") {
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))
@@ -79,15 +82,18 @@ impl StoreLabel {
             Error::denied(format!("access{what} was denied by {place}{reason}")).hint(self.keys_hint())
         };
         match error {
-            E::NotFound { .. } if path.is_empty() => Error::not_found(format!("{place} does not exist")),
-            E::NotFound { .. } => Error::not_found(format!("file '{path}' does not exist in {place}")),
+            E::NotFound { .. } if path.is_empty() => {
+                Error::not_found(format!("{place} does not exist")).diagnosed(Code::MISSING_BUCKET)
+            }
+            E::NotFound { .. } => Error::not_found(format!("file '{path}' does not exist in {place}"))
+                .diagnosed(Code::MISSING_FILE),
             E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(&reason_of(&cause)),
             // Listing and deletion failures have no specific error variant.
             _ if matches!(status, Some(401 | 403)) || code == "AccessDenied" => {
                 credentials(&reason_of(&cause))
             }
             _ if status == Some(404) && path.is_empty() => {
-                Error::not_found(format!("{place} does not exist"))
+                Error::not_found(format!("{place} does not exist")).diagnosed(Code::MISSING_BUCKET)
             }
             E::Precondition { .. } | E::NotModified { .. } => changed(path),
             E::AlreadyExists { .. } => {

@@ -1,5 +1,7 @@
 //! Counts files and keeps the first few as examples, for the notes of a load.
 
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+
 /// Maximum number of example names in a note.
 const EXAMPLES: usize = 3;
 /// Example names are truncated to this many characters.
@@ -42,6 +44,27 @@ impl FileTally {
     /// `2 files <what>: 'a', 'b'`; `None` if there are none.
     pub fn note(&self, what: &str, name_of: impl Fn(&str) -> String) -> Option<String> {
         (self.files > 0).then(|| format!("{} {} {what}: {}", self.files, self.noun(), self.examples(name_of)))
+    }
+
+    /// The path of the first file.
+    #[doc(hidden)]
+    pub fn first(&self) -> Option<&str> {
+        self.first.first().map(String::as_str)
+    }
+
+    /// [`FileTally::note`] with a diagnostic, which gets the first file's full name.
+    #[doc(hidden)]
+    pub fn noted(
+        &self,
+        diagnostic: impl Into<Diagnostic>,
+        what: &str,
+        name_of: impl Fn(&str) -> String,
+    ) -> Option<Note> {
+        Some(Note::new(diagnostic.into().with_file(name_of(self.first()?)), self.note(what, name_of)?))
+    }
+
+    pub(crate) fn diagnostic(&self, code: Code, name_of: impl Fn(&str) -> String) -> Diagnostic {
+        Diagnostic { file: self.first().map(name_of), ..code.into() }
     }
 
     /// Formats the examples as `'a', 'b', 'c', …`. `name_of` maps each path to its display name.

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, LINK, LOCATION};
 use reqwest::{Method, Response};
 use serde::Deserialize;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use url::Url;
@@ -261,6 +262,7 @@ impl Backend for HubBackend {
         let found: Vec<TreeEntry> = self.json(response, path).await?;
         found.into_iter().filter_map(entry).find(|file| file.path == path).ok_or_else(|| {
             Error::not_found(format!("file '{path}' does not exist in {}", self.web.label().place))
+                .diagnosed(Code::MISSING_FILE)
         })
     }
 

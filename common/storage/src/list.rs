@@ -2,6 +2,7 @@
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::file_identity::FileEntry;
 pub use stevedore_types::file_selector::StagePattern;
@@ -90,6 +91,8 @@ impl Store {
                             "the file '{file}' named in FILES does not exist in '{}{prefix}'",
                             store.root()
                         ))
+                        .diagnosed(Code::MISSING_FILE)
+                        .with_file(&file)
                         .hint("names in FILES are relative to the location"),
                         _ => e,
                     })

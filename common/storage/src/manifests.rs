@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::location::Location;
 use stevedore_types::manifest::{self, ManifestEntry};
@@ -108,14 +109,21 @@ impl Manifests {
             .hint("load from a stage or bucket that contains the manifest and all its files"))
     }
 
-    pub(crate) fn notes(&self, name_of: impl Fn(&str) -> String) -> impl Iterator<Item = String> {
+    pub(crate) fn notes(&self, name_of: impl Fn(&str) -> String) -> impl Iterator<Item = Note> {
         let notes = [
             self.entries
                 .is_none()
-                .then(|| "no manifest was found; name it in the path or in FILES".to_owned()),
-            self.relocated
-                .note("with URLs of another store, which were looked up next to the manifest", &name_of),
-            self.missing.note("skipped, listed in a manifest but missing and not mandatory", &name_of),
+                .then(|| Note::new(Code::MANIFEST, "no manifest was found; name it in the path or in FILES")),
+            self.relocated.noted(
+                Code::MANIFEST,
+                "with URLs of another store, which were looked up next to the manifest",
+                &name_of,
+            ),
+            self.missing.noted(
+                Code::MANIFEST,
+                "skipped, listed in a manifest but missing and not mandatory",
+                &name_of,
+            ),
         ];
         notes.into_iter().flatten()
     }
@@ -158,7 +166,8 @@ async fn look_up(store: Store, path: String, entry: ManifestEntry) -> Result<Loo
 pub fn check_entry(entry: &ManifestEntry, path: &str, size: Option<u64>) -> Result<()> {
     match (size, entry.content_length) {
         (None, _) if entry.mandatory => {
-            Err(Error::not_found(format!("the mandatory file '{path}' does not exist")))
+            Err(Error::not_found(format!("the mandatory file '{path}' does not exist"))
+                .diagnosed(Code::MISSING_FILE))
         }
         (Some(size), Some(expected)) if size != expected => {
             Err(Error::bad_data(format!("'{path}' has {size} bytes, but its content_length is {expected}"))

@@ -15,6 +15,7 @@ use reqwest::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_RANGE, HeaderMap, HeaderName, LOCATION, RANGE,
 };
 use reqwest::{Client, Method, Response, StatusCode};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, ErrorKind, Result};
 use url::Url;
 
@@ -157,6 +158,7 @@ impl WebClient {
         match status {
             StatusCode::NOT_FOUND | StatusCode::GONE => {
                 Error::not_found(format!("file '{name}' does not exist at {place}"))
+                    .diagnosed(Code::MISSING_FILE)
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 let error = Error::denied(format!("{place} denied access to '{name}' ({status})"));

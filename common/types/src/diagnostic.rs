@@ -1,9 +1,53 @@
 //! The typed part of errors and notes. Programs decide by the code and the fields, never by the text.
 
+mod codes;
+pub mod older_releases;
+
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+/// The feature level from which commands and the replicated state contain diagnostics.
+pub const LEVEL: u32 = 3;
+
+/// The limit for each field that is stored or sent. The longest path that a pipe accepts fits.
+const MAX_FIELD_BYTES: usize = 4096;
+
+thread_local! {
+    static IS_OMITTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `encode`, during which errors are serialized as members at the feature `level` serialize them. Errors are nested in many
+/// commands and records, whose bytes must not differ between releases.
+pub fn serialize_at_level<T>(level: u32, encode: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_OMITTED.set(self.0);
+        }
+    }
+    let _restore = Restore(IS_OMITTED.replace(level < LEVEL));
+    encode()
+}
+
+/// The diagnostic of an error. It repeats what the message says, so it does not affect equality.
+#[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Attached(pub(crate) Option<Diagnostic>);
+
+impl Attached {
+    pub(crate) fn is_omitted(&self) -> bool {
+        self.0.is_none() || IS_OMITTED.get()
+    }
+}
+
+impl PartialEq for Attached {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
 
 /// Identifies a kind of error or note. Codes are stored and sent to clients, so a released code never changes, and one from a
 /// newer release is passed on as it is.
@@ -15,6 +59,27 @@ impl Code {
     /// `name` is in `snake_case`.
     pub const fn new(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))
+    }
+
+    /// The code for a missing object, whose kind is named as in SQL, in lower case.
+    pub fn of_missing(kind: &str) -> Self {
+        match kind {
+            "catalog" => Self::MISSING_CATALOG,
+            "database" => Self::MISSING_DATABASE,
+            "table" | "view" => Self::MISSING_TABLE,
+            "stage" => Self::MISSING_STAGE,
+            "file format" => Self::MISSING_FILE_FORMAT,
+            _ => Self::MISSING_OBJECT,
+        }
+    }
+
+    /// Like [`Code::of_missing`], for a name that is taken.
+    pub fn of_existing(kind: &str) -> Self {
+        match kind {
+            "database" => Self::EXISTING_DATABASE,
+            "table" | "view" => Self::EXISTING_TABLE,
+            _ => Self::EXISTING_OBJECT,
+        }
     }
 
     pub fn as_str(&self) -> &str {
@@ -48,6 +113,39 @@ pub struct Diagnostic {
     pub option: Option<String>,
 }
 
+impl Diagnostic {
+    #[must_use]
+    pub fn with_file(self, file: impl Into<String>) -> Self {
+        Self { file: Some(bounded(file.into())), ..self }
+    }
+
+    #[must_use]
+    pub fn with_column(self, column: impl Into<String>) -> Self {
+        Self { column: Some(bounded(column.into())), ..self }
+    }
+
+    #[must_use]
+    pub fn with_value(self, value: impl Into<String>) -> Self {
+        Self { value: Some(bounded(value.into())), ..self }
+    }
+
+    #[must_use]
+    pub fn with_option(self, option: impl Into<String>) -> Self {
+        Self { option: Some(bounded(option.into())), ..self }
+    }
+
+    /// Line 0 means that there is none.
+    #[must_use]
+    pub fn with_line(self, line: u64) -> Self {
+        Self { line: (line > 0).then_some(line), ..self }
+    }
+}
+
+fn bounded(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(MAX_FIELD_BYTES));
+    text
+}
+
 impl From<Code> for Diagnostic {
     fn from(code: Code) -> Self {
         Self { code, ..Self::default() }
@@ -64,6 +162,20 @@ pub struct Note {
 impl Note {
     pub fn new(diagnostic: impl Into<Diagnostic>, text: impl Into<String>) -> Self {
         Self { diagnostic: diagnostic.into(), text: text.into() }
+    }
+
+    /// A note whose text suggests `option`.
+    pub fn suggesting(code: Code, option: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(Diagnostic::from(code).with_option(option), text)
+    }
+
+    #[must_use]
+    pub fn with_option(self, option: impl Into<String>) -> Self {
+        Self { diagnostic: self.diagnostic.with_option(option), ..self }
+    }
+
+    pub fn texts(notes: impl IntoIterator<Item = Self>) -> Vec<String> {
+        notes.into_iter().map(|note| note.text).collect()
     }
 }
 

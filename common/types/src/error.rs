@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Attached, Code, Diagnostic};
 
 /// The category of an error, coarse enough to map to gRPC codes and exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -108,8 +108,8 @@ struct Inner {
     subject: Option<String>,
     #[serde(default)]
     retryable: bool,
-    #[serde(skip)]
-    diagnostic: Option<Diagnostic>,
+    #[serde(default, skip_serializing_if = "Attached::is_omitted")]
+    diagnostic: Attached,
 }
 
 /// Stevedore's error type. Messages start in lower case, name the object and contain no secrets.
@@ -139,7 +139,7 @@ impl Error {
             position: None,
             subject: None,
             retryable,
-            diagnostic: None,
+            diagnostic: Attached::default(),
         }))
     }
 
@@ -210,13 +210,63 @@ impl Error {
     #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(mut self, diagnostic: impl Into<Diagnostic>) -> Self {
-        self.0.diagnostic = Some(diagnostic.into());
+        self.0.diagnostic.0 = Some(diagnostic.into());
         self
     }
 
     #[doc(hidden)]
     pub fn diagnostic(&self) -> Option<&Diagnostic> {
-        self.0.diagnostic.as_ref()
+        self.0.diagnostic.0.as_ref()
+    }
+
+    #[doc(hidden)]
+    pub fn has_code(&self, code: &Code) -> bool {
+        self.diagnostic().is_some_and(|diagnostic| diagnostic.code == *code)
+    }
+
+    /// The source file that caused the error.
+    #[doc(hidden)]
+    pub fn file(&self) -> Option<&str> {
+        self.diagnostic()?.file.as_deref()
+    }
+
+    /// Attributes the error to a source file, without changing its text.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_file(mut self, name: &str) -> Self {
+        let diagnostic = self.0.diagnostic.0.take().unwrap_or_else(|| Code::FILE_ERROR.into());
+        self.diagnosed(diagnostic.with_file(name))
+    }
+
+    /// Attributes the error to a source file, and adds the context `file 'name'`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_file(self, name: &str) -> Self {
+        self.with_file(name).context(format!("file '{name}'"))
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_position(mut self) -> Self {
+        self.0.position = None;
+        self
+    }
+
+    /// Rewrites the message, including its context, and the hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reworded(self, rewrite: impl Fn(&str) -> String) -> Self {
+        let (message, hint) = (rewrite(&self.message_with_context()), self.hint_text().map(&rewrite));
+        Self(Box::new(Inner { message, hint, context: Vec::new(), ..*self.0 }))
+    }
+
+    /// An error with only this text, and the same kind, diagnostic and retryability.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_text(&self, message: impl Into<String>) -> Self {
+        let mut error = Self::new(self.kind(), message).retryable(self.is_retryable());
+        error.0.diagnostic = self.0.diagnostic.clone();
+        error
     }
 
     pub fn kind(&self) -> ErrorKind {

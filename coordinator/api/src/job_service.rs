@@ -10,13 +10,15 @@ use stevedore_engine::job_keys::{display_key, stored_key};
 use stevedore_engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, seen_job};
 use stevedore_jobs::progress::display_phase;
 use stevedore_proto::v1;
+use stevedore_proto::v1::diagnostic_service_server::DiagnosticService;
 use stevedore_proto::v1::job_service_server::JobService;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, SkippedFiles};
 use stevedore_state::view::ReadView;
-use stevedore_status::{error_info, status_of};
+use stevedore_status::{diagnostic_message, error_diagnostic, error_info, status_of};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 use tokio::time::{sleep, timeout};
@@ -104,16 +106,19 @@ impl Jobs {
 
     async fn get(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::Job> {
         let rights = self.engine.rights(&caller.who()).await?;
-        let view = rights.view();
-        let id = match (request.job_id.as_str(), request.idempotency_key.as_str()) {
-            ("", "") => return Err(Error::invalid("GetJob needs a job id or an idempotency key")),
-            ("", key) => jobs::job_by_key(&**view, &stored_key(&rights, key)?)?
-                // Users who may see all jobs can find them by any key.
-                .or(jobs::job_by_key(&**view, key)?)
-                .ok_or_else(|| Error::not_found(format!("no job has the idempotency key '{key}'")))?,
-            (id, _) => id.parse()?,
-        };
-        self.find(&rights, id).await
+        self.find(&rights, requested_job(&rights, &request)?).await
+    }
+
+    async fn diagnostics(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::JobDiagnostics> {
+        let rights = self.engine.rights(&caller.who()).await?;
+        let id = requested_job(&rights, &request)?;
+        let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
+        let message =
+            |note: Note| v1::Note { diagnostic: Some(diagnostic_message(&note.diagnostic)), text: note.text };
+        Ok(v1::JobDiagnostics {
+            error: jobs::job_error(&job).as_ref().map(error_diagnostic),
+            notes: jobs::job_notes(&**rights.view(), &job)?.into_iter().map(message).collect(),
+        })
     }
 
     async fn list(&self, request: v1::ListJobsRequest, caller: &Caller) -> Result<v1::ListJobsResponse> {
@@ -179,6 +184,19 @@ impl Jobs {
             next_page_token: next.map(|chunk| format!("s{chunk}")).unwrap_or_default(),
         })
     }
+}
+
+fn requested_job(rights: &Rights, request: &v1::GetJobRequest) -> Result<JobId> {
+    let view = rights.view();
+    let id = match (request.job_id.as_str(), request.idempotency_key.as_str()) {
+        ("", "") => return Err(Error::invalid("GetJob needs a job id or an idempotency key")),
+        ("", key) => jobs::job_by_key(&**view, &stored_key(rights, key)?)?
+            // Users who may see all jobs can find them by any key.
+            .or(jobs::job_by_key(&**view, key)?)
+            .ok_or_else(|| Error::not_found(format!("no job has the idempotency key '{key}'")))?,
+        (id, _) => id.parse()?,
+    };
+    Ok(id)
 }
 
 fn unknown(id: JobId) -> Error {
@@ -345,5 +363,16 @@ impl JobService for Jobs {
     ) -> std::result::Result<Response<v1::ListJobFilesResponse>, Status> {
         let caller = caller_of(request.extensions());
         self.list_files(request.into_inner(), &caller).await.map(Response::new).map_err(status_of)
+    }
+}
+
+#[tonic::async_trait]
+impl DiagnosticService for Jobs {
+    async fn get_job_diagnostics(
+        &self,
+        request: Request<v1::GetJobRequest>,
+    ) -> Result<Response<v1::JobDiagnostics>, Status> {
+        let caller = caller_of(request.extensions());
+        self.diagnostics(request.into_inner(), &caller).await.map(Response::new).map_err(status_of)
     }
 }

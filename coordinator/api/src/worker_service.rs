@@ -24,7 +24,8 @@ use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
 use stevedore_state::ledger::{Checksums, LedgerChange};
 use stevedore_state::worker_groups::worker_group;
-use stevedore_status::{error_info, error_of, status_of};
+use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, status_of};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -283,6 +284,7 @@ impl WorkerSessions {
             last: chunk.last,
             totals,
         };
+        let command = command.diagnosed(diagnostics_of(job, &chunk.files));
         // Proposed in this order, so that the job cannot commit first, and together, so that they share a write to the log.
         let ((), staged) =
             futures::join!(self.record_checksums(job, &chunk.files), self.replica.propose_for(command));
@@ -304,10 +306,10 @@ impl WorkerSessions {
 
     async fn failed(self, failed: v1::SliceFailed) {
         let Some(attempt) = failed.slice.as_ref().and_then(|slice| attempt_of(slice).ok()) else { return };
-        let error = failed
-            .error
-            .as_ref()
-            .map_or_else(|| Error::internal("a slice failed without a reason"), error_of);
+        let error = failed.error.as_ref().map_or_else(
+            || Error::internal("a slice failed without a reason"),
+            |info| diagnosed_error_of(info, failed.diagnostic.as_ref()),
+        );
         let error = crate::withheld::without_values(&self.replica, attempt.slice.job, error);
         if failed.given_back {
             tracing::info!(%attempt, "a stopping worker returned a slice");
@@ -343,6 +345,22 @@ fn check_data_file(file: &str) -> Result<()> {
     serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(file)
         .map(|_| ())
         .map_err(|error| Error::invalid(format!("a data file in a report is not a JSON object: {error}")))
+}
+
+fn diagnostics_of(job: JobId, files: &[v1::FileReport]) -> jobs::JobDiagnostics {
+    let mut notes: Vec<Note> = Vec::new();
+    for file in files {
+        if let Some(diagnostic) = &file.note_diagnostic
+            && notes.len() < jobs::MAX_NOTES
+            && notes.iter().all(|note| note.text != file.note)
+        {
+            notes.push(Note::new(diagnostic_of(diagnostic), &file.note));
+        }
+    }
+    let error = |file: &v1::FileReport| {
+        Some((FileIndex(file.file), file.part, diagnostic_of(file.error_diagnostic.as_ref()?)))
+    };
+    jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect() }
 }
 
 fn file_report(file: &v1::FileReport) -> Result<FileReport> {

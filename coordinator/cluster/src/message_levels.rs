@@ -118,6 +118,8 @@ fn of_copy(copy: &CopySource) -> u32 {
         takes_all: _,
         rejects,
         needs_checksums,
+        // Older workers fail the slice instead.
+        skips_unreadable: _,
     } = copy;
     let of_options = if rejects.is_some() || *needs_checksums { 2 } else { u32::from(*lossless) };
     of_options.max(highest(scan.iter().map(of_scan)))

@@ -22,6 +22,7 @@ use stevedore_state::statements::{self, StatementCommand, StatementKey};
 use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::Clock;
+use stevedore_types::diagnostic::{Code, serialize_at_level};
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
 use stevedore_types::ids::{JobId, NodeId};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -119,6 +120,7 @@ impl Replica {
             "{what} is new in Stevedore {}, and not all coordinators of the cluster are known to support it",
             first_version(level)
         ))
+        .diagnosed(Code::FEATURE_LEVEL)
         .hint("upgrade and start all coordinators; system.members shows their versions")
         .retryable(true))
     }
@@ -219,7 +221,7 @@ impl Replica {
             )));
         }
         let envelope = Envelope { proposer, sequence, time_ms: self.now_ms(), command };
-        envelope.encode().map(Bytes::from)
+        serialize_at_level(level, || envelope.encode()).map(Bytes::from)
     }
 
     async fn propose_once(&self, bytes: Bytes) -> Result<Bytes> {

@@ -15,6 +15,7 @@ use stevedore_tables::catalog::{RestCatalog, TableCatalog, require_link};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::rest_client::RestClient;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
@@ -95,6 +96,7 @@ impl TableResolver {
             return Ok(());
         }
         Err(Error::not_found(format!("database '{catalog}.{database}' does not exist"))
+            .diagnosed(Code::MISSING_DATABASE)
             .about(database)
             .hint(format!("SHOW DATABASES FROM {catalog} lists them")))
     }

@@ -122,8 +122,7 @@ impl Engine {
             return Err(doubt.clone());
         }
         match job.phase {
-            JobPhase::Aborted => Err(job
-                .error
+            JobPhase::Aborted => Err(jobs::job_error(&job)
                 .unwrap_or_else(|| Error::internal(format!("job {id} was aborted without a reason")))),
             JobPhase::Cancelled => {
                 Err(Error::cancelled(format!("job {id} was cancelled; nothing was loaded")))

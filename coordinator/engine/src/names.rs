@@ -9,6 +9,7 @@ use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::{self, NotificationIntegration};
 use stevedore_state::view::ReadView;
 use stevedore_state::{external_catalogs, transactions};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
@@ -40,6 +41,7 @@ pub(crate) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
 
 pub(crate) fn no_database(name: &str) -> Error {
     Error::not_found(format!("database '{name}' does not exist"))
+        .diagnosed(Code::MISSING_DATABASE)
         .about(name)
         .hint("SHOW DATABASES lists them")
 }
@@ -78,6 +80,7 @@ pub(crate) fn existing_table(
             .hint("a stream is read-only and follows the changes of its table"));
     }
     Err(Error::not_found(format!("table '{database}.{name}' does not exist"))
+        .diagnosed(Code::MISSING_TABLE)
         .about(name)
         .hint("SHOW TABLES lists them"))
 }

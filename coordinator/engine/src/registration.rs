@@ -10,6 +10,7 @@ use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_tables::committer::Committer;
 use stevedore_tables::stores::Stores;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -72,7 +73,8 @@ impl TableRegistrar {
         match catalog::table(&*view, &database, &name)? {
             Some(_) if if_not_exists => return Ok(Execution::nothing()),
             Some(_) => {
-                return Err(Error::already_exists(format!("table '{database}.{name}' already exists")));
+                return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
+                    .diagnosed(Code::EXISTING_TABLE));
             }
             None => {}
         }

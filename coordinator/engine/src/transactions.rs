@@ -15,6 +15,7 @@ use stevedore_state::accounts::Identity;
 use stevedore_state::jobs;
 use stevedore_state::result::TransactionOutcome;
 use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
@@ -37,7 +38,9 @@ pub(crate) fn refused(what: &str) -> Error {
 }
 
 fn unknown(id: TransactionId) -> Error {
-    Error::not_found(format!("transaction {id} does not exist or has expired")).hint("begin another one")
+    Error::not_found(format!("transaction {id} does not exist or has expired"))
+        .diagnosed(Code::MISSING_TRANSACTION)
+        .hint("begin another one")
 }
 
 impl Engine {
@@ -243,6 +246,7 @@ impl Engine {
             record.check_open()?;
         } else if !transaction.named {
             return Err(Error::not_found(format!("transaction {id} no longer exists"))
+                .diagnosed(Code::MISSING_TRANSACTION)
                 .hint("none of its changes were applied; BEGIN another one"));
         } else {
             self.check_recent(id)?;

@@ -3,7 +3,7 @@
 //! Commands arrive in log order. Each is first looked up in its proposer's window of results, so a retried proposal returns its
 //! original result and changes nothing. The partial writes of a refused command are discarded.
 
-use stevedore_types::Result;
+use stevedore_types::{Result, diagnostic};
 
 use crate::command::{Command, Envelope};
 use crate::event::Event;
@@ -31,6 +31,10 @@ pub struct Applied {
 /// Storage, if the view cannot be read; internal, if the state is corrupt. A command that is not allowed is not an error: it
 /// returns [`CommandResult::Refused`].
 pub fn apply(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<Applied> {
+    diagnostic::serialize_at_level(level::feature_level(view)?, || apply_once(view, index, envelope))
+}
+
+fn apply_once(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<Applied> {
     if let Some(result) = dedup::known_result(view, envelope)? {
         return Ok(Applied { batch: WriteBatch::default(), result, events: Vec::new() });
     }
@@ -146,6 +150,11 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Owned { owner, command } => {
             writes.owner = Some(owner.clone());
             run(writes, command)
+        }
+        Command::Diagnosed { diagnostics, command } => {
+            let result = run(writes, command)?;
+            jobs::diagnostics::record(writes, diagnostics)?;
+            Ok(result)
         }
         Command::NoteWorkerGroup { group } => worker_groups::note(writes, group),
         Command::ForgetWorkerGroup { group, unseen_since_ms } => {

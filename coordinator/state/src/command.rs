@@ -47,7 +47,9 @@ pub use crate::changes::{
 };
 use crate::event_sources::EventSourceCommand;
 use crate::external_catalogs::CatalogCommand;
-use crate::jobs::{FileReport, JobSpec, LoadOptions, PurgeOutcome, RemovalStep, SkippedFiles, SliceTotals};
+use crate::jobs::{
+    FileReport, JobDiagnostics, JobSpec, LoadOptions, PurgeOutcome, RemovalStep, SkippedFiles, SliceTotals,
+};
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::pipes::PipeCommand;
@@ -422,6 +424,13 @@ pub enum Command {
         owner: Grantee,
         command: Box<Command>,
     },
+    /// Wraps a command that has notes or file reports, and adds their codes and fields.
+    #[doc(hidden)]
+    Diagnosed {
+        diagnostics: JobDiagnostics,
+        command: Box<Command>,
+    },
+
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -493,7 +502,7 @@ impl Command {
             Self::Account(command) => command.name(),
             Self::Sealing(command) => command.name(),
             Self::Statement(command) => command.name(),
-            Self::Owned { owner: _, command } => command.name(),
+            Self::Owned { owner: _, command } | Self::Diagnosed { diagnostics: _, command } => command.name(),
             Self::NoteWorkerGroup { .. } => "note_worker_group",
             Self::ForgetWorkerGroup { .. } => "forget_worker_group",
         }

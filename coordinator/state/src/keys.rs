@@ -340,6 +340,10 @@ pub(crate) fn skipped_chunk(job: JobId, chunk: u32) -> Key {
     skipped_chunks(job).u32(chunk)
 }
 /// The columns that a load adds.
+/// The diagnostic of the note with this text.
+pub(crate) fn job_note(job: JobId, text: &str) -> Key {
+    job_details(job).u8(b'N').text(text)
+}
 pub(crate) fn job_columns(job: JobId) -> Key {
     job_details(job).u8(b'c')
 }

@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{DatabaseId, FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
@@ -283,7 +284,10 @@ fn free_up_name(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcom
     objects::create_database(writes, database, true, false, "")?;
     drop_former_view(writes, database, name)?;
     if catalog::table(writes.view(), database, name)?.is_some() {
-        return refuse(Error::already_exists(format!("table '{database}.{name}' exists already")));
+        return refuse(
+            Error::already_exists(format!("table '{database}.{name}' exists already"))
+                .diagnosed(Code::EXISTING_TABLE),
+        );
     }
     Ok(tables::require_database(writes, database)?.id)
 }

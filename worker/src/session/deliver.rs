@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::{ReportChunk, SliceFailed, SliceRef, SliceSpec, WorkerMessage};
-use stevedore_status::error_info;
+use stevedore_status::{error_diagnostic, error_info};
 use stevedore_types::Error;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -168,6 +168,7 @@ fn failed(slice: &SliceRef, failure: SliceFailure) -> SliceFailed {
         permanent: failure.permanent,
         file: failure.file,
         given_back: false,
+        diagnostic: Some(error_diagnostic(&failure.error)),
     }
 }
 

@@ -135,7 +135,7 @@ impl SliceRunner {
                     }
                     Prepared::Unreadable(errors) => match errors.into_iter().next() {
                         Some((file, error)) => {
-                            return Err(error.context(format!("file '{}'", name(source, file))));
+                            return Err(error.in_file(name(source, file)));
                         }
                         None => stream::empty().boxed(),
                     },
@@ -216,9 +216,7 @@ fn errors_of(input: Input, as_rejects: bool) -> BoxStream<'static, Result<Record
                 Ok(Ready::Other(FileEvent::Failed(error))) if is_fault_of_file(&error) => {
                     Some(errors_batch([(file, RejectedRow::of_file(&error))], as_rejects))
                 }
-                Ok(Ready::Other(FileEvent::Failed(error))) => {
-                    Some(Err(error.context(format!("file '{file}'"))))
-                }
+                Ok(Ready::Other(FileEvent::Failed(error))) => Some(Err(error.in_file(file))),
                 Ok(Ready::Other(_)) => None,
                 Err(error) => Some(Err(error)),
             };
@@ -253,7 +251,7 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
                     }
                 }
                 Ok(Ready::Other(FileEvent::Failed(error))) => {
-                    return Some((Err(error.context(format!("file '{file}'"))), None));
+                    return Some((Err(error.in_file(file)), None));
                 }
                 Ok(Ready::Other(_)) => {}
                 Err(error) => return Some((Err(error), None)),

@@ -487,7 +487,7 @@ impl SliceRunner {
                     unreadable.push((index, error));
                     continue;
                 }
-                Err(error) => return Err(error.context(format!("file '{}'", task.name)).into()),
+                Err(error) => return Err(error.in_file(&task.name).into()),
             };
             match transforms.of(&columns).await {
                 Ok(transform) => return Ok(Ok(transform)),

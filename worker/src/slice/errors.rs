@@ -239,6 +239,7 @@ impl FileState {
             note,
             checksum: self.checksum,
             is_incomplete: outcome == FileOutcome::Loaded && self.read_error.is_some(),
+            ..FileReport::default()
         }
     }
 }

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use rustix::fs::{Mode, OFlags, open, openat};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use uuid::Uuid;
@@ -177,7 +178,7 @@ fn explain(e: std::io::Error, path: &str) -> Error {
             Error::not_supported(format!("the file name '/{path}', which is not UTF-8")).hint("rename it")
         }
         IoKind::NotFound | IoKind::NotADirectory => {
-            Error::not_found(format!("file '/{path}' does not exist"))
+            Error::not_found(format!("file '/{path}' does not exist")).diagnosed(Code::MISSING_FILE)
         }
         IoKind::PermissionDenied => Error::denied(format!("the operating system denied access to '/{path}'"))
             .hint(

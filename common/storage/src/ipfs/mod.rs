@@ -16,6 +16,7 @@ use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use reqwest::Method;
 use reqwest::header::ACCEPT;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use unixfs::Node;
@@ -210,6 +211,7 @@ impl Backend for IpfsBackend {
         };
         children.iter().find(|child| child.path == path).and_then(file).ok_or_else(|| {
             Error::not_found(format!("file '{path}' does not exist in {}", self.web.label().place))
+                .diagnosed(Code::MISSING_FILE)
         })
     }
 

@@ -44,6 +44,7 @@ use object_store::{
     RetryConfig,
 };
 pub(crate) use s3::{cos, oss, region_of, s3, s3_of_any_region};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
@@ -450,7 +451,8 @@ impl ObjectFile {
                 return Err(Error::not_found(format!(
                     "file '{}' no longer exists in {}",
                     self.name, self.backend.label.place
-                )));
+                ))
+                .diagnosed(Code::MISSING_FILE));
             }
             other => self.backend.label.ok(other, &self.name)?,
         };

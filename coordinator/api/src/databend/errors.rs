@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde_json::{Value, json};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::http::{HttpError, json_response};
@@ -44,28 +45,27 @@ impl From<Error> for ApiError {
 
 impl From<HttpError> for ApiError {
     fn from(HttpError { status, error }: HttpError) -> Self {
-        let object = error.message().split(' ').next().unwrap_or_default();
-        let code = match (error.kind(), object) {
-            (ErrorKind::InvalidInput, _) if error.position().is_some() => 1005,
-            (ErrorKind::InvalidInput, _) => 1006,
-            (ErrorKind::NotFound, "database") => 1003,
-            (ErrorKind::NotFound, "table" | "view") => 1025,
-            (ErrorKind::NotFound, "stage") => 2501,
-            (ErrorKind::NotFound, "transaction") => 5111,
-            (ErrorKind::NotFound, _) => 1065,
-            (ErrorKind::AlreadyExists, "database") => 2301,
-            (ErrorKind::AlreadyExists, "table" | "view") => 2302,
-            (ErrorKind::AlreadyExists, _) => 1006,
-            (ErrorKind::Conflict, _) => 4001,
-            (ErrorKind::Unauthenticated, _) => 5100,
-            (ErrorKind::PermissionDenied, _) => 1063,
-            (ErrorKind::Unsupported, _) => 1002,
-            (ErrorKind::BadData, _) => 1046,
-            (ErrorKind::Cancelled, _) => 1043,
-            (ErrorKind::ResourceExhausted, _) => 1006,
-            (ErrorKind::Storage, _) => 4000,
-            (ErrorKind::Unavailable | ErrorKind::OutcomeUnknown, _) => 1001,
-            (ErrorKind::Internal, _) => 1001,
+        let code = match error.kind() {
+            ErrorKind::InvalidInput if error.position().is_some() => 1005,
+            ErrorKind::InvalidInput => 1006,
+            ErrorKind::NotFound if error.has_code(&Code::MISSING_DATABASE) => 1003,
+            ErrorKind::NotFound if error.has_code(&Code::MISSING_TABLE) => 1025,
+            ErrorKind::NotFound if error.has_code(&Code::MISSING_STAGE) => 2501,
+            ErrorKind::NotFound if error.has_code(&Code::MISSING_TRANSACTION) => 5111,
+            ErrorKind::NotFound => 1065,
+            ErrorKind::AlreadyExists if error.has_code(&Code::EXISTING_DATABASE) => 2301,
+            ErrorKind::AlreadyExists if error.has_code(&Code::EXISTING_TABLE) => 2302,
+            ErrorKind::AlreadyExists => 1006,
+            ErrorKind::Conflict => 4001,
+            ErrorKind::Unauthenticated => 5100,
+            ErrorKind::PermissionDenied => 1063,
+            ErrorKind::Unsupported => 1002,
+            ErrorKind::BadData => 1046,
+            ErrorKind::Cancelled => 1043,
+            ErrorKind::ResourceExhausted => 1006,
+            ErrorKind::Storage => 4000,
+            ErrorKind::Unavailable | ErrorKind::OutcomeUnknown => 1001,
+            ErrorKind::Internal => 1001,
         };
         Self { status, code, error }
     }

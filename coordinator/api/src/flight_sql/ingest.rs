@@ -7,6 +7,7 @@ use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExist
 use futures::TryStreamExt;
 use stevedore_engine::{CATALOG, IngestMode, IngestRequest};
 use stevedore_status::{error_of_status, status_of};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use tonic::Status;
 
@@ -52,6 +53,7 @@ fn schema_of(message: &FlightData) -> Option<Schema> {
 fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
     if let Some(catalog) = command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
         return Err(Error::not_found(format!("catalog '{catalog}' does not exist"))
+            .diagnosed(Code::MISSING_CATALOG)
             .hint(format!("use the catalog {CATALOG}; databases are schemas in it")));
     }
     if let Some(option) = command.options.keys().min() {

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 use serde_json::json;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::http::{HttpError, json_response};
@@ -58,7 +59,7 @@ impl From<Error> for ApiError {
             // A limit of the request, which no retry overcomes.
             ErrorKind::ResourceExhausted if !error.is_retryable() => (StatusCode::BAD_REQUEST, BAD_REQUEST),
             ErrorKind::ResourceExhausted => (StatusCode::TOO_MANY_REQUESTS, "TooManyRequestsException"),
-            ErrorKind::NotFound if error.message().starts_with("database") => {
+            ErrorKind::NotFound if error.has_code(&Code::MISSING_DATABASE) => {
                 (StatusCode::NOT_FOUND, NO_SUCH_NAMESPACE)
             }
             ErrorKind::NotFound => (StatusCode::NOT_FOUND, NO_SUCH_TABLE),

@@ -10,6 +10,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 
 use super::App;
 use super::errors::{ApiError, ApiResult};
@@ -102,6 +103,7 @@ pub(super) async fn list_views(State(app): App, Extension(context): Extension<Co
 
 pub(super) async fn load_view(Extension(context): Extension<Context>) -> ApiError {
     let error =
-        Error::not_found(format!("view '{}' does not exist: this catalog has no views", context.table()));
+        Error::not_found(format!("view '{}' does not exist: this catalog has no views", context.table()))
+            .diagnosed(Code::MISSING_TABLE);
     ApiError::new(StatusCode::NOT_FOUND, "NoSuchViewException", error)
 }

@@ -23,6 +23,7 @@ use stevedore_state::pipes::require_pipe;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs, streams, tasks};
 use stevedore_tables::stores::Stores;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
@@ -146,7 +147,8 @@ impl Check<'_> {
                 if !self.rights.sees(object)? =>
             {
                 Err(match object.kind() {
-                    Kind::Table => Error::not_found(format!("table '{name}' does not exist")),
+                    Kind::Table => Error::not_found(format!("table '{name}' does not exist"))
+                        .diagnosed(Code::MISSING_TABLE),
                     _ => no_database(name),
                 })
             }
@@ -238,6 +240,7 @@ impl Check<'_> {
                     let kind = object.kind().as_str();
                     if !rights.sees(&object)? {
                         return Err(Error::already_exists(format!("{kind} '{name}' already exists"))
+                            .diagnosed(Code::of_existing(kind))
                             .hint("choose another name"));
                     }
                     if !rights.may(*privilege, &object)? {

@@ -1,5 +1,6 @@
 //! The tables of `system` and `information_schema`, and the columns of table functions.
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 use super::pipes::{PIPE_FILES, PIPES};
@@ -326,6 +327,7 @@ pub(crate) fn columns_of(database: &str, name: &str) -> Result<Columns> {
         .map(|(_, _, columns)| *columns)
         .ok_or_else(|| {
             Error::not_found(format!("table '{database}.{name}' does not exist"))
+                .diagnosed(Code::MISSING_TABLE)
                 .about(name)
                 .hint(format!("SHOW TABLES FROM {database} lists them"))
         })

@@ -8,6 +8,7 @@ use stevedore_parser::ast::TimeTravel;
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
 use stevedore_tables::committer::{METADATA_SUFFIX, timeline};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
@@ -72,16 +73,21 @@ fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
     let about = |error: Error| error.about(table.rsplit('.').next().unwrap_or(table));
     let periods = timeline::periods(metadata);
     let Some(first) = periods.first() else {
-        return Err(about(Error::not_found(format!("table '{table}' has no snapshot yet"))));
+        return Err(about(
+            Error::not_found(format!("table '{table}' has no snapshot yet")).diagnosed(Code::MISSING_TABLE),
+        ));
     };
     let at_ms = at_us.div_euclid(1000);
     let shown_ms = |time_ms: i64| shown(time_ms.saturating_mul(1000));
     let Some(index) = periods.iter().rposition(|period| period.from_ms <= at_ms) else {
-        return Err(about(Error::not_found(format!(
-            "table '{table}' has no snapshot at or before {}; its oldest is from {}",
-            shown(at_us),
-            shown_ms(first.from_ms)
-        )))
+        return Err(about(
+            Error::not_found(format!(
+                "table '{table}' has no snapshot at or before {}; its oldest is from {}",
+                shown(at_us),
+                shown_ms(first.from_ms)
+            ))
+            .diagnosed(Code::MISSING_TABLE),
+        )
         .hint(hint_of(table)));
     };
     if at_ms < periods[index].until_ms {

@@ -20,6 +20,7 @@ use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, 
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{EXTERNAL_PREFIX, ExternalPlan, Reservations};
 use stevedore_tables::context::Context;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -139,7 +140,10 @@ impl CommitTables<'_> {
             }
             Base::Staged(base) => match catalog::table(view, &name.database, &name.name)? {
                 Some(table) if table.uuid == base.metadata.uuid() => return Ok(None),
-                Some(_) => return Err(Error::already_exists(format!("table '{name}' already exists"))),
+                Some(_) => {
+                    return Err(Error::already_exists(format!("table '{name}' already exists"))
+                        .diagnosed(Code::EXISTING_TABLE));
+                }
                 None => (None, base.clone()),
             },
         };
@@ -330,7 +334,8 @@ impl RestCatalog {
         }
         match catalog::table(&*self.context.replica.read().await?, &name.database, &name.name)? {
             Some(table) if Some(table.uuid) == uuid => Ok(None),
-            Some(_) => Err(Error::already_exists(format!("table '{name}' already exists"))),
+            Some(_) => Err(Error::already_exists(format!("table '{name}' already exists"))
+                .diagnosed(Code::EXISTING_TABLE)),
             None => Err(Error::invalid(format!("table '{name}' was not staged with this UUID"))
                 .hint("create it with stage-create first")),
         }

@@ -16,6 +16,7 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::statements;
 pub use stevedore_tables::committer::ExternalCommit;
 use stevedore_tables::context::Context;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 pub use self::tables::{FileAccess, LoadedTable};
@@ -44,7 +45,7 @@ impl TableName {
     }
 
     fn missing(&self) -> Error {
-        Error::not_found(format!("table '{self}' does not exist"))
+        Error::not_found(format!("table '{self}' does not exist")).diagnosed(Code::MISSING_TABLE)
     }
 }
 

@@ -7,6 +7,7 @@ use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Database};
 use stevedore_state::command::Command;
 use stevedore_state::view::ReadView;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
@@ -18,8 +19,9 @@ use crate::session::handle::StatementHandle;
 const LOCATION: &str = "location";
 
 pub(super) fn existing(view: &dyn ReadView, name: &str) -> Result<Database> {
-    catalog::database(view, name)?
-        .ok_or_else(|| Error::not_found(format!("database '{name}' does not exist")))
+    catalog::database(view, name)?.ok_or_else(|| {
+        Error::not_found(format!("database '{name}' does not exist")).diagnosed(Code::MISSING_DATABASE)
+    })
 }
 
 impl RestCatalog {

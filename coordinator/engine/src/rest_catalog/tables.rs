@@ -9,6 +9,7 @@ use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_storage::ListOptions;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -110,7 +111,8 @@ impl RestCatalog {
             };
             namespaces::existing(&**rights.view(), database)?;
             if catalog::table(&**rights.view(), database, &name.name)?.is_some() {
-                return Err(Error::already_exists(format!("table '{name}' already exists")));
+                return Err(Error::already_exists(format!("table '{name}' already exists"))
+                    .diagnosed(Code::EXISTING_TABLE));
             }
             table.location = Some(match &table.location {
                 Some(location) => self.free_directory(&rights, database, location).await?,

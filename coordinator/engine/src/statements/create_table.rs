@@ -12,6 +12,7 @@ use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_tables::committer;
 use stevedore_tables::committer::{Created, check_column_name, options};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
@@ -187,6 +188,7 @@ impl Engine {
             }
             if !or_replace {
                 return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
+                    .diagnosed(Code::EXISTING_TABLE)
                     .about(&name)
                     .hint("use OR REPLACE or IF NOT EXISTS"));
             }

@@ -7,6 +7,7 @@ use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_tables::committer::options::{AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties};
 use stevedore_tables::external::ExternalTable;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::Column;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -56,7 +57,9 @@ impl Engine {
         if is_new || mode == CreateMode::IfNotExists {
             return Ok(Execution::nothing());
         }
-        Err(Error::already_exists(format!("database '{catalog}.{database}' already exists")).about(database))
+        Err(Error::already_exists(format!("database '{catalog}.{database}' already exists"))
+            .diagnosed(Code::EXISTING_DATABASE)
+            .about(database))
     }
 
     /// # Errors
@@ -82,6 +85,7 @@ impl Engine {
         match ExternalTable::create(self.tables.catalog_client(&name.catalog)?, name, new, handle.id).await? {
             (table, true) => Ok(table),
             (table, false) => Err(Error::already_exists(format!("table '{}' already exists", table.name))
+                .diagnosed(Code::EXISTING_TABLE)
                 .about(table.name.table)),
         }
     }

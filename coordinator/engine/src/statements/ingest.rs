@@ -24,6 +24,7 @@ use stevedore_proto::v1;
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, JobKind, JobSpec, SliceState};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
@@ -258,6 +259,7 @@ impl Engine {
         let creates = match request.mode {
             IngestMode::Create if exists => {
                 return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
+                    .diagnosed(Code::EXISTING_TABLE)
                     .hint("append to it, or replace it"));
             }
             IngestMode::Append => false,

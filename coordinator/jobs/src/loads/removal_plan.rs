@@ -14,6 +14,7 @@ use stevedore_storage::FileTally;
 use stevedore_tables::committer::check_rewritable;
 use stevedore_tables::context::Context;
 use stevedore_tables::file_versions::display_name;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
@@ -37,7 +38,7 @@ pub struct RemovalPlan {
     pub loads: Vec<RemovedLoad>,
     /// The tables that lose rows.
     pub(crate) tables: Vec<RewrittenTable>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 impl Targets {
@@ -83,10 +84,10 @@ impl Targets {
             if requester.is_some_and(|user| {
                 !user.may(context.replica.local(), Privilege::Delete, &Object::Table(table.id))
             }) {
-                notes.push(
-                    "earlier rejected rows were kept: removing them needs DELETE on the rejects table"
-                        .to_owned(),
-                );
+                notes.push(Note::new(
+                    Code::KEPT_REJECTS,
+                    "earlier rejected rows were kept: removing them needs DELETE on the rejects table",
+                ));
                 continue;
             }
             let counts = RowCounter::new(context, group, table).by_source(loads).await?;
@@ -166,7 +167,8 @@ impl RemovalPlan {
         let replaced = self.describe(|load| load.deleted).map(|rows| format!("replaced {rows}"));
         let updated =
             self.describe(|load| load.updated).map(|rows| format!("discarded later updates to {rows}"));
-        self.notes.extend(replaced.into_iter().chain(updated));
+        self.notes
+            .extend(replaced.into_iter().chain(updated).map(|text| Note::new(Code::REPLACED_ROWS, text)));
         Ok(())
     }
 }

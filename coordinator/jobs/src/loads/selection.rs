@@ -8,6 +8,7 @@ use stevedore_state::ledger::{FileLoad, LoadId, LoadOutcome, StoreLedger, TableL
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::sweep::file_name;
 use stevedore_tables::file_versions::{FileVersions, local_store};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::JobId;
 use stevedore_types::uploaded_file::split_upload_path;
@@ -123,7 +124,7 @@ impl<'a> Selection<'a> {
             }
         }
         if selected.is_empty() {
-            return Err(Error::not_found(format!("table '{}' has no files that job {job} loaded", self.table.name))
+            return Err(Error::not_found(format!("table '{}' has no files that job {job} loaded", self.table.name)).diagnosed(Code::MISSING_TABLE)
                 .hint("only a committed COPY can be reverted, unless its files were replaced or forgotten since; source$job shows the job of a row"));
         }
         Ok(selected)
@@ -143,7 +144,7 @@ impl<'a> Selection<'a> {
                 return Err(Error::not_found(format!(
                     "table '{}' has not loaded a file named '{name}'",
                     self.table.name
-                ))
+                )).diagnosed(Code::MISSING_TABLE)
                 .hint("use the name that source$file or copy_history shows, '@stage/path', or the absolute path of a local file"));
             }
             selected.extend(loads.into_iter().map(|load| (load.by.id(), (name.clone(), load))));

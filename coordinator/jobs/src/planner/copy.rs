@@ -24,6 +24,7 @@ use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::DataFiles;
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
@@ -45,7 +46,7 @@ pub struct Claimed {
     files: u32,
     pub(super) took: Duration,
     /// Notes about the files, for the user.
-    pub(super) notes: Vec<String>,
+    pub(super) notes: Vec<Note>,
 }
 
 impl Claimed {
@@ -115,9 +116,9 @@ impl Candidates {
         }
     }
 
-    fn notes(&self, source: &ResolvedSource) -> Vec<String> {
+    fn notes(&self, source: &ResolvedSource) -> Vec<Note> {
         match self {
-            Self::Listing(files) => source.notes(files),
+            Self::Listing(files) => files.typed_notes(|path| source.name_of(path).to_owned()),
             Self::Batch(_) => Vec::new(),
         }
     }
@@ -203,7 +204,7 @@ async fn claim(
     job: JobId,
     source: &ResolvedSource,
     fingerprint: impl Future<Output = Result<Option<String>>>,
-) -> Result<Vec<String>> {
+) -> Result<Vec<Note>> {
     let (table, rule) = {
         let view = replica.local();
         let spec = jobs::job_spec(&*view, job)?
@@ -318,12 +319,20 @@ async fn claim(
     for chunk in number..chunks {
         replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
     }
-    let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
+    let no_match = if listed == 0 {
+        Some(Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await))
+    } else {
+        None
+    };
     let of_links = (duplicates > 0 && linked.has_links(&*replica.local())?).then(|| {
         let files = if duplicates == 1 { "1 path".to_owned() } else { format!("{duplicates} paths") };
         let hint =
             if options.on_change == Some(OnChange::Replace) { "" } else { " (FORCE = TRUE loads each path)" };
-        format!("{files} skipped because a symbolic link and its target are one file{hint}")
+        let note = Note::new(
+            Code::SKIPPED_LINK,
+            format!("{files} skipped because a symbolic link and its target are one file{hint}"),
+        );
+        if hint.is_empty() { note } else { note.with_option("FORCE = TRUE") }
     });
     Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(listing.notes(source)).collect())
 }

@@ -59,6 +59,7 @@ pub(super) fn copy_files(
         takes_all: false,
         rejects: None,
         needs_checksums: false,
+        skips_unreadable: false,
     })
 }
 

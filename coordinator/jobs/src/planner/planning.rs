@@ -14,6 +14,7 @@ use stevedore_state::command::{Command, NewSlice};
 use stevedore_state::jobs::{self, Job, JobFile, SliceFile};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{JobId, SliceIndex};
@@ -67,7 +68,7 @@ async fn plan_rest(
     scheduling: &Scheduling,
     fleet: WorkerCapacity,
     files: ClaimedFiles,
-    notes: Vec<String>,
+    notes: Vec<Note>,
 ) -> Result<(u32, u32)> {
     let job = files.job;
     let record = record_of(&*replica.read().await?, job)?;
@@ -76,7 +77,9 @@ async fn plan_rest(
     let packing = packed(pack_rule(scheduling, fleet), slices, record, files);
     propose_in_order(replica, job, ReceiverStream::new(commands)).await?;
     let (files, slices) = planned(packing).await?;
-    replica.propose(Command::SealJob { job, files, slices, notes }).await?;
+    replica
+        .propose(Command::with_notes(job, notes, |notes| Command::SealJob { job, files, slices, notes }))
+        .await?;
     Ok((files, slices))
 }
 

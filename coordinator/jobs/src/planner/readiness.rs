@@ -5,10 +5,8 @@ use stevedore_storage::{FileTally, MarkerFiles};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::clock::Clock;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
-
-/// What the notes about held files have in common.
-pub const NOT_LOADED_YET: &str = "not loaded yet";
 
 pub(super) struct Readiness {
     /// The latest modification time of a settled file.
@@ -54,13 +52,15 @@ impl Readiness {
         Ok(is_recent)
     }
 
-    pub(super) fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+    pub(super) fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         [
             (&self.unmarked, "the MARKER_FILE is missing"),
             (&self.recent, "SETTLE_TIME has not passed since the last change"),
         ]
         .into_iter()
-        .filter_map(|(files, reason)| files.note(&format!("{NOT_LOADED_YET} because {reason}"), &name_of))
+        .filter_map(|(files, reason)| {
+            files.noted(Code::NOT_READY, &format!("not loaded yet because {reason}"), &name_of)
+        })
         .collect()
     }
 }

@@ -4,6 +4,7 @@ use stevedore_proto::v1;
 use stevedore_state::view::ReadView;
 use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::stores::{LocationPlan, ResolvedSource, SourcePlan, Stores, access_of};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -185,5 +186,6 @@ fn no_files(plan: &SourcePlan) -> Error {
     };
     let pattern = plan.pattern.as_ref().map(|text| format!(" with PATTERN '{text}'")).unwrap_or_default();
     Error::not_found(format!("no file matches '{url}{}'{pattern} (empty files are ignored)", plan.path))
+        .diagnosed(Code::NO_MATCHING_FILE)
         .hint("LIST shows the files of a stage")
 }

@@ -15,6 +15,7 @@ use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::aliases::{is_same_store, kinds_like};
 use stevedore_types::location::signatures;
@@ -66,7 +67,7 @@ pub(crate) fn with_rejects(fingerprint: String, options: &LoadOptions) -> String
 
 /// The error of ON_CHANGE = ERROR.
 pub fn changed_error(name: &str) -> Error {
-    Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR"))
+    Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR")).diagnosed(Diagnostic::from(Code::CHANGED_FILE).with_file(name))
 .hint("nothing was loaded; ON_CHANGE = REPLACE replaces its rows, APPEND adds them, and SKIP ignores the file")
 }
 
@@ -356,7 +357,7 @@ impl<'a> Screening<'a> {
     }
 
     /// Notes for the user about the files screened so far.
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<Note> {
         let name_of = |path: &str| self.source.name_of(path).to_owned();
         let of_namesake = |Namesake { endpoint, matches, .. }: &Namesake| {
             let endpoint = if endpoint.is_empty() { self.source.default_endpoint() } else { endpoint };
@@ -364,7 +365,12 @@ impl<'a> Screening<'a> {
                 "counted as new, although loaded from another endpoint with the same path, size and ETag (if it is the \
                  same store, add ENDPOINT_ALIASES = '{endpoint}' to the connection)"
             );
-            matches.note(&what, name_of)
+            matches.noted(
+                Diagnostic::from(Code::POSSIBLE_DUPLICATE)
+                    .with_option(format!("ENDPOINT_ALIASES = '{endpoint}'")),
+                &what,
+                name_of,
+            )
         };
         let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
                         table changes)";
@@ -377,14 +383,19 @@ impl<'a> Screening<'a> {
         let signed_again =
             "counted as new, although loaded before with another signature or query in the URL";
         let others = [
-            (&self.signed_again, signed_again),
-            (&self.partial, SKIPPED_PARTIAL),
-            (&self.changed, SKIPPED_CHANGED),
-            (&self.rejected, rejected),
-            (&self.reverted, SKIPPED_REVERTED),
-            (&self.emptied, NOW_EMPTY),
+            (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), signed_again),
+            (&self.partial, Code::SKIPPED_PARTIAL.into(), SKIPPED_PARTIAL),
+            (
+                &self.changed,
+                Diagnostic::from(Code::CHANGED_FILE).with_option("ON_CHANGE = REPLACE"),
+                SKIPPED_CHANGED,
+            ),
+            (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
+            (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
+            (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
         ];
-        let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
+        let others =
+            others.into_iter().filter_map(|(files, diagnostic, what)| files.noted(diagnostic, what, name_of));
         let held = self.readiness.iter().flat_map(|readiness| readiness.notes(name_of));
         held.chain(self.namesakes.iter().filter_map(of_namesake)).chain(others).collect()
     }

@@ -16,6 +16,7 @@ use stevedore_tables::committer::{Evolution, with_columns};
 pub use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -281,6 +282,7 @@ pub(crate) fn written_table(view: &dyn ReadView, id: TableId) -> Result<Table> {
         table => table.map_or_else(|| id.to_string(), |table| table.name),
     };
     Err(Error::not_found(format!("table '{name}' was dropped while the statement was running"))
+        .diagnosed(Code::MISSING_TABLE)
         .hint("nothing was changed; run the statement again"))
 }
 

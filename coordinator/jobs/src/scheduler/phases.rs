@@ -9,6 +9,7 @@ use stevedore_state::command::{Command, NewSlice};
 use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
 use stevedore_state::{external_catalogs, jobs};
 use stevedore_tables::context::Context;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -165,8 +166,20 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
                 1 => format!("PURGE could not delete a file: {first}"),
                 count => format!("PURGE could not delete {count} files: {first}"),
             };
-            let notes = refusals.first().map(note).into_iter().collect();
-            context.replica.propose(Command::RecordPurged { job: job.id, files: purged, notes }).await?;
+            let notes = refusals
+                .first()
+                .map(note)
+                .map(|text| Note::new(Code::PURGE_REFUSED, text))
+                .into_iter()
+                .collect();
+            context
+                .replica
+                .propose(Command::with_notes(job.id, notes, |notes| Command::RecordPurged {
+                    job: job.id,
+                    files: purged,
+                    notes,
+                }))
+                .await?;
         }
         match next {
             Some(next) => after = Some(next),

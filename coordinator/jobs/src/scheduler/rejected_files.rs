@@ -47,7 +47,12 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
     let mut after = None;
     loop {
         let page = jobs::file_statuses(&*context.replica.local(), job, after, PAGE)?;
-        let files: Vec<FileIndex> = page.iter().filter(is_rejected).map(|file| file.file).collect();
+        let mut files: Vec<FileIndex> = Vec::new();
+        for file in page.iter().filter(is_rejected) {
+            if !jobs::is_unreadable(&*context.replica.local(), job.id, file.file)? {
+                files.push(file.file);
+            }
+        }
         if !files.is_empty() {
             let change = LedgerChange::RecordRejections { fingerprint: fingerprint.clone(), files };
             context.replica.propose(Command::ChangeLedger { job: job.id, change }).await?;

@@ -18,6 +18,7 @@ use stevedore_storage::FileTally;
 use stevedore_tables::context::Context;
 use stevedore_tables::file_versions::display_name;
 use stevedore_tables::locks;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
@@ -115,7 +116,8 @@ async fn run(context: &Context, job: JobId, round: u32, plan: RemovalPlan) -> Re
         propose(context, job, round, RemovalStep::Add(chunk.to_vec())).await?;
     }
     pause_point("remove-loads").await;
-    propose(context, job, round, RemovalStep::Run { tables, notes }).await.map(drop)
+    let run = |notes| Command::RemoveLoads { job, round, step: RemovalStep::Run { tables, notes } };
+    context.replica.propose(Command::with_notes(job, notes, run)).await.map(drop)
 }
 
 async fn propose(context: &Context, job: JobId, round: u32, step: RemovalStep) -> Result<bool> {
@@ -149,13 +151,16 @@ pub async fn check_reports(
     };
     let incomplete = with_rows_to_replace(replica, job, indexes(|report| report.is_incomplete)).await?;
     let empty = with_rows_to_replace(replica, job, indexes(is_empty)).await?;
-    if let Some(note) = empty.note(NOW_EMPTY, str::to_owned)
+    let shown = |name: &str| display_name(name).to_owned();
+    if let Some(note) = empty.noted(Code::NOW_EMPTY, NOW_EMPTY, shown)
         && let Some(report) = reports.iter_mut().find(|report| is_empty(report))
     {
-        report.note = note;
+        report.note_diagnostic = Some(stevedore_status::diagnostic_message(&note.diagnostic));
+        report.note = note.text;
     }
-    Ok((incomplete.count() > 0).then(|| {
-Error::bad_data(format!("the new version of {} cannot be read to the end, so it replaces nothing", incomplete.examples(str::to_owned)))
+    Ok(incomplete.first().map(|first| {
+Error::bad_data(format!("the new version of {} cannot be read to the end, so it replaces nothing", incomplete.examples(shown)))
+            .diagnosed(Diagnostic::from(Code::INCOMPLETE_FILE).with_file(first))
 .hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")
 }))
 }
@@ -178,7 +183,7 @@ async fn with_rows_to_replace(replica: &Replica, job: JobId, files: Vec<FileInde
             if let Some(file) = jobs::job_file(view, job, index)?
                 && selection.at(&store, &file.path)?.iter().any(FileLoad::is_live)
             {
-                names.add(display_name(&file.name));
+                names.add(&file.name);
             }
         }
         Ok(names)

@@ -17,6 +17,7 @@ use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operati
 use stevedore_tables::committer::Append;
 use stevedore_tables::context::Context;
 use stevedore_tables::table_queues::QueuedAppend;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
@@ -100,8 +101,9 @@ fn current(context: &Context, attempt: &Attempt<'_>, table: TableId, name: &str)
     if matches!(attempt.conflict, Some(Conflict::StaleBase(_))) {
         metrics::counter!("stevedore_commit_conflicts_total").increment(1);
     }
-    catalog::table_by_id(&*context.replica.local(), table)?
-        .ok_or_else(|| Error::not_found(format!("table '{name}' no longer exists")))
+    catalog::table_by_id(&*context.replica.local(), table)?.ok_or_else(|| {
+        Error::not_found(format!("table '{name}' no longer exists")).diagnosed(Code::MISSING_TABLE)
+    })
 }
 
 fn report_commit(job: JobId, table: &str, summary: &CommitSummary) {

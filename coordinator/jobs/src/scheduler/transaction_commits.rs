@@ -16,6 +16,7 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::context::Context;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -51,8 +52,10 @@ struct PrepareJob<'a> {
 impl Operation for PrepareJob<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         let view = self.context.replica.read().await?;
-        let record = transactions::transaction(&*view, self.transaction)?
-            .ok_or_else(|| Error::not_found(format!("transaction {} no longer exists", self.transaction)))?;
+        let record = transactions::transaction(&*view, self.transaction)?.ok_or_else(|| {
+            Error::not_found(format!("transaction {} no longer exists", self.transaction))
+                .diagnosed(Code::MISSING_TRANSACTION)
+        })?;
         let current = catalog::table_by_id(&*view, self.table)?
             .ok_or_else(|| Error::not_found("the table of a statement no longer exists"))?;
         let own = transactions::version_in(&*view, &record, current)?;
@@ -105,8 +108,9 @@ impl Operation for CommitTransaction<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         let Self { context, id } = *self;
         let view = context.replica.read().await?;
-        let record = transactions::transaction(&*view, id)?
-            .ok_or_else(|| Error::not_found(format!("transaction {id} is not known")))?;
+        let record = transactions::transaction(&*view, id)?.ok_or_else(|| {
+            Error::not_found(format!("transaction {id} is not known")).diagnosed(Code::MISSING_TRANSACTION)
+        })?;
         match record.phase {
             TransactionPhase::Open => {}
             TransactionPhase::Committed => return Ok(None),

@@ -35,7 +35,7 @@ pub fn error_in_script(error: Error, statement: Position, statements: usize) -> 
             error
         };
     };
-    let mut moved = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
+    let mut moved = error.with_text(error.message_with_context());
     if let Some(hint) = error.hint_text() {
         moved = moved.hint(hint);
     }

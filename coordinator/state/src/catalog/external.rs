@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{DatabaseId, TableId};
 use stevedore_types::{Error, Result};
 
@@ -141,7 +142,10 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ExternalCommand) -> Outco
         ExternalCommand::Purge { table } => {
             let found = catalog::table_by_id(writes.view(), *table)?;
             let Some(found) = found.filter(|found| found.dropped_on_ms.is_none()) else {
-                return refuse(Error::not_found(format!("table {table} no longer exists")));
+                return refuse(
+                    Error::not_found(format!("table {table} no longer exists"))
+                        .diagnosed(Code::MISSING_TABLE),
+                );
             };
             tables::drop_table(writes, found.clone(), "was dropped")?;
             prevent_undrop(writes, &found);
@@ -186,10 +190,10 @@ fn set_properties(
 fn create(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome<CommandResult> {
     // `tables::create` would take a table with this name and UUID for a retry.
     if catalog::table(writes.view(), &new.database, &new.name)?.is_some() {
-        return refuse(Error::already_exists(format!(
-            "table '{}.{}' already exists",
-            new.database, new.name
-        )));
+        return refuse(
+            Error::already_exists(format!("table '{}.{}' already exists", new.database, new.name))
+                .diagnosed(Code::EXISTING_TABLE),
+        );
     }
     tables::create(writes, new)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
 use stevedore_types::secret::Sealed;
@@ -67,11 +68,13 @@ fn check_not_reserved(name: &str) -> Outcome<()> {
 }
 
 fn exists(what: &str, name: &str) -> Error {
-    Error::already_exists(format!("{what} '{name}' exists already")).about(name)
+    Error::already_exists(format!("{what} '{name}' exists already"))
+        .diagnosed(Code::of_existing(what))
+        .about(name)
 }
 
 pub(crate) fn missing(what: &str, name: &str) -> Error {
-    Error::not_found(format!("{what} '{name}' does not exist")).about(name)
+    Error::not_found(format!("{what} '{name}' does not exist")).diagnosed(Code::of_missing(what)).about(name)
 }
 
 pub(crate) fn create_database(

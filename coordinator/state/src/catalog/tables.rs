@@ -4,6 +4,7 @@
 //! and aborts its live loads.
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{DatabaseId, JobId, TableId};
 
 use crate::accounts::{self, Object};
@@ -19,12 +20,18 @@ use crate::{jobs, keys, transactions};
 pub(crate) fn require_database(writes: &WriteSet<'_>, name: &str) -> Outcome<Database> {
     match catalog::database(writes.view(), name)? {
         Some(database) => Ok(database),
-        None => refuse(Error::not_found(format!("database '{name}' does not exist")).about(name)),
+        None => refuse(
+            Error::not_found(format!("database '{name}' does not exist"))
+                .diagnosed(Code::MISSING_DATABASE)
+                .about(name),
+        ),
     }
 }
 
 fn missing(database: &str, name: &str) -> Error {
-    Error::not_found(format!("table '{database}.{name}' does not exist")).about(name)
+    Error::not_found(format!("table '{database}.{name}' does not exist"))
+        .diagnosed(Code::MISSING_TABLE)
+        .about(name)
 }
 
 pub(crate) fn create(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome<CommandResult> {
@@ -47,6 +54,7 @@ pub(crate) fn create_table(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome
         if !new.or_replace {
             return refuse(
                 Error::already_exists(format!("table '{}.{}' exists already", new.database, new.name))
+                    .diagnosed(Code::EXISTING_TABLE)
                     .about(&new.name),
             );
         }
@@ -161,7 +169,8 @@ pub(crate) fn undrop(writes: &mut WriteSet<'_>, database: &str, name: &str) -> O
     let owner = require_database(writes, database)?;
     if catalog::table(writes.view(), database, name)?.is_some() {
         let error =
-            Error::already_exists(format!("table '{database}.{name}' exists: another cannot be undropped"));
+            Error::already_exists(format!("table '{database}.{name}' exists: another cannot be undropped"))
+                .diagnosed(Code::EXISTING_TABLE);
         return refuse(error.hint("rename it first"));
     }
     check_no_stream(writes, database, name)?;
@@ -198,7 +207,10 @@ pub(crate) fn rename(
     };
     let target = require_database(writes, new_database)?;
     if catalog::table(writes.view(), new_database, new_name)?.is_some() {
-        return refuse(Error::already_exists(format!("table '{new_database}.{new_name}' exists already")));
+        return refuse(
+            Error::already_exists(format!("table '{new_database}.{new_name}' exists already"))
+                .diagnosed(Code::EXISTING_TABLE),
+        );
     }
     check_no_stream(writes, new_database, new_name)?;
     views::check_no_view(writes, new_database, new_name)?;
@@ -228,7 +240,10 @@ pub(crate) fn is_stale(table: &Table, change: &TableChange) -> bool {
 pub(crate) fn commit(writes: &mut WriteSet<'_>, change: &TableChange) -> Outcome<CommandResult> {
     let table = catalog::table_by_id(writes.view(), change.table)?;
     let Some(mut table) = table.filter(|table| table.dropped_on_ms.is_none()) else {
-        return refuse(Error::not_found(format!("table {} does not exist any more", change.table)));
+        return refuse(
+            Error::not_found(format!("table {} does not exist any more", change.table))
+                .diagnosed(Code::MISSING_TABLE),
+        );
     };
     if table.uuid != change.uuid {
         return refuse(Error::conflict(format!(

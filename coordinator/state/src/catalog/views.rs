@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::DatabaseId;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -141,6 +142,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ViewCommand) -> Outcome<C
         (ViewChange::Drop { if_exists: true }, None) => Ok(CommandResult::Dropped { existed: false }),
         (ViewChange::Drop { .. } | ViewChange::Rename { .. }, None) => refuse(
             Error::not_found(format!("view '{database}.{name}' does not exist"))
+                .diagnosed(Code::MISSING_TABLE)
                 .about(name)
                 .hint("SHOW VIEWS lists them"),
         ),
@@ -191,7 +193,9 @@ pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outco
 }
 
 fn taken(kind: &str, database: &str, name: &str) -> Outcome<()> {
-    let error = Error::already_exists(format!("{kind} '{database}.{name}' exists already")).about(name);
+    let error = Error::already_exists(format!("{kind} '{database}.{name}' exists already"))
+        .diagnosed(Code::of_existing(kind))
+        .about(name);
     refuse(error.hint(format!("choose another name, or DROP {} first", kind.to_uppercase())))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Everything is destructured exhaustively, so a new command, field or variant does not compile until it is given a level here.
 
+use stevedore_types::diagnostic;
 use stevedore_types::file_format::FileFormat;
 
 use super::Command;
@@ -158,6 +159,7 @@ impl Command {
                 | StatementCommand::Trim { before_ms: _, limit: _ } => statements::LEVEL,
             },
             Self::Owned { owner: _, command } => command.level().max(NEW_IN_1),
+            Self::Diagnosed { diagnostics: _, command } => command.level().max(diagnostic::LEVEL),
             Self::NoteWorkerGroup { group: _ } | Self::ForgetWorkerGroup { group: _, unseen_since_ms: _ } => {
                 0
             }
@@ -168,6 +170,11 @@ impl Command {
     /// omitted, and a combined step falls back to the separate steps.
     #[must_use]
     pub fn at_level(self, level: u32) -> Self {
+        if level < diagnostic::LEVEL
+            && let Self::Diagnosed { diagnostics: _, command } = self
+        {
+            return command.at_level(level);
+        }
         if level >= NEW_IN_1 {
             return self;
         }

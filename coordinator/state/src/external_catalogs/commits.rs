@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
 
 use super::{CommitStep, Link, MAX_ATTEMPTS, Marker, OpenCommit, Settlement, define};
@@ -20,7 +21,10 @@ use crate::write_set::{Outcome, WriteSet, refuse};
 
 pub(super) fn run(writes: &mut WriteSet<'_>, table: TableId, number: u64, step: &CommitStep) -> Outcome<()> {
     let Some(mut link) = super::link(writes.view(), table)? else {
-        return refuse(Error::not_found(format!("table {table} is not in an external catalog")));
+        return refuse(
+            Error::not_found(format!("table {table} is not in an external catalog"))
+                .diagnosed(Code::MISSING_TABLE),
+        );
     };
     if number != link.number + 1 {
         return refuse(moved_on(&link));

@@ -16,6 +16,7 @@ pub(crate) use command::run;
 pub use command::{CatalogCommand, CommitStep, Settlement};
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::secret::Sealed;
 use stevedore_types::{Error, Result};
@@ -154,6 +155,7 @@ pub fn catalog(view: &dyn ReadView, name: &str) -> Result<Option<ExternalCatalog
 pub fn require_catalog(view: &dyn ReadView, name: &str) -> Result<ExternalCatalog> {
     catalog(view, name)?.ok_or_else(|| {
         Error::not_found(format!("catalog '{name}' does not exist"))
+            .diagnosed(Code::MISSING_CATALOG)
             .about(name)
             .hint("SHOW CATALOGS lists them")
     })

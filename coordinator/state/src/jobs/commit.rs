@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 
 use crate::catalog::{self, Table, tables};
@@ -112,7 +113,8 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
             let error = Error::already_exists(format!(
                 "table '{}.{}' was created meanwhile",
                 new_table.database, new_table.name
-            ));
+            ))
+            .diagnosed(Code::EXISTING_TABLE);
             abort(writes, &mut job, error.clone())?;
             return Ok(CommandResult::Commit(CommitOutcome::Aborted(error)));
         }

@@ -1,6 +1,7 @@
 //! Creates jobs, and has the shared helpers that read and write a job's record.
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, SliceIndex};
 
@@ -184,7 +185,10 @@ fn check_target(writes: &WriteSet<'_>, spec: &JobSpec) -> Outcome<u64> {
     };
     let table = catalog::table_by_id(writes.view(), id)?.filter(|table| table.dropped_on_ms.is_none());
     let Some(table) = table else {
-        return refuse(Error::not_found(format!("table '{}' does not exist any more", spec.table_name)));
+        return refuse(
+            Error::not_found(format!("table '{}' does not exist any more", spec.table_name))
+                .diagnosed(Code::MISSING_TABLE),
+        );
     };
     if let Some(link) = external_catalogs::link(writes.view(), id)? {
         if spec.transaction.is_some() || !spec.consumes.is_empty() {

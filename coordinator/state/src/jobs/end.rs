@@ -94,5 +94,5 @@ pub(crate) fn clipped(error: Error) -> Error {
         return error;
     }
     let short: String = text.chars().take(MAX_ERROR_CHARS / 4).collect();
-    Error::new(error.kind(), format!("{short}…")).retryable(error.is_retryable())
+    error.with_text(format!("{short}…"))
 }

@@ -140,6 +140,7 @@ pub(crate) fn fail(
             let failed = FileReport { outcome: FileOutcome::Failed, note, ..report.clone() };
             jobs::error_index::replace_report(writes, job.id, report.file, &part, Some(&failed))?;
             part.report = Some(failed);
+            part.diagnostic = error.diagnostic().cloned();
             writes.put(key, &part)?;
         }
     }
@@ -175,14 +176,17 @@ fn put_back(
         return cut(writes, job, key, slice, &files);
     }
     put_slice(writes, key, &slice)?;
-    let what = match files.first() {
+    let failures = slice.failures;
+    let error = match files.first() {
         Some(file) => match jobs::job_file(writes.view(), job.id, file.file)? {
-            Some(record) => format!("loading file '{}' failed {} times", record.name, slice.failures),
-            None => format!("loading file {} failed {} times", file.file, slice.failures),
+            Some(record) => error
+                .with_file(&record.name)
+                .context(format!("loading file '{}' failed {failures} times", record.name)),
+            None => error.context(format!("loading file {} failed {failures} times", file.file)),
         },
-        None => format!("slice {} failed {} times", key.slice, slice.failures),
+        None => error.context(format!("slice {} failed {failures} times", key.slice)),
     };
-    abort(writes, &mut job, error.context(what))?;
+    abort(writes, &mut job, error)?;
     Ok(CommandResult::Job { phase: job.phase })
 }
 
@@ -202,7 +206,8 @@ fn cut(
                 _ => file.range_end.saturating_sub(file.range_start),
             });
             let slice = SliceIndex(job.slices);
-            let part = FilePart { slice, parts: file.parts, attempt: Attempt(0), report: None };
+            let part =
+                FilePart { slice, parts: file.parts, attempt: Attempt(0), report: None, diagnostic: None };
             let part_key = keys::file_part(job.id, file.file, file.part);
             if let Some(earlier) = writes.read::<FilePart>(&part_key)? {
                 jobs::error_index::replace_report(writes, job.id, file.file, &earlier, None)?;

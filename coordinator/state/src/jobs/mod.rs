@@ -12,6 +12,7 @@ pub(crate) mod columns;
 pub(crate) mod commit;
 pub(crate) mod create;
 mod data_files;
+pub(crate) mod diagnostics;
 pub(crate) mod end;
 mod error_index;
 pub(crate) mod file_runs;
@@ -34,6 +35,8 @@ use std::collections::BTreeMap;
 
 pub use claim::{ClaimRule, preview_claim};
 pub use data_files::*;
+#[doc(hidden)]
+pub use diagnostics::{JobDiagnostics, file_diagnostic, is_unreadable, job_error, job_notes};
 pub use error_index::files_with_errors;
 pub use history::*;
 pub use load_options::{LoadOptions, LoadSession, RejectsTable, drops_sources, load_details, load_options};
@@ -46,6 +49,7 @@ use serde::{Deserialize, Serialize};
 pub use statistics::{JobStatistics, WorkerShare, job_statistics, worker_shares};
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Diagnostic;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
 use stevedore_types::schema::Column;
@@ -648,6 +652,9 @@ pub(crate) struct FilePart {
     pub attempt: Attempt,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<FileReport>,
+    /// Describes the report's first error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnostic: Option<Diagnostic>,
 }
 
 /// The status of a job's file, as shown to users.

@@ -11,19 +11,22 @@ pub const MAX_NOTE_CHARS: usize = 300;
 
 /// Adds a note as one truncated line, unless it is a duplicate or the limit is reached.
 pub(crate) fn add(notes: &mut Vec<String>, note: &str) {
-    let note = note.trim();
-    if note.is_empty() || notes.len() >= MAX_NOTES {
-        return;
+    let short = shortened(note);
+    if !short.is_empty() && notes.len() < MAX_NOTES && !notes.contains(&short) {
+        notes.push(short);
     }
+}
+
+/// The text as it is stored.
+pub(crate) fn shortened(note: &str) -> String {
+    let note = note.trim();
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     let mut short: String = note.chars().take(MAX_NOTE_CHARS).map(plain).collect();
     if note.chars().nth(MAX_NOTE_CHARS).is_some() {
         short.pop();
         short.push('…');
     }
-    if !notes.contains(&short) {
-        notes.push(short);
-    }
+    short
 }
 
 pub(crate) fn add_all<'a>(notes: &mut Vec<String>, new: impl IntoIterator<Item = &'a String>) {

@@ -100,7 +100,10 @@ fn assign_to_slice(
         job.expected_parts = job.expected_parts.saturating_add(file.parts);
     }
     job.planned_parts += 1;
-    writes.put(key, &FilePart { slice, parts: file.parts, attempt: Attempt(0), report: None })?;
+    writes.put(
+        key,
+        &FilePart { slice, parts: file.parts, attempt: Attempt(0), report: None, diagnostic: None },
+    )?;
     Ok(())
 }
 

@@ -120,6 +120,7 @@ fn stage_file(
     }
     jobs::error_index::replace_report(writes, attempt.slice.job, report.file, &part, Some(report))?;
     part.attempt = attempt.attempt;
+    part.diagnostic = None;
     part.report = Some(FileReport { note: String::new(), ..report.clone() });
     writes.put(key, &part)?;
     notes::add(&mut slice.notes, &report.note);
@@ -210,7 +211,10 @@ fn too_many_errors(writes: &WriteSet<'_>, attempt: AttemptKey, job: &Job, limit:
                 line if line > 0 && file.part == 0 => format!(", line {line}"),
                 _ => String::new(),
             };
-            error = error.context(report.first_error).context(format!("file '{}'{line}", record.name));
+            error = error
+                .with_file(&record.name)
+                .context(report.first_error)
+                .context(format!("file '{}'{line}", record.name));
             break;
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TransactionId;
 
 use super::command::{JobPreparation, entry_of};
@@ -64,10 +65,10 @@ pub(crate) fn prepare(
             }
             record.tables += 1;
             let Some(table) = catalog::table_by_id(writes.view(), preparation.table)? else {
-                return refuse(Error::not_found(format!(
-                    "table '{}' does not exist any more",
-                    spec.table_name
-                )));
+                return refuse(
+                    Error::not_found(format!("table '{}' does not exist any more", spec.table_name))
+                        .diagnosed(Code::MISSING_TABLE),
+                );
             };
             let kept = writes.read(&keys::kept_version(id, table.id))?;
             let version = kept.unwrap_or_else(|| TableVersion::of(&table));

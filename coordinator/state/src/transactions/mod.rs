@@ -19,6 +19,7 @@ pub use read::*;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 use uuid::Uuid;
 
@@ -238,7 +239,7 @@ pub struct PreparedJob {
 
 /// The error for a transaction that never existed or has been deleted.
 pub(crate) fn unknown(id: TransactionId) -> Error {
-    Error::not_found(format!("transaction {id} is not known"))
+    Error::not_found(format!("transaction {id} is not known")).diagnosed(Code::MISSING_TRANSACTION)
 }
 
 /// The error for an operation on an ended transaction.

@@ -8,6 +8,7 @@ use iceberg::{TableRequirement, TableUpdate};
 use serde_json::json;
 use stevedore_parser::catalog_options::DEFAULT_LOCATION;
 use stevedore_state::external_catalogs::ExternalName;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -50,7 +51,8 @@ impl ExternalTable {
                         return Err(final_error(error.context(format!("creating table '{name}'"))));
                     }
                     (None, Ok(())) => {
-                        return Err(Error::not_found(format!("table '{name}' was created, but is gone")));
+                        return Err(Error::not_found(format!("table '{name}' was created, but is gone"))
+                            .diagnosed(Code::MISSING_TABLE));
                     }
                 }
             }

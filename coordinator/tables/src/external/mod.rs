@@ -17,6 +17,7 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{accounts, catalog};
 use stevedore_storage::{StorageSpec, Store, file_io};
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -92,10 +93,12 @@ impl ExternalTable {
         match Self::load(client, name.clone()).await {
             Ok(table) if table.metadata().uuid() == uuid => Ok(table),
             Ok(_) => {
-                Err(Error::not_found(format!("table '{name}' was dropped or renamed, and created again")))
+                Err(Error::not_found(format!("table '{name}' was dropped or renamed, and created again"))
+                    .diagnosed(Code::MISSING_TABLE))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                Err(Error::not_found(format!("table '{name}' was dropped or renamed")))
+                Err(Error::not_found(format!("table '{name}' was dropped or renamed"))
+                    .diagnosed(Code::MISSING_TABLE))
             }
             Err(error) => Err(error),
         }

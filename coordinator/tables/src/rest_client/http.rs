@@ -10,6 +10,7 @@ use serde_json::Value;
 use stevedore_parser::catalog_options::CatalogOptions;
 use stevedore_storage::egress::{EgressPolicy, root_cause};
 use stevedore_storage::parse_retry_after;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
@@ -25,7 +26,6 @@ const MAX_MESSAGE_CHARS: usize = 400;
 const MIN_SECRET_BYTES: usize = 4;
 /// The subject of the errors that [`is_outage`] recognizes.
 const OUTAGE: &str = "external catalog";
-const REJECTED: &str = "the credentials were rejected";
 
 /// Whether an error means that a catalog is unavailable for now.
 pub fn is_outage(error: &Error) -> bool {
@@ -38,7 +38,7 @@ pub(super) fn is_rejection(error: &Error) -> bool {
     let message = error.message().to_lowercase();
     let blames_key =
         ["signature", "security token", "access key"].iter().any(|words| message.contains(words));
-    message.starts_with(REJECTED) || (error.kind() == ErrorKind::PermissionDenied && blames_key)
+    error.has_code(&Code::REJECTED_CREDENTIALS) || (error.kind() == ErrorKind::PermissionDenied && blames_key)
 }
 
 fn outage(message: String) -> Error {
@@ -67,7 +67,8 @@ impl Response {
         }
         match self.status.as_u16() {
             // The client's own session is valid, so this is not an authentication error.
-            401 | 419 => Error::denied(format!("{REJECTED} ({message})"))
+            401 | 419 => Error::denied(format!("the credentials were rejected ({message})"))
+                .diagnosed(Code::REJECTED_CREDENTIALS)
                 .hint("they may have expired: replace them with CREATE OR REPLACE CATALOG"),
             403 => Error::denied(format!("access was denied ({message})"))
                 .hint("check the catalog's credentials and their permissions"),

@@ -30,6 +30,7 @@ use stevedore_storage::RequestSigner;
 use stevedore_storage::egress::EgressPolicy;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{Clock, SystemClock};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -310,6 +311,7 @@ impl RestClient {
         let (url, now_ms) = (self.table_url(name).await?, SystemClock.now_ms());
         let body = self.send(&url, None).await.map_err(|Failure { error, .. }| match error.kind() {
             ErrorKind::NotFound => Error::not_found(format!("table '{name}' does not exist"))
+                .diagnosed(Code::MISSING_TABLE)
                 .about(&name.table)
                 .hint(format!("SHOW TABLES FROM {}.{} lists them", name.catalog, name.database)),
             _ => error,

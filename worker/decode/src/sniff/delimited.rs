@@ -1,6 +1,7 @@
 //! Detects the options of CSV, TSV and fixed-width text in dependency order: line endings, known writers, delimiter and quotes,
 //! comments, title, footer, header, values.
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::content::Text;
@@ -13,6 +14,7 @@ use super::{
 };
 use crate::csv::dialect::Dialect;
 use crate::csv::header::Header;
+use crate::sniff::guesses::guess;
 
 /// Detects the options that are not set in `asked`.
 pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
@@ -44,7 +46,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
             || found.unfit == Some(non_tabular::FIXED_WIDTH)
         {
             fixed.look.confidence = Confidence::Likely;
-            fixed.look.notes.extend(guesses::fixed_width(&format, asked));
+            fixed.add_notes(guesses::fixed_width(&format, asked));
             return fixed;
         }
     }
@@ -68,10 +70,10 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     if !is_fixed && !format.is_explicit("FIELD_DELIMITER") && is_column_of_decimals(text) {
         format.field_delimiter = ";".to_owned();
         set(&mut format, "FIELD_DELIMITER");
-        notes.push(
-            "commas are assumed to be decimal commas; use FIELD_DELIMITER = ',' to split fields at them"
-                .to_owned(),
-        );
+        notes.push(guess(
+            "FIELD_DELIMITER = ','",
+            "commas are assumed to be decimal commas; use FIELD_DELIMITER = ',' to split fields at them",
+        ));
     }
     let is_delimiter_known = is_fixed || format.is_explicit("FIELD_DELIMITER");
     let body = if is_whole { footer::without_likely_footer(text) } else { text };
@@ -161,10 +163,16 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
     if let Some(empty) = below.iter().find(is_empty) {
         let line = above + empty.line;
-        notes.push(format!("line {line} contains only delimiters and is loaded as a row of NULLs"));
+        notes.push(Note::new(
+            Code::FORMAT_GUESS,
+            format!("line {line} contains only delimiters and is loaded as a row of NULLs"),
+        ));
     }
     if texts_begin_with_spaces(&format, text, below) {
-        notes.push("text values start with a space; use TRIM_SPACE = TRUE to remove it".to_owned());
+        notes.push(guess(
+            "TRIM_SPACE = TRUE",
+            "text values start with a space; use TRIM_SPACE = TRUE to remove it",
+        ));
     }
     let unfit = match is_fixed
         || is_log
@@ -186,9 +194,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         reasons,
         likely_encoding: None,
         records: below.len(),
-        notes,
+        notes: Vec::new(),
     };
-    Detection::new(look, declared.unwrap_or_else(|| first_record.collect()), unfit)
+    Detection::new(look, notes, declared.unwrap_or_else(|| first_record.collect()), unfit)
 }
 
 /// Decides whether `top` is a header. `is_skipped` means that SKIP_HEADER already skips one.
@@ -198,7 +206,7 @@ pub(super) fn guess_header(
     above: u64,
     is_skipped: bool,
     reasons: &mut Vec<String>,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) -> FoundHeader {
     match table_top::first_record(top, rest) {
         FirstRecord::NamesAboveValues if guesses::may_be_odd_row(top, rest) => {}

@@ -1,10 +1,12 @@
 //! Decides whether backslashes outside quotes are escapes, as MySQL, PostgreSQL and Redshift write them, or data, as in Windows
 //! paths.
 
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::records::Record;
 use super::set;
+use crate::sniff::guesses::guess;
 
 /// The character after each backslash that is not itself escaped.
 fn escaped(text: &str) -> impl Iterator<Item = char> {
@@ -61,7 +63,7 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) {
 }
 
 /// A note for CSV whose backslashes are loaded as data, although each of them could be an escape.
-pub(super) fn note(format: &FileFormat, text: &str) -> Option<String> {
+pub(super) fn note(format: &FileFormat, text: &str) -> Option<Note> {
     if format.kind != FormatKind::Csv
         || format.escape.is_some()
         || format.is_explicit("ESCAPE")
@@ -74,6 +76,7 @@ pub(super) fn note(format: &FileFormat, text: &str) -> Option<String> {
         && others.all(|c| {
             matches!(c, '\\' | '\n' | '\r') || c == format.quote || format.field_delimiter.starts_with(c)
         });
-    could_be_escapes
-        .then(|| r"backslashes are loaded as data; use ESCAPE = '\\' to read them as escapes".to_owned())
+    could_be_escapes.then(|| {
+        guess(r"ESCAPE = '\\'", r"backslashes are loaded as data; use ESCAPE = '\\' to read them as escapes")
+    })
 }

@@ -3,6 +3,7 @@
 //! The result is a FOOTER_PATTERN, never a number of lines, because the format is also applied to files without a footer. A
 //! last line that may be a damaged or unusual row is not a footer.
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class};
@@ -15,6 +16,7 @@ use crate::csv::report_lines::{
     footer_pattern, is_row_count, is_rule, is_total_label, is_trailer_label, starts_like_footer,
 };
 use crate::errors::cut;
+use crate::sniff::guesses::guess;
 
 /// The number of trailing bytes of a file that [`detect_footer`] uses.
 pub const TAIL_BYTES: usize = 16 << 10;
@@ -23,13 +25,19 @@ const MAX_LINES: usize = 12;
 
 /// Completes the detection of an uncompressed file that is larger than the sample, from its last bytes.
 pub fn detect_footer(found: &mut SniffResult, tail: &[u8]) {
-    if let Some(encoding) = encoding_rs::Encoding::for_label(found.format.encoding.as_bytes()) {
-        detect_in_tail(&mut found.format, &encoding.decode(tail).0, &mut found.notes);
+    found.notes.extend(Note::texts(of_tail(&mut found.format, tail)));
+}
+
+pub(super) fn of_tail(format: &mut FileFormat, tail: &[u8]) -> Vec<Note> {
+    let mut notes = Vec::new();
+    if let Some(encoding) = encoding_rs::Encoding::for_label(format.encoding.as_bytes()) {
+        detect_in_tail(format, &encoding.decode(tail).0, &mut notes);
     }
+    notes
 }
 
 /// Like [`detect`], for text that ends a file and may start anywhere.
-pub(super) fn detect_in_tail(format: &mut FileFormat, text: &str, notes: &mut Vec<String>) {
+pub(super) fn detect_in_tail(format: &mut FileFormat, text: &str, notes: &mut Vec<Note>) {
     detect(format, &last_records(format, text), false, notes);
 }
 
@@ -61,7 +69,7 @@ pub(super) fn detect(
     format: &mut FileFormat,
     table: &[Record<'_>],
     is_whole_table: bool,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) -> usize {
     let [top, .., last] = table else { return 0 };
     if format.is_explicit("SKIP_FOOTER") || format.is_explicit("FOOTER_PATTERN") {
@@ -82,7 +90,13 @@ pub(super) fn detect(
     let Some(start) = (table.len().saturating_sub(MAX_LINES).max(1)..table.len()).find(starts_footer) else {
         notes.extend(total_option(format, last).map(|option| {
             let line = last.shown();
-            format!("the last line ('{line}') may be data and is not skipped; if it is a total, use {option}")
+            Note::suggesting(
+                Code::POSSIBLE_TOTAL,
+                &option,
+                format!(
+                    "the last line ('{line}') may be data and is not skipped; if it is a total, use {option}"
+                ),
+            )
         }));
         return 0;
     };
@@ -92,12 +106,15 @@ pub(super) fn detect(
     format.footer_pattern = patterns.join("|");
     set(format, "FOOTER_PATTERN");
     let shown = cut(footer.iter().find(|record| !is_spacer(record)).unwrap_or(last).text.trim());
-    notes.push(match footer.len() {
-        1 => format!("the last line ('{shown}') is skipped as a footer; use SKIP_FOOTER = 0 to read it"),
-        n => format!(
-            "the last {n} lines ('{shown}') are skipped as a footer; use SKIP_FOOTER = 0 to read them"
-        ),
-    });
+    notes.push(guess(
+        "SKIP_FOOTER = 0",
+        match footer.len() {
+            1 => format!("the last line ('{shown}') is skipped as a footer; use SKIP_FOOTER = 0 to read it"),
+            n => format!(
+                "the last {n} lines ('{shown}') are skipped as a footer; use SKIP_FOOTER = 0 to read them"
+            ),
+        },
+    ));
     footer.len()
 }
 

@@ -1,5 +1,6 @@
 //! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 
 use super::non_tabular::stray_delimiter;
@@ -12,60 +13,80 @@ use super::title::{has_usual_name, has_words, is_typed};
 /// A [`Separation::lead`] above this is considered certain.
 pub(super) const CLEAR_LEAD: f64 = 0.3;
 
+/// A note on a guess that `option` overrides.
+pub(super) fn guess(option: impl Into<String>, text: impl Into<String>) -> Note {
+    Note::suggesting(Code::FORMAT_GUESS, option, text)
+}
+
 /// The note for a detected COMMENT_PREFIX.
-pub(super) fn comments(format: &FileFormat) -> String {
-    format!(
-        "lines that begin with {} are skipped as comments; use COMMENT_PREFIX = '' to load them",
-        format.comment_prefix
+pub(super) fn comments(format: &FileFormat) -> Note {
+    guess(
+        "COMMENT_PREFIX = ''",
+        format!(
+            "lines that begin with {} are skipped as comments; use COMMENT_PREFIX = '' to load them",
+            format.comment_prefix
+        ),
     )
 }
 
 /// The note for the first `skipped` records, or for records that are loaded although they look like a title. The text starts
 /// after `above` lines of the file.
-pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<String> {
+pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<Note> {
     let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
     if skipped > 0 {
         let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
         let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
-        return Some(match lines_before(skipped)? {
-            1 => format!("line 1{shown} is skipped as a title; use SKIP_HEADER = {above} to read it"),
-            lines => {
-                format!(
-                    "lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them"
-                )
-            }
-        });
+        return Some(guess(
+            format!("SKIP_HEADER = {above}"),
+            match lines_before(skipped)? {
+                1 => format!("line 1{shown} is skipped as a title; use SKIP_HEADER = {above} to read it"),
+                lines => {
+                    format!(
+                        "lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them"
+                    )
+                }
+            },
+        ));
     }
     let top = first_of_table(records);
     let kept = records[..top].iter().find(|record| record.filled() == 1 && has_words(record))?;
-    Some(format!(
-        "line {} ('{}') may be data and is not skipped; if it is a title, use SKIP_HEADER = {}",
-        above + kept.line,
-        kept.shown(),
-        lines_before(top)?
+    Some(guess(
+        format!("SKIP_HEADER = {}", lines_before(top)?),
+        format!(
+            "line {} ('{}') may be data and is not skipped; if it is a title, use SKIP_HEADER = {}",
+            above + kept.line,
+            kept.shown(),
+            lines_before(top)?
+        ),
     ))
 }
 
 /// The notes for detected FIELD_WIDTHS and the title above them.
-pub(super) fn fixed_width(format: &FileFormat, asked: Option<&FileFormat>) -> Vec<String> {
-    let mut notes = vec![
-        "the columns are assumed to have fixed widths; use FIELD_DELIMITER = '' to load whole lines"
-            .to_owned(),
-    ];
+pub(super) fn fixed_width(format: &FileFormat, asked: Option<&FileFormat>) -> Vec<Note> {
+    let mut notes = vec![guess(
+        "FIELD_DELIMITER = ''",
+        "the columns are assumed to have fixed widths; use FIELD_DELIMITER = '' to load whole lines",
+    )];
     if format.skip_header > asked.map_or(0, |asked| asked.skip_header) {
         let top = format.skip_header + 1;
-        notes
-            .push(format!("the text above line {top} is skipped as a title; use SKIP_HEADER = 0 to read it"));
+        notes.push(guess(
+            "SKIP_HEADER = 0",
+            format!("the text above line {top} is skipped as a title; use SKIP_HEADER = 0 to read it"),
+        ));
     }
     notes
 }
 
 /// The note for a header that was recognized only by its appearance.
-pub(super) fn header(top: &Record<'_>, above: u64) -> String {
-    format!(
-        "line {} ('{}') is assumed to be the header; use PARSE_HEADER = FALSE to load it as a row",
-        above + top.line,
-        top.shown()
+pub(super) fn header(top: &Record<'_>, above: u64) -> Note {
+    Note::suggesting(
+        Code::HEADER_GUESS,
+        "PARSE_HEADER = FALSE",
+        format!(
+            "line {} ('{}') is assumed to be the header; use PARSE_HEADER = FALSE to load it as a row",
+            above + top.line,
+            top.shown()
+        ),
     )
 }
 
@@ -84,7 +105,7 @@ pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
 }
 
 /// The notes for a detected QUOTE or ESCAPE, which removes characters from values.
-pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> Vec<String> {
+pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> Vec<Note> {
     let guesses = [
         (
             "QUOTE",
@@ -103,28 +124,25 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
         ),
     ];
     let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
-    made.map(|(.., note)| note.to_owned()).collect()
+    made.map(|(option, _, note)| guess(if option == "QUOTE" { "QUOTE = '\"'" } else { "ESCAPE = ''" }, note))
+        .collect()
 }
 
 /// The note for a first data row that has only words, or words above numbers.
-pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<String> {
+pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<Note> {
     let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
     (has_only_names || names.any(|(column, _)| is_typed(below, column))).then(|| {
-        format!(
+        Note::suggesting(Code::HEADER_GUESS, "PARSE_HEADER = TRUE", format!(
             "line {} ('{}') is assumed to be a data row; use PARSE_HEADER = TRUE to read it as the header",
             above + top.line,
             top.shown()
-        )
+        ))
     })
 }
 
 /// The note for a delimiter that also occurs in ordinary text, or that barely beats another candidate.
-pub(super) fn delimiter(
-    format: &FileFormat,
-    separation: &Separation,
-    table: &[Record<'_>],
-) -> Option<String> {
+pub(super) fn delimiter(format: &FileFormat, separation: &Separation, table: &[Record<'_>]) -> Option<Note> {
     let option = |delimiter: &str| {
         option_text(
             &FileFormat { field_delimiter: delimiter.to_owned(), ..format.clone() },
@@ -136,7 +154,10 @@ pub(super) fn delimiter(
             true => stray_delimiter(table).filter(|(_, share)| *share >= 0.2)?.0,
             false => &separation.format.field_delimiter,
         };
-        return Some(format!("each line is assumed to be a single value; use {} to split it", option(other)));
+        return Some(guess(
+            option(other),
+            format!("each line is assumed to be a single value; use {} to split it", option(other)),
+        ));
     }
     // Empty fields lower a delimiter's score, but the same count on every line is not a coincidence.
     let is_regular =
@@ -145,23 +166,32 @@ pub(super) fn delimiter(
     if !is_close && !COMMON.contains(&format.field_delimiter.as_str()) {
         return None;
     }
-    let remedy = match &separation.runner_up {
-        Some(other) if is_close => format!("use {} for the next best candidate", option(other)),
-        _ => format!("use {} to load whole lines", option("")),
+    let (other, purpose) = match &separation.runner_up {
+        Some(other) if is_close => (option(other), "for the next best candidate"),
+        _ => (option(""), "to load whole lines"),
     };
-    Some(format!("the delimiter is assumed to be '{}'; {remedy}", format.field_delimiter.escape_debug()))
+    Some(guess(
+        &other,
+        format!(
+            "the delimiter is assumed to be '{}'; use {other} {purpose}",
+            format.field_delimiter.escape_debug()
+        ),
+    ))
 }
 
 /// The note for rows with different numbers of fields.
-pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<String> {
+pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<Note> {
     let first = table.first()?;
     let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
-    Some(format!(
-        "lines {} and {} have {} and {} fields; use ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE to pad short rows \
+    Some(guess(
+        "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
+        format!(
+            "lines {} and {} have {} and {} fields; use ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE to pad short rows \
          with NULLs",
-        above + first.line,
-        above + other.line,
-        first.cells.len(),
-        other.cells.len()
+            above + first.line,
+            above + other.line,
+            first.cells.len(),
+            other.cells.len()
+        ),
     ))
 }

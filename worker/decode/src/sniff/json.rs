@@ -29,11 +29,12 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
     };
     // Both types have the same options.
     let asked = asked.map(|asked| FileFormat { kind, ..asked.clone() });
+    let mut notes = Vec::new();
     let mut look = certain(kind, asked.as_ref(), reason.to_owned(), 1);
     if !look.format.is_explicit("RECORD_PATH")
         && let Some(wrapper) = wrapper::find(text)
     {
-        look.notes.push(wrapper.note());
+        notes.push(wrapper.note());
         if wrapper.is_certain {
             look.reasons = vec!["the records are inside a JSON object".to_owned()];
             (look.format.kind, look.format.record_path) = (FormatKind::Json, wrapper.path);
@@ -42,11 +43,16 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
         }
     }
     if look.format.record_path.is_empty() {
-        return Some(Detection::new(look, keys(text), None));
+        return Some(Detection::new(look, notes, keys(text), None));
     }
     let (records, is_valid) = records_at(text, &look.format.record_path);
     look.records = usize::from(!records.is_empty());
-    Some(Detection::new(look, keys(if records.is_empty() && !is_valid { text } else { &records }), None))
+    Some(Detection::new(
+        look,
+        notes,
+        keys(if records.is_empty() && !is_valid { text } else { &records }),
+        None,
+    ))
 }
 
 fn has_several_objects(line: &str) -> bool {

@@ -4,9 +4,11 @@
 use std::sync::LazyLock;
 
 use regex::RegexSet;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FileFormat;
 
 use super::reports::{assume, assume_null};
+use crate::sniff::guesses::guess;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Log {
@@ -29,7 +31,7 @@ const FIRST_LINES: [(Log, &str); 5] = [
 ];
 
 /// Sets the options of a known log, and returns whether the text is one.
-pub(super) fn detect(format: &mut FileFormat, text: &str, notes: &mut Vec<String>) -> bool {
+pub(super) fn detect(format: &mut FileFormat, text: &str, notes: &mut Vec<Note>) -> bool {
     if !format.has_fields() {
         return false;
     }
@@ -63,7 +65,7 @@ fn w3c_log(format: &mut FileFormat, text: &str) -> bool {
     true
 }
 
-fn space_separated_log(format: &mut FileFormat, text: &str, notes: &mut Vec<String>) -> bool {
+fn space_separated_log(format: &mut FileFormat, text: &str, notes: &mut Vec<Note>) -> bool {
     static PATTERNS: LazyLock<Option<RegexSet>> =
         LazyLock::new(|| RegexSet::new(FIRST_LINES.map(|(_, pattern)| pattern)).ok());
     let first = text.lines().next().filter(|line| line.matches(' ').count() > 1);
@@ -86,11 +88,11 @@ fn space_separated_log(format: &mut FileFormat, text: &str, notes: &mut Vec<Stri
             format.error_on_column_count_mismatch = false
         })
     {
-        notes.push(
+        notes.push(guess(
+            "ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE",
             "AWS adds fields to this log over time, so shorter lines are padded with NULLs; use \
-             ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE to reject them"
-                .to_owned(),
-        );
+             ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE to reject them",
+        ));
     }
     true
 }

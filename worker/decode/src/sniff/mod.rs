@@ -40,8 +40,10 @@ pub use footer::{TAIL_BYTES, detect_footer};
 pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
+use crate::sniff::guesses::guess;
 use crate::xml::tokens::declared_label;
 
 /// The number of leading bytes of a file that detection uses.
@@ -139,20 +141,48 @@ pub struct Detection {
     pub fields: usize,
     /// What the text is, if it is not a table.
     pub unfit: Option<NonTabular>,
+    /// The notes of `look` with their codes, and the options that the values require.
+    notes: Vec<Note>,
 }
 
 impl Detection {
-    fn new(look: SniffResult, mut first_record: Vec<String>, unfit: Option<NonTabular>) -> Self {
+    fn new(
+        look: SniffResult,
+        notes: Vec<Note>,
+        mut first_record: Vec<String>,
+        unfit: Option<NonTabular>,
+    ) -> Self {
         let fields = first_record.len();
         first_record.truncate(MAX_REPORTED_FIELDS);
         first_record.shrink_to_fit();
-        Self { look, first_record, fields, unfit }
+        let mut found = Self { look, first_record, fields, unfit, notes: Vec::new() };
+        found.add_notes(notes);
+        found
+    }
+
+    fn add_notes(&mut self, notes: Vec<Note>) {
+        let shown = notes.iter().filter(|note| note.diagnostic.code != Code::REQUIRED_OPTION);
+        self.look.notes.extend(shown.map(|note| note.text.clone()));
+        self.notes.extend(notes);
+    }
+
+    /// Like [`detect_footer`].
+    #[doc(hidden)]
+    pub fn add_footer(&mut self, tail: &[u8]) {
+        let notes = footer::of_tail(&mut self.look.format, tail);
+        self.add_notes(notes);
+    }
+
+    /// The notes, the required options, and why the file is not a table.
+    #[doc(hidden)]
+    pub fn diagnostics(&self) -> Vec<Note> {
+        self.notes.iter().cloned().chain(self.unfit.map(|unfit| unfit.note())).collect()
     }
 }
 
 impl From<SniffResult> for Detection {
     fn from(look: SniffResult) -> Self {
-        Self::new(look, Vec::new(), None)
+        Self::new(look, Vec::new(), Vec::new(), None)
     }
 }
 
@@ -238,12 +268,14 @@ fn of_text(text: &Text, asked: Option<&FileFormat>) -> Detection {
     };
     let mut found =
         found.unwrap_or_else(|| delimited::detect(text, asked.filter(|asked| asked.kind.is_delimited())));
-    set_encoding(&mut found.look, text);
+    let mut notes = Vec::new();
+    set_encoding(&mut found.look, text, &mut notes);
+    found.add_notes(notes);
     found
 }
 
 /// Sets the encoding if the default would not find it.
-fn set_encoding(look: &mut SniffResult, text: &Text) {
+fn set_encoding(look: &mut SniffResult, text: &Text, notes: &mut Vec<Note>) {
     if look.format.kind == FormatKind::Xml && declared_label(text.text.as_bytes()).is_some() {
         return;
     }
@@ -251,26 +283,29 @@ fn set_encoding(look: &mut SniffResult, text: &Text) {
         look.format.encoding = encoding.to_owned();
         set(&mut look.format, "ENCODING");
         if text.malformed.is_none() {
-            look.notes.push(format!(
+            notes.push(guess("ENCODING = 'UTF-8'", format!(
                 "there is no byte order mark, so the encoding is assumed to be {encoding}; to override it, \
                  use an option such as ENCODING = 'UTF-8'"
-            ));
+            )));
         }
     }
     if let Some((line, likely)) = text.malformed {
         look.confidence = Confidence::Unsure;
         look.likely_encoding = Some(likely);
         if text.encoding == Some(likely) {
-            let note = format!(
-                "line {line} is not valid UTF-8, so the encoding is assumed to be {likely}; set ENCODING to \
+            let note = Note::new(
+                Code::FORMAT_GUESS,
+                format!(
+                    "line {line} is not valid UTF-8, so the encoding is assumed to be {likely}; set ENCODING to \
                  override it"
+                ),
             );
-            return look.notes.push(note);
+            return notes.push(note);
         }
-        look.notes.push(format!(
+        notes.push(guess(format!("ENCODING = '{likely}'"), format!(
             "line {line} is not valid {}; try ENCODING = '{likely}' and check that non-ASCII text is correct",
             if look.format.is_explicit("ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }
-        ));
+        )));
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class, is_date_word};
@@ -47,7 +48,16 @@ impl NonTabular {
 
     /// The error for such a file.
     pub fn error(&self) -> Error {
-        Error::bad_data(format!("it is {}, not tabular data", self.what)).hint(self.hint())
+        Error::bad_data(format!("it is {}, not tabular data", self.what))
+            .hint(self.hint())
+            .diagnosed(self.note().diagnostic)
+    }
+
+    pub(super) fn note(&self) -> Note {
+        Note::new(
+            Diagnostic::from(Code::NOT_TABULAR).with_value(format!("it is {}", self.what)),
+            self.to_string(),
+        )
     }
 
     fn hint(&self) -> String {

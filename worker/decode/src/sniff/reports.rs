@@ -1,10 +1,12 @@
 //! Detects lines within a table that are not rows: the rule that sqlcmd and psql print below the header, and repeated headers.
 
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::records::Record;
 use super::set;
 use crate::csv::report_lines::{is_row_count, is_rule};
+use crate::sniff::guesses::guess;
 
 /// The number of lines that are searched for an underlined header.
 const TOP_LINES: usize = 8;
@@ -20,9 +22,12 @@ pub(super) fn assume(format: &mut FileFormat, option: &str, change: impl FnOnce(
 }
 
 /// Sets NULL_IF to the marker that the file's writer is known to use.
-pub(super) fn assume_null(format: &mut FileFormat, marker: &str, notes: &mut Vec<String>) {
+pub(super) fn assume_null(format: &mut FileFormat, marker: &str, notes: &mut Vec<Note>) {
     if assume(format, "NULL_IF", |format| format.null_if = vec![marker.to_owned()]) {
-        notes.push(format!("'{marker}' is read as NULL; use NULL_IF = () to keep it as text"));
+        notes.push(Note::new(
+            Diagnostic::from(Code::NULL_MARKER).with_value(marker).with_option("NULL_IF = ()"),
+            format!("'{marker}' is read as NULL; use NULL_IF = () to keep it as text"),
+        ));
     }
 }
 
@@ -30,7 +35,7 @@ pub(super) fn assume_null(format: &mut FileFormat, marker: &str, notes: &mut Vec
 pub(super) fn underlined_header<'a>(
     format: &mut FileFormat,
     text: &'a str,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) -> Option<&'a str> {
     let mut pairs = text.lines().zip(text.lines().skip(1)).take(TOP_LINES);
     // A rule without separators may underline a title.
@@ -48,7 +53,10 @@ pub(super) fn underlined_header<'a>(
         return None;
     }
     if assume(format, "SKIP_RULE_LINES", |format| format.skip_rule_lines = true) {
-        notes.push("the rule below the header is skipped; use SKIP_RULE_LINES = FALSE to read it".to_owned());
+        notes.push(guess(
+            "SKIP_RULE_LINES = FALSE",
+            "the rule below the header is skipped; use SKIP_RULE_LINES = FALSE to read it",
+        ));
     }
     if !format.skip_rule_lines {
         return None;
@@ -84,17 +92,17 @@ pub(super) fn remove_repeated_headers(
     format: &mut FileFormat,
     header: &Record<'_>,
     rows: &mut Vec<Record<'_>>,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) {
     // In a single column of words, the name may also be a value.
     if header.cells.len() > 1
         && rows.iter().any(|row| row.repeats(header))
         && assume(format, "SKIP_REPEATED_HEADERS", |format| format.skip_repeated_headers = true)
     {
-        notes.push(
-            "lines that repeat the header are skipped; use SKIP_REPEATED_HEADERS = FALSE to load them"
-                .to_owned(),
-        );
+        notes.push(guess(
+            "SKIP_REPEATED_HEADERS = FALSE",
+            "lines that repeat the header are skipped; use SKIP_REPEATED_HEADERS = FALSE to load them",
+        ));
     }
     if format.skip_repeated_headers {
         rows.retain(|row| !row.repeats(header));

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 
 use chrono::NaiveDate;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::delimited::guess_header;
@@ -18,6 +19,7 @@ use super::{
 use crate::csv::dialect::Dialect;
 use crate::csv::header::Header;
 use crate::errors::some_names;
+use crate::sniff::guesses::guess;
 use crate::spec::DecodeSpec;
 use crate::xlsx::Package;
 use crate::xlsx::lines::{Layout, Remarks};
@@ -35,10 +37,12 @@ const COMMON_ERRORS: [&str; 7] = ["#DIV/0!", "#N/A", "#NAME?", "#NULL!", "#NUM!"
 pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection> {
     let mut workbook = Workbook::open(package)?;
     let mut look = certain(FormatKind::Xlsx, asked, "it is an Excel workbook".to_owned(), 0);
-    let sheet = choose_sheet(&mut workbook, &mut look)?;
-    title_and_header(&first_lines(&mut workbook, &sheet, &look.format)?, &mut look);
+    let mut found_notes = Vec::new();
+    let notes = &mut found_notes;
+    let sheet = choose_sheet(&mut workbook, &mut look, notes)?;
+    title_and_header(&first_lines(&mut workbook, &sheet, &look.format)?, &mut look, notes);
 
-    let SniffResult { format, reasons, notes, .. } = &mut look;
+    let SniffResult { format, reasons, .. } = &mut look;
     let sample = Sample::read(&mut workbook, &sheet, format.clone(), true)?;
     let mut rows = records(format, &sample.head, true, MAX_RECORDS).records;
     if sample.is_whole {
@@ -47,7 +51,9 @@ pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection>
     } else {
         footer::detect_in_tail(format, &sample.tail, notes);
     }
-    let Some(top) = rows.first().cloned() else { return Ok(look.into()) };
+    let Some(top) = rows.first().cloned() else {
+        return Ok(Detection::new(look, found_notes, Vec::new(), None));
+    };
     if format.parse_header {
         rows.remove(0);
         reports::remove_repeated_headers(format, &top, &mut rows, notes);
@@ -56,7 +62,7 @@ pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection>
     values::number_and_date_options(format, &rows, reasons, notes);
     let fields = Header::parse(&Dialect::new(format), top.text.as_bytes(), top.line, top.line + 1)?;
     look.records = rows.len();
-    Ok(Detection::new(look, fields.fields().to_vec(), None))
+    Ok(Detection::new(look, found_notes, fields.fields().to_vec(), None))
 }
 
 /// The first and the last lines of a sheet.
@@ -94,7 +100,7 @@ fn first_lines(workbook: &mut Workbook, sheet: &str, format: &FileFormat) -> Res
 }
 
 /// Passes over cover sheets, which have only a few lines of prose, if a table follows them.
-fn choose_sheet(workbook: &mut Workbook, look: &mut SniffResult) -> Result<String> {
+fn choose_sheet(workbook: &mut Workbook, look: &mut SniffResult, notes: &mut Vec<Note>) -> Result<String> {
     let format = &mut look.format;
     let mut chosen = workbook.select(&format.sheet)?;
     if format.is_explicit("SHEET") {
@@ -114,12 +120,12 @@ fn choose_sheet(workbook: &mut Workbook, look: &mut SniffResult) -> Result<Strin
             break;
         }
     }
-    look.notes.extend(workbook.other_sheets_note(&chosen));
+    notes.extend(workbook.other_sheets_note(&chosen));
     Ok(chosen)
 }
 
-fn title_and_header(text: &str, look: &mut SniffResult) {
-    let SniffResult { format, reasons, notes, header, confidence, .. } = look;
+fn title_and_header(text: &str, look: &mut SniffResult, notes: &mut Vec<Note>) {
+    let SniffResult { format, reasons, header, confidence, .. } = look;
     let rows = records(format, footer::without_likely_footer(text), true, MAX_RECORDS).records;
     let stated_header = format.is_explicit("PARSE_HEADER").then_some(format.parse_header);
     let (is_skipped, mut first) = (format.skip_header > 0, 0);
@@ -185,7 +191,7 @@ fn has_dates_above_numbers(top: &Record<'_>, below: &[Record<'_>]) -> bool {
 }
 
 /// Sets NULL_IF if cells have errors, and returns the note.
-fn errors_as_null(format: &mut FileFormat, remarks: Remarks) -> Option<String> {
+fn errors_as_null(format: &mut FileFormat, remarks: Remarks) -> Option<Note> {
     let mut errors = remarks.errors;
     if errors.is_empty() || format.is_explicit("NULL_IF") {
         return None;
@@ -194,5 +200,8 @@ fn errors_as_null(format: &mut FileFormat, remarks: Remarks) -> Option<String> {
     errors.extend(COMMON_ERRORS.map(str::to_owned));
     format.null_if = errors.into_iter().collect();
     set(format, "NULL_IF");
-    Some(format!("cells with errors ({found}) are read as NULL; use NULL_IF = () to read them as text"))
+    Some(guess(
+        "NULL_IF = ()",
+        format!("cells with errors ({found}) are read as NULL; use NULL_IF = () to read them as text"),
+    ))
 }

@@ -6,6 +6,7 @@ mod patterns;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat, FormatKind};
 
 use self::amounts::Amounts;
@@ -14,6 +15,7 @@ use super::records::Record;
 use super::set;
 use crate::parse::notation::{self, Notation};
 use crate::parse::null_markers::{is_missing, is_zero_date, null_if_option};
+use crate::sniff::guesses::guess;
 
 /// Statistics of a column's values.
 #[derive(Debug, Default)]
@@ -136,7 +138,7 @@ pub(super) fn number_and_date_options(
     format: &mut FileFormat,
     table: &[Record<'_>],
     reasons: &mut Vec<String>,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) {
     let mut columns: Vec<Column> = Vec::new();
     for record in table {
@@ -155,7 +157,11 @@ pub(super) fn number_and_date_options(
     date_order(format, table, &columns, reasons, notes);
     patterns::detect(format, table, columns.len(), notes);
     text_column_notes(format, table, &columns, notes);
-    reasons.extend(required_options(table, &columns).map(|option| format!("the values require {option}")));
+    for option in required_options(table, &columns) {
+        let reason = format!("the values require {option}");
+        notes.push(Note::suggesting(Code::REQUIRED_OPTION, option, &reason));
+        reasons.push(reason);
+    }
 }
 
 /// The options that the values prove, whether or not they are set. `stevedore load` prefers them to a table's saved format.
@@ -184,7 +190,7 @@ fn decimal_separator(
     format: &mut FileFormat,
     columns: &[Column],
     reasons: &mut Vec<String>,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) {
     let with_thousands = format.field_delimiter == ";" && columns.iter().any(Column::is_of_thousands);
     let with_commas = columns.iter().any(Column::is_of_numbers_with_commas) || with_thousands;
@@ -192,20 +198,21 @@ fn decimal_separator(
         columns.iter().any(|column| column.is_of_numbers_with_points() && !column.amounts.has_currency());
     if with_commas {
         if with_points {
-            notes.push(
+            notes.push(Note::new(
+                Code::FORMAT_GUESS,
                 "some numbers have a decimal comma and others a decimal point; those with a comma are loaded \
-                 as text"
-                    .to_owned(),
-            );
+                 as text",
+            ));
         } else {
             format.decimal_separator = DecimalSeparator::Comma;
             set(format, "DECIMAL_SEPARATOR");
             reasons.push("numbers have a decimal comma".to_owned());
             if with_thousands {
-                notes.push(
+                notes.push(guess(
+                    "DECIMAL_SEPARATOR = '.'",
                     "the point in numbers like 1.840 is read as a thousands separator; use DECIMAL_SEPARATOR \
-                     = '.' to read it as a decimal point".to_owned(),
-                );
+                     = '.' to read it as a decimal point",
+                ));
             }
         }
     }
@@ -217,16 +224,16 @@ fn decimal_separator(
         && !with_points
         && !format.is_explicit("DECIMAL_SEPARATOR")
     {
-        notes.push(
+        notes.push(guess(
+            "DECIMAL_SEPARATOR = ','",
             "the point in numbers like 1.840 is read as a decimal point; use DECIMAL_SEPARATOR = ',' to read \
-             it as a thousands separator"
-                .to_owned(),
-        );
+             it as a thousands separator",
+        ));
     }
 }
 
 /// Explains why columns that mostly have numbers or dates are text.
-fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Column], notes: &mut Vec<String>) {
+fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Column], notes: &mut Vec<Note>) {
     let notation = Notation::of(format);
     let is_read = |word: &&String| {
         **word == format.null_display || **word == format.nan_display || format.null_if.contains(*word)
@@ -241,17 +248,20 @@ fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Colum
         if column.either_commas == 0
             && let Some(odd) = odd_one(table, place, notation)
         {
-            notes.push(format!("field {} is read as text because of the value '{odd}'", place + 1));
+            notes.push(Note::new(
+                Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(odd.to_string()),
+                format!("field {} is read as text because of the value '{odd}'", place + 1),
+            ));
             continue;
         }
         if column.texts > 0 {
             continue;
         }
         if let Some(word) = column.missing.iter().find(|word| !is_read(word)) {
-            notes.push(format!(
+            notes.push(Note::new(Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(word.to_string()).with_option(&null_if), format!(
                 "field {} is read as text because of the value '{word}'; use {null_if} to read that value as NULL",
                 place + 1
-            ));
+            )));
         }
     }
 }
@@ -275,7 +285,7 @@ fn date_order(
     table: &[Record<'_>],
     columns: &[Column],
     reasons: &mut Vec<String>,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) {
     if !is_unset(format, "DATE_ORDER") {
         return;
@@ -294,10 +304,10 @@ fn date_order(
     if let Some(date) =
         short_year.filter(|_| dates.iter().all(|column| column.maybe_year_first == column.dates))
     {
-        return notes.push(format!(
+        return notes.push(Note::suggesting(Code::AMBIGUOUS_DATES, "DATE_ORDER = DMY", format!(
             "dates like {date} are ambiguous (the year may come first), so they stay text; DATE_ORDER = DMY \
              or MDY reads them as dates"
-        ));
+        )));
     }
     let day_first = dates.iter().any(|column| column.first_above_12);
     let month_first = dates.iter().any(|column| column.second_above_12);
@@ -307,11 +317,12 @@ fn date_order(
         (false, false) if with_points => (DateOrder::Dmy, "dates separated by dots begin with the day"),
         (false, true) => (DateOrder::Mdy, "dates begin with the month"),
         _ => {
-            notes.push(
+            notes.push(Note::suggesting(
+                Code::AMBIGUOUS_DATES,
+                "DATE_ORDER = DMY",
                 "dates like 01/02/2024 are ambiguous (day or month first), so they stay text; DATE_ORDER = \
-                 DMY or MDY reads them as dates"
-                    .to_owned(),
-            );
+                 DMY or MDY reads them as dates",
+            ));
             return;
         }
     };
@@ -319,9 +330,9 @@ fn date_order(
     set(format, "DATE_ORDER");
     reasons.push(said.to_owned());
     notes.extend(short_year.map(|date| {
-        format!(
+        guess("DATE_ORDER = YMD", format!(
             "values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
              as text"
-        )
+        ))
     }));
 }

@@ -3,6 +3,7 @@
 //! An ordinary record can have an array of objects too, like an order with its lines. The other keys tell them apart: those of
 //! a wrapper describe the response, and those of a record are data that RECORD_PATH would drop.
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::quoted;
 
 use crate::errors::some_names;
@@ -38,19 +39,27 @@ pub(super) struct Wrapper {
 }
 
 impl Wrapper {
-    pub(super) fn note(&self) -> String {
+    pub(super) fn note(&self) -> Note {
         let path = quoted(&self.path);
         if !self.is_certain {
-            return format!(
-                "the file is read as one record; for a row per element of {path}, use RECORD_PATH = {path}"
+            return Note::suggesting(
+                Code::RECORD_PATH,
+                format!("RECORD_PATH = {path}"),
+                format!(
+                    "the file is read as one record; for a row per element of {path}, use RECORD_PATH = {path}"
+                ),
             );
         }
         let skipped = match some_names(self.other_keys.iter().map(String::as_str)) {
             keys if keys.is_empty() => keys,
             keys => format!(", and the fields around it are skipped ({keys})"),
         };
-        format!(
-            "each element of {path} is a row{skipped}; to read the outer objects instead, use RECORD_PATH = ''"
+        Note::suggesting(
+            Code::RECORD_PATH,
+            "RECORD_PATH = ''",
+            format!(
+                "each element of {path} is a row{skipped}; to read the outer objects instead, use RECORD_PATH = ''"
+            ),
         )
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::{Confidence, Detection, certain, set};
@@ -182,6 +183,7 @@ impl<'a> Document<'a> {
 pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection> {
     let document = Document::parse(text)?;
     let root = document.children(&document.0[0]).max_by_key(|root| root.bytes)?;
+    let mut notes = Vec::new();
     let mut look = certain(FormatKind::Xml, asked, "it consists of XML elements".to_owned(), 0);
     let rows = if look.format.is_explicit("ROW_TAG") {
         let stated =
@@ -208,7 +210,7 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
             true => Confidence::Likely,
             false => Confidence::Unsure,
         };
-        look.notes.push(document.note(rows));
+        notes.push(Note::new(Code::RECORD_PATH, document.note(rows)));
         Some(rows)
     };
     let Some(rows) = rows else { return Some(look.into()) };
@@ -216,7 +218,7 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
     let mut fields = rows.attributes.clone();
     fields.extend(document.children(rows).map(|child| child.name));
     fields.extend((!rows.has_fields()).then_some(rows.name));
-    Some(Detection::new(look, fields.into_iter().map(str::to_owned).collect(), None))
+    Some(Detection::new(look, notes, fields.into_iter().map(str::to_owned).collect(), None))
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);
     if format.sheet.is_empty() {
-        notes.extend(workbook.other_sheets_note(&sheet));
+        notes.extend(workbook.other_sheets_note(&sheet).map(|note| note.text));
     }
     Ok(notes)
 }

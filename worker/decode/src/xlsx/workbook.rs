@@ -4,6 +4,7 @@ use std::io::Cursor;
 use std::ops::ControlFlow;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{CellRange, quoted};
 use stevedore_types::{Error, Result};
 
@@ -111,15 +112,19 @@ impl Workbook {
         read.is_ok() && is_empty
     }
 
-    pub(crate) fn other_sheets_note(&mut self, read: &str) -> Option<String> {
+    pub(crate) fn other_sheets_note(&mut self, read: &str) -> Option<Note> {
         let mut others = self.all_sheets();
         let mut searches = 0..MAX_SEARCHED_SHEETS;
         others.retain(|sheet| sheet != read && (searches.next().is_none() || !self.is_empty(sheet)));
-        Some(format!(
-            "only {} is read, not {}; select another with SHEET = {}",
-            label(read),
-            some_names(others.iter().map(String::as_str)),
-            quoted(others.first()?)
+        Some(Note::suggesting(
+            Code::OTHER_SHEETS,
+            format!("SHEET = {}", quoted(others.first()?)),
+            format!(
+                "only {} is read, not {}; select another with SHEET = {}",
+                label(read),
+                some_names(others.iter().map(String::as_str)),
+                quoted(others.first()?)
+            ),
         ))
     }
 

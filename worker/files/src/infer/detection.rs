@@ -1,10 +1,10 @@
 //! Format detection for stage files: fetches their first bytes and runs [`stevedore_decode::sniff`] on them.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES, detect_footer};
+use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::error::ResultExt;
+
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
@@ -92,7 +92,7 @@ pub async fn detect_all(
 /// Fails for text that is not a table, unless a format is `asked` for.
 fn accepted(file: FileDetection, asked: Option<&FileFormat>) -> Result<FileDetection> {
     match &file.detection.unfit {
-        Some(unfit) if asked.is_none() => Err(unfit.error().context(format!("file '{}'", file.name))),
+        Some(unfit) if asked.is_none() => Err(unfit.error().in_file(&file.name)),
         _ => Ok(file),
     }
 }
@@ -116,26 +116,26 @@ async fn detect_members(
     extent: Extent,
     resources: &WorkerResources,
 ) -> Result<Vec<FileDetection>> {
-    let named = || format!("file '{}'", task.name);
-    let file = store.open(&task.path, &version_of(task)).await.context(named)?;
+    let named = |error: stevedore_types::Error| error.in_file(&task.name);
+    let file = store.open(&task.path, &version_of(task)).await.map_err(named)?;
     let Examined { found, is_plain } =
-        examine(&file, &task.path, asked, extent, resources).await.context(named)?;
+        examine(&file, &task.path, asked, extent, resources).await.map_err(named)?;
     let has_tail = is_plain && extent != Extent::Brief && task.size > HEAD_BYTES as u64;
     let (has_several, mut results) = (found.len() > 1, Vec::new());
     for (member, mut detection) in found {
         let kind = detection.look.format.kind;
         if kind == FormatKind::Xlsx {
-            detection = xlsx::detect(task, store, asked.cloned(), resources).await.context(named)?;
+            detection = xlsx::detect(task, store, asked.cloned(), resources).await.map_err(named)?;
         } else if has_tail && kind.is_delimited() {
             let tail = file
                 .read_range(task.size.saturating_sub(TAIL_BYTES as u64)..task.size)
                 .await
-                .context(named)?;
+                .map_err(named)?;
             let with_footer = move || {
-                detect_footer(&mut detection.look, &tail);
+                detection.add_footer(&tail);
                 Ok(detection)
             };
-            detection = resources.cpu.run(with_footer).await.context(named)?;
+            detection = resources.cpu.run(with_footer).await.map_err(named)?;
         }
         let name = member_name(&task.name, member.as_deref().filter(|_| has_several));
         results.push(FileDetection { name, detection });

@@ -52,6 +52,7 @@ impl Headers {
             "file '{file}' shares no column with '{example}', and its first line ({}) does not look like a header",
             some_names(names.iter().map(String::as_str))
         ))
+        .with_file(file.split(super::MEMBER_SEPARATOR).next().unwrap_or(file))
         .hint(format!("select the data files with {option}, and load a file without a header separately")))
     }
 }

@@ -38,7 +38,7 @@ use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::case_variants::number_case_variants;
-use stevedore_types::error::ResultExt;
+
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -97,7 +97,7 @@ pub async fn infer_columns(
             async move {
                 let depth = Depth { records: max_records, finds_times: true };
                 let found = columns_of(&task, &store, &format, case_sensitive, depth, &resources).await;
-                Ok::<_, Error>((found.context(|| format!("file '{}'", task.name))?, task.name))
+                Ok::<_, Error>((found.map_err(|error| error.in_file(&task.name))?, task.name))
             }
         })
         .collect();
@@ -178,7 +178,7 @@ pub async fn columns_in_order(
                 Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
                     tracing::debug!(file = name, %error, "cannot infer columns from a file");
                 }
-                Err(error) => return Err(error.context(format!("file '{name}'"))),
+                Err(error) => return Err(error.in_file(&name)),
             }
         }
     }
@@ -306,7 +306,7 @@ pub async fn inspect_parquet(
     resources: &WorkerResources,
 ) -> Result<ParquetInfo> {
     let (metadata, serialized_size) =
-        parquet_footer(task, store, resources).await.context(|| format!("file '{}'", task.name))?;
+        parquet_footer(task, store, resources).await.map_err(|error| error.in_file(&task.name))?;
     let file = metadata.file_metadata();
     let largest = |size: &dyn Fn(usize) -> i64| {
         (0..metadata.num_row_groups()).map(size).max().unwrap_or_default().unsigned_abs()

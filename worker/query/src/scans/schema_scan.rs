@@ -49,6 +49,7 @@ static FORMATS: LazyLock<SchemaRef> = LazyLock::new(|| {
         text("first_record"),
         Field::new("field_count", DataType::Int64, true),
         text("problem"),
+        text("diagnostics"),
     ]))
 });
 
@@ -165,6 +166,7 @@ fn formats_batch(looks: &[FileDetection]) -> Result<RecordBatch> {
         texts(&|file| serde_json::json!(file.detection.first_record).to_string()),
         Arc::new(Int64Array::from_iter_values(looks.iter().map(|file| file.detection.fields as i64))),
         texts(&|file| file.detection.unfit.map(|unfit| unfit.to_string()).unwrap_or_default()),
+        texts(&|file| serde_json::json!(file.detection.diagnostics()).to_string()),
     ];
     Ok(RecordBatch::try_new(Arc::clone(&FORMATS), arrays)?)
 }

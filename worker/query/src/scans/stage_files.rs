@@ -80,7 +80,7 @@ impl StageFiles {
         for file in scan.files.iter().filter(|file| file.size > 0) {
             let names = header_names(file, &store, format, case_sensitive, &self.resources)
                 .await
-                .map_err(|e| e.context(format!("file '{}'", file.name)))?;
+                .map_err(|e| e.in_file(&file.name))?;
             if !names.is_empty() {
                 return Ok(names);
             }
@@ -136,7 +136,7 @@ impl StageFiles {
             let mut batches = read_file(task.clone(), store.clone(), spec.clone(), self.resources.clone());
             let mut of_file = 0;
             while let Some(batch) = batches.next().await {
-                let batch = batch.map_err(|e| e.context(format!("file '{}'", task.name)))?.batch;
+                let batch = batch.map_err(|e| e.in_file(&task.name))?.batch;
                 let rows = batch.column(0).as_string_opt::<i32>();
                 for record in
                     rows.into_iter().flat_map(|rows| rows.iter().flatten()).take(SAMPLE_FILE - of_file)
@@ -193,7 +193,7 @@ impl StageReader for StageFiles {
                 };
                 let columns = file_columns(first, &self.store(scan)?, &format, &self.resources)
                     .await
-                    .map_err(|e| e.context(format!("file '{}'", first.name)))?;
+                    .map_err(|e| e.in_file(&first.name))?;
                 Ok(columns.into_iter().map(|(name, ty, _)| (name, ty)).collect())
             }
             _ if !format.parse_header => {
@@ -278,9 +278,7 @@ impl StageReader for StageFiles {
                 let file = files.get(index).cloned();
                 std::future::ready(match (event, file) {
                     (FileEvent::Batch(rows), Some(file)) => Some(Ok(StageBatch { file, rows })),
-                    (FileEvent::Failed(error), Some(file)) => {
-                        Some(Err(error.context(format!("file '{}'", file.name))))
-                    }
+                    (FileEvent::Failed(error), Some(file)) => Some(Err(error.in_file(&file.name))),
                     _ => None,
                 })
             })

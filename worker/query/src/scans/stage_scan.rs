@@ -668,9 +668,7 @@ fn assemble(
                 match column.values(&batch.file, rows, scan_start_us, cast)? {
                     HivePartitionValues::Present(values) => Ok(values),
                     HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
-                    HivePartitionValues::Invalid(why) => {
-                        Err(Error::bad_data(why).context(format!("file '{}'", batch.file.name)))
-                    }
+                    HivePartitionValues::Invalid(why) => Err(Error::bad_data(why).in_file(&batch.file.name)),
                 }
             }
             StageColumnSource::Decoded(_) => {

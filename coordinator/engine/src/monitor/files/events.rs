@@ -124,12 +124,8 @@ fn status_of(reason: SkipReason) -> Option<FileStatus> {
 }
 
 fn path_in_error(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
-    let message = job
-        .error
-        .as_ref()
-        .filter(|_| job.phase == JobPhase::Aborted)
-        .map(|error| error.message_with_context());
-    let Some(name) = message.as_deref().and_then(name_in_error) else { return Ok(None) };
+    let error = jobs::job_error(job).filter(|_| job.phase == JobPhase::Aborted);
+    let Some(name) = error.as_ref().and_then(|error| error.file()) else { return Ok(None) };
     let naming = jobs::load_options(view, job.id)?.naming;
     // A name lacks the query string, and loads of older releases did not record their directory.
     if naming.is_url || naming.folder.is_empty() {
@@ -139,25 +135,4 @@ fn path_in_error(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
         }
     }
     Ok(Some(naming.folder + name))
-}
-
-fn name_in_error(message: &str) -> Option<&str> {
-    const ENDINGS: [&str; 4] = ["': ", "', ", "' failed ", "' has "];
-    let rest = message.trim_start_matches("loading ").strip_prefix("file '")?;
-    ENDINGS.iter().filter_map(|ending| rest.find(ending)).min().map(|end| &rest[..end])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_source_file_at_the_start_of_an_error_counts() {
-        assert_eq!(name_in_error("file 'users' ids.csv', line 2: column 'a': bad"), Some("users' ids.csv"));
-        assert_eq!(
-            name_in_error("loading file 'a.csv' failed 5 times: file 'a.csv': timeout"),
-            Some("a.csv")
-        );
-        assert_eq!(name_in_error("writing data file 'x.parquet': disk full"), None);
-    }
 }

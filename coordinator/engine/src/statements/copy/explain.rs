@@ -23,6 +23,7 @@ use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::VersionStatus;
 use stevedore_state::result::ClaimOutcome;
 use stevedore_tables::stores::{LocationPlan, SourcePlan};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::{Column, TableSchema};
@@ -274,7 +275,11 @@ impl Engine {
             }
         }
         let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
-        found.notes = no_match.into_iter().chain(screening.notes()).chain(source.notes(&listing)).collect();
+        found.notes = no_match
+            .into_iter()
+            .chain(Note::texts(screening.notes()))
+            .chain(source.notes(&listing))
+            .collect();
         Ok(found)
     }
 

@@ -10,9 +10,9 @@ mod result;
 mod validate;
 
 use stevedore_jobs::planner::plan::JobPlan;
-use stevedore_jobs::planner::readiness::NOT_LOADED_YET;
 use stevedore_parser::ast::CopyInto;
 use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -39,13 +39,14 @@ impl Engine {
             return self.copy_result(&job).await;
         }
         if job.files == 0 && job.skipped.is_empty() {
-            let held = job.notes.iter().find(|note| note.contains(NOT_LOADED_YET));
+            let notes = stevedore_state::jobs::job_notes(&*self.replica.local(), &job)?;
+            let held = notes.iter().find(|note| note.diagnostic.code == Code::NOT_READY);
             return Err(Error::not_found(format!(
                 "INSERT INTO {} found no file at '{}'",
                 copy.table,
                 copy.location()
             ))
-            .hint(held.map_or("LIST shows the files of a stage", String::as_str)));
+            .hint(held.map_or("LIST shows the files of a stage", |note| &note.text)));
         }
         Ok(Execution::rows(INSERT, &[vec![job.rows.into()]])?.with_affected(job.rows as i64))
     }

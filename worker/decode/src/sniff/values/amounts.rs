@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{DecimalSeparator, FileFormat, quoted};
 
 use super::{Column, is_unset, values_of};
 use crate::parse::amount::{Amount, Currency, currency_in, implies_decimal_point};
 use crate::parse::notation::Notation;
 use crate::sniff::cells::decimal_comma;
+use crate::sniff::guesses::guess;
 use crate::sniff::records::Record;
 use crate::sniff::set;
 
@@ -72,7 +74,7 @@ pub(super) fn detect(
     format: &mut FileFormat,
     table: &[Record<'_>],
     columns: &[Column],
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) {
     let has_decimal_commas = columns.iter().any(Column::is_of_numbers_with_commas);
     let numeric = || columns.iter().enumerate().filter(|(_, column)| column.amounts.are_numbers());
@@ -88,7 +90,7 @@ pub(super) fn detect(
             if column.amounts.has_accounting_sign && !column.amounts.has_currency() {
                 let note = "numbers in parentheses or with a trailing minus are read as negative; use THOUSANDS_SEPARATOR = '' \
                             to keep them as text";
-                notes.push(note.to_owned());
+                notes.push(guess("THOUSANDS_SEPARATOR = ''", note));
             }
         }
     }
@@ -101,9 +103,8 @@ pub(super) fn detect(
         && numeric().any(|(_, column)| column.either_commas > 0)
     {
         notes.push(
-            "numbers like 1,234 are ambiguous, so they stay text; DECIMAL_SEPARATOR = ',' reads them as decimals, and \
-             THOUSANDS_SEPARATOR = ',' as integers"
-                .to_owned(),
+            Note::suggesting(Code::AMBIGUOUS_NUMBERS, "DECIMAL_SEPARATOR = ','", "numbers like 1,234 are ambiguous, so they stay text; DECIMAL_SEPARATOR = ',' reads them as decimals, and \
+             THOUSANDS_SEPARATOR = ',' as integers"),
         );
     }
 }
@@ -133,18 +134,23 @@ fn reads_all(table: &[Record<'_>], place: usize, column: &Column, notation: Nota
 }
 
 /// Sets CURRENCY_SYMBOL for the first column that has exactly one. Returns a note about the column.
-fn currency(format: &mut FileFormat, table: &[Record<'_>], place: usize, column: &Column) -> Option<String> {
+fn currency(format: &mut FileFormat, table: &[Record<'_>], place: usize, column: &Column) -> Option<Note> {
     let (field, currencies) = (place + 1, &column.amounts.currencies);
     let symbol = currencies.first()?;
     if let Some(other) = currencies.iter().nth(1) {
-        return Some(format!(
-            "field {field} is read as text because it has amounts in both {symbol} and {other}"
+        return Some(Note::new(
+            Code::FORMAT_GUESS,
+            format!("field {field} is read as text because it has amounts in both {symbol} and {other}"),
         ));
     }
     if !is_unset(format, "CURRENCY_SYMBOL") {
         let used = &format.currency_symbol;
-        return (!used.is_empty() && used != symbol)
-            .then(|| format!("field {field} is read as text because its currency is {symbol}, not {used}"));
+        return (!used.is_empty() && used != symbol).then(|| {
+            Note::new(
+                Code::FORMAT_GUESS,
+                format!("field {field} is read as text because its currency is {symbol}, not {used}"),
+            )
+        });
     }
     let notation = Notation::of(format);
     let is_ambiguous = match notation.separator {
@@ -158,19 +164,26 @@ fn currency(format: &mut FileFormat, table: &[Record<'_>], place: usize, column:
         }
     };
     if is_ambiguous {
-        let remedy = match notation.separator {
+        let (option, effect) = match notation.separator {
             DecimalSeparator::Point => {
-                "DECIMAL_SEPARATOR = ',' or DECIMAL_SEPARATOR = '.' reads them as numbers".to_owned()
+                ("DECIMAL_SEPARATOR = ','".to_owned(), "or DECIMAL_SEPARATOR = '.' reads them as numbers")
             }
             DecimalSeparator::Comma => {
-                format!("CURRENCY_SYMBOL = {} reads them with a decimal comma", quoted(symbol))
+                (format!("CURRENCY_SYMBOL = {}", quoted(symbol)), "reads them with a decimal comma")
             }
         };
-        return Some(format!("the amounts in field {field} are ambiguous, so they stay text; {remedy}"));
+        return Some(Note::suggesting(
+            Code::AMBIGUOUS_NUMBERS,
+            &option,
+            format!("the amounts in field {field} are ambiguous, so they stay text; {option} {effect}"),
+        ));
     }
     reads_all(table, place, column, notation).then(|| {
         format.currency_symbol.clone_from(symbol);
         set(format, "CURRENCY_SYMBOL");
-        format!("amounts in {symbol} are read as numbers; use CURRENCY_SYMBOL = '' to keep them as text")
+        guess(
+            "CURRENCY_SYMBOL = ''",
+            format!("amounts in {symbol} are read as numbers; use CURRENCY_SYMBOL = '' to keep them as text"),
+        )
     })
 }

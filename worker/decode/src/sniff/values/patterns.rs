@@ -1,15 +1,17 @@
 //! Detects DATE_FORMAT and TIMESTAMP_FORMAT for columns whose values all match one well-known pattern.
 
 use stevedore_types::datetime_pattern::Element;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FileFormat;
 
 use super::{is_unset, values_of};
 use crate::parse::notation::{Notation, type_of};
 use crate::parse::pattern::KnownPattern;
+use crate::sniff::guesses::guess;
 use crate::sniff::records::Record;
 use crate::sniff::set;
 
-pub(super) fn detect(format: &mut FileFormat, table: &[Record<'_>], columns: usize, notes: &mut Vec<String>) {
+pub(super) fn detect(format: &mut FileFormat, table: &[Record<'_>], columns: usize, notes: &mut Vec<Note>) {
     for place in 0..columns {
         let Some(first) = values_of(table, place).next() else { continue };
         let first = first.trim();
@@ -34,8 +36,11 @@ pub(super) fn detect(format: &mut FileFormat, table: &[Record<'_>], columns: usi
         value.clone_from(&known.text);
         set(format, option);
         let years = if elements.contains(&Element::ShortYear) { " from 1970 to 2069" } else { "" };
-        notes.push(format!(
-            "values like {first} are assumed to be dates{years}; use {option} = AUTO to keep them as text"
+        notes.push(guess(
+            format!("{option} = AUTO"),
+            format!(
+                "values like {first} are assumed to be dates{years}; use {option} = AUTO to keep them as text"
+            ),
         ));
     }
 }

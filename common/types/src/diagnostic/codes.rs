@@ -1,0 +1,74 @@
+//! All codes. `docs/guide/errors.md` gives their meanings.
+
+use super::Code;
+
+impl Code {
+    // Rejected rows.
+    pub const INVALID_VALUE: Self = Self::new("invalid_value");
+    pub const NULL_VALUE: Self = Self::new("null_value");
+    pub const COLUMN_COUNT: Self = Self::new("column_count");
+    pub const MISSING_FIELD: Self = Self::new("missing_field");
+    pub const UNKNOWN_FIELD: Self = Self::new("unknown_field");
+    pub const MALFORMED_RECORD: Self = Self::new("malformed_record");
+    pub const INVALID_ENCODING: Self = Self::new("invalid_encoding");
+    pub const EXPRESSION_ERROR: Self = Self::new("expression_error");
+
+    // Files.
+    pub const FILE_ERROR: Self = Self::new("file_error");
+    pub const CONTAINER_ERROR: Self = Self::new("container_error");
+    pub const UNREADABLE_FILE: Self = Self::new("unreadable_file");
+    pub const INCOMPLETE_FILE: Self = Self::new("incomplete_file");
+    pub const CHANGED_FILE: Self = Self::new("changed_file");
+    pub const TOO_MANY_COLUMNS: Self = Self::new("too_many_columns");
+    pub const MISSING_FILE: Self = Self::new("missing_file");
+    pub const NO_MATCHING_FILE: Self = Self::new("no_matching_file");
+
+    // Other errors.
+    pub const MISSING_BUCKET: Self = Self::new("missing_bucket");
+    pub const MISSING_CATALOG: Self = Self::new("missing_catalog");
+    pub const MISSING_DATABASE: Self = Self::new("missing_database");
+    pub const MISSING_TABLE: Self = Self::new("missing_table");
+    pub const MISSING_STAGE: Self = Self::new("missing_stage");
+    pub const MISSING_FILE_FORMAT: Self = Self::new("missing_file_format");
+    pub const MISSING_TRANSACTION: Self = Self::new("missing_transaction");
+    pub const EXISTING_DATABASE: Self = Self::new("existing_database");
+    pub const EXISTING_TABLE: Self = Self::new("existing_table");
+    pub const MISSING_OBJECT: Self = Self::new("missing_object");
+    pub const EXISTING_OBJECT: Self = Self::new("existing_object");
+    pub const STORE_FAILURE: Self = Self::new("store_failure");
+    pub const UPLOAD_FAILURE: Self = Self::new("upload_failure");
+    pub const REJECTED_CREDENTIALS: Self = Self::new("rejected_credentials");
+    pub const FEATURE_LEVEL: Self = Self::new("feature_level");
+
+    // Notes of loads.
+    pub const SKIPPED_PARTIAL: Self = Self::new("skipped_partial");
+    pub const SKIPPED_REJECTED: Self = Self::new("skipped_rejected");
+    pub const SKIPPED_REVERTED: Self = Self::new("skipped_reverted");
+    pub const SKIPPED_LINK: Self = Self::new("skipped_link");
+    pub const SKIPPED_NAME: Self = Self::new("skipped_name");
+    pub const NOT_READY: Self = Self::new("not_ready");
+    pub const POSSIBLE_DUPLICATE: Self = Self::new("possible_duplicate");
+    pub const NOW_EMPTY: Self = Self::new("now_empty");
+    pub const PREFIX_MATCH: Self = Self::new("prefix_match");
+    pub const MANIFEST: Self = Self::new("manifest");
+    pub const REPLACED_ROWS: Self = Self::new("replaced_rows");
+    pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
+    pub const PURGE_REFUSED: Self = Self::new("purge_refused");
+    pub const REJECTS_LIMIT: Self = Self::new("rejects_limit");
+    pub const UNREAD_PARTS: Self = Self::new("unread_parts");
+    pub const UNMATCHED_FIELDS: Self = Self::new("unmatched_fields");
+    pub const FILE_CONTENT: Self = Self::new("file_content");
+
+    // Notes of format detection.
+    pub const HEADER_GUESS: Self = Self::new("header_guess");
+    pub const RECORD_PATH: Self = Self::new("record_path");
+    pub const NULL_MARKER: Self = Self::new("null_marker");
+    pub const AMBIGUOUS_DATES: Self = Self::new("ambiguous_dates");
+    pub const AMBIGUOUS_NUMBERS: Self = Self::new("ambiguous_numbers");
+    pub const POSSIBLE_TOTAL: Self = Self::new("possible_total");
+    pub const OTHER_SHEETS: Self = Self::new("other_sheets");
+    pub const TEXT_BECAUSE_OF_VALUE: Self = Self::new("text_because_of_value");
+    pub const REQUIRED_OPTION: Self = Self::new("required_option");
+    pub const NOT_TABULAR: Self = Self::new("not_tabular");
+    pub const FORMAT_GUESS: Self = Self::new("format_guess");
+}

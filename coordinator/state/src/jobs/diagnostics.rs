@@ -1,0 +1,90 @@
+//! The codes and fields of a job's notes and file errors. They are stored beside the texts, from feature level 3 on.
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, older_releases};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::{Error, Result};
+
+use super::{FilePart, Job, MAX_NOTES, notes};
+use crate::command::Command;
+use crate::view::ReadView;
+use crate::write_set::WriteSet;
+use crate::{jobs, keys};
+
+/// What [`Command::Diagnosed`] adds to the texts in its command.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobDiagnostics {
+    pub job: JobId,
+    pub notes: Vec<Note>,
+    /// The first errors of file reports, by file and part.
+    pub errors: Vec<(FileIndex, u32, Diagnostic)>,
+}
+
+impl Command {
+    /// The command that `build` makes from the texts of a job's notes, with their diagnostics.
+    #[doc(hidden)]
+    pub fn with_notes(job: JobId, mut notes: Vec<Note>, build: impl FnOnce(Vec<String>) -> Self) -> Self {
+        notes.truncate(MAX_NOTES);
+        build(Note::texts(notes.clone())).diagnosed(JobDiagnostics { job, notes, errors: Vec::new() })
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn diagnosed(self, diagnostics: JobDiagnostics) -> Self {
+        if diagnostics.notes.is_empty() && diagnostics.errors.is_empty() {
+            return self;
+        }
+        Self::Diagnosed { diagnostics, command: Box::new(self) }
+    }
+}
+
+/// Runs after the wrapped command was accepted.
+pub(crate) fn record(writes: &mut WriteSet<'_>, diagnostics: &JobDiagnostics) -> Result<()> {
+    let Some(job) = jobs::job(writes.view(), diagnostics.job)? else { return Ok(()) };
+    for note in &diagnostics.notes {
+        let text = notes::shortened(&note.text);
+        // The notes of a slice reach the job only with its last chunk.
+        if job.notes.len() < MAX_NOTES || job.notes.contains(&text) {
+            writes.put(keys::job_note(job.id, &text), &note.diagnostic)?;
+        }
+    }
+    for (file, part, diagnostic) in &diagnostics.errors {
+        let key = keys::file_part(job.id, *file, *part);
+        if let Some(part) = writes.read::<FilePart>(&key)? {
+            writes.put(key, &FilePart { diagnostic: Some(diagnostic.clone()), ..part })?;
+        }
+    }
+    Ok(())
+}
+
+/// [`Job::error`], with a diagnostic even if it was stored below feature level 3.
+#[doc(hidden)]
+pub fn job_error(job: &Job) -> Option<Error> {
+    job.error.clone().map(older_releases::error)
+}
+
+#[doc(hidden)]
+pub fn job_notes(view: &dyn ReadView, job: &Job) -> Result<Vec<Note>> {
+    let note = |text: &String| {
+        let stored: Option<Diagnostic> = keys::read(view, &keys::job_note(job.id, text))?;
+        Ok(stored.map_or_else(|| older_releases::note(text), |diagnostic| Note::new(diagnostic, text)))
+    };
+    job.notes.iter().map(note).collect()
+}
+
+/// Describes a file's first error, unless an older release reported it. The file's status has the name and the line.
+#[doc(hidden)]
+pub fn file_diagnostic(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Option<Diagnostic>> {
+    let parts: Vec<FilePart> = keys::read_all(view, &keys::file_parts(job, file))?;
+    let has_error =
+        |part: &FilePart| part.report.as_ref().is_some_and(|report| !report.first_error.is_empty());
+    Ok(parts.into_iter().find(has_error).and_then(|part| part.diagnostic))
+}
+
+/// Whether a file failed because of its store, and not because of its content.
+#[doc(hidden)]
+pub fn is_unreadable(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<bool> {
+    let parts: Vec<FilePart> = keys::read_all(view, &keys::file_parts(job, file))?;
+    Ok(parts.into_iter().filter_map(|part| part.diagnostic).any(|found| found.code == Code::UNREADABLE_FILE))
+}
