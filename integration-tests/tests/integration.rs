@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod clock;
+mod combinations;
 mod coordinator_scale;
 mod databend;
 mod faults;
