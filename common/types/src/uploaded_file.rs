@@ -30,12 +30,18 @@ pub fn upload_prefix(local_path: &str) -> String {
 
 /// The path of the upload of a local file with this content.
 pub fn upload_path(local_path: &str, sha256: &[u8]) -> String {
+    let content = hex::encode(&sha256[..sha256.len().min(16)]);
+    format!("{}{content}.{}", upload_prefix(local_path), name_in_upload(local_path))
+}
+
+/// The end of the [`upload_path`].
+#[doc(hidden)]
+pub fn name_in_upload(local_path: &str) -> String {
     let name = local_path.rsplit('/').next().unwrap_or(local_path);
     let name: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
     // The end is kept, since it has the extensions.
     let cut = name.char_indices().map(|(at, _)| at).find(|at| name.len() - at <= MAX_NAME_BYTES).unwrap_or(0);
-    let content = hex::encode(&sha256[..sha256.len().min(16)]);
-    format!("{}{content}.{}", upload_prefix(local_path), &name[cut..])
+    name[cut..].to_owned()
 }
 
 /// Splits the path of an upload into its [`upload_prefix`] and the local file's name. Returns `None` for any other path.
@@ -44,6 +50,13 @@ pub fn split_upload_path(path: &str) -> Option<(&str, &str)> {
     let (of_path, rest) = last.split_once('.')?;
     let (of_content, name) = rest.split_once('.')?;
     (of_path.len() == 16 && of_content.len() == 32).then(|| (&path[..path.len() - rest.len()], name))
+}
+
+/// The hash of the content in the path of an upload.
+#[doc(hidden)]
+pub fn content_of_upload(path: &str) -> Option<&str> {
+    let (prefix, _) = split_upload_path(path)?;
+    path[prefix.len()..].split('.').next()
 }
 
 #[cfg(test)]

@@ -72,7 +72,8 @@ pub(crate) async fn claim_files(
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
-    let notes = claim(replica, job, source, fingerprint).await?;
+    let mut notes = claim(replica, job, source, fingerprint).await?;
+    notes.extend(super::other_routes::check(replica, job, source).await?);
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;

@@ -10,6 +10,7 @@ pub mod copy_questions;
 mod earlier_uploads;
 pub mod evolution;
 pub mod level;
+mod other_routes;
 pub mod plan;
 pub mod planning;
 #[doc(hidden)]
