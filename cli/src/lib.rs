@@ -6,6 +6,8 @@ pub mod client;
 pub mod commands;
 mod compat;
 pub mod config;
+#[doc(hidden)]
+pub mod events;
 pub mod instance;
 pub mod load;
 mod local_files;

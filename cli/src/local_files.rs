@@ -5,7 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
-use stevedore_types::location::{is_hidden, refuse_table_directory};
+use stevedore_storage::FileTally;
+use stevedore_types::file_selector::{Exclusion, FileSelector, StagePattern};
+use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
 use crate::source::FileSource;
@@ -49,24 +51,45 @@ pub(crate) fn find(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |_| Ok(true), Err)
 }
 
-/// Like [`find`], but skips files and directories that start with `_` or `.`, unless the source names them explicitly.
+/// Like [`find`], but only the files that a COPY would select. Adds those with temporary names to `unfinished`.
 ///
 /// # Errors
 /// As [`find`]; not supported for a directory that is or contains a table directory.
-pub(crate) fn find_data(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
-    find_where(source, most, |below| is_data(source, below), Err)
+pub(crate) fn find_data(
+    source: &FileSource,
+    most: usize,
+    unfinished: &mut FileTally,
+) -> Result<Vec<LocalFile>> {
+    let selector = selector_of(source)?;
+    let is_data = |below: &str| {
+        let exclusion = exclusion(source, &selector, below)?;
+        if exclusion == Some(Exclusion::Temporary) {
+            unfinished.add(below);
+        }
+        Ok(exclusion.is_none())
+    };
+    find_where(source, most, is_data, Err)
 }
 
-/// The filter of [`find_data`].
-pub(crate) fn is_data(source: &FileSource, below: &str) -> Result<bool> {
-    if source.pattern.is_none() {
-        // `below` may be a file or a directory.
-        let (prefix, path) = (&source.url, format!("{}{below}", source.url));
-        refuse_table_directory(prefix, &path).and(refuse_table_directory(prefix, &format!("{path}/")))?;
-    }
+/// Selects by the path below the source's directory.
+pub(crate) fn selector_of(source: &FileSource) -> Result<FileSelector> {
+    let pattern = source.pattern.as_deref().map(StagePattern::new).transpose()?;
+    Ok(FileSelector::new(StorageType::Fs, &source.path, pattern))
+}
+
+/// Why a matching file, or everything in a directory, is not data.
+pub(crate) fn exclusion(
+    source: &FileSource,
+    selector: &FileSelector,
+    below: &str,
+) -> Result<Option<Exclusion>> {
+    let inside = format!("{below}/file");
+    selector.refuse_table_directory(below).and(selector.refuse_table_directory(&inside))?;
     let is_directory = || source.local.as_ref().is_some_and(|folder| folder.join(below).is_dir());
-    // Partition directories such as `_day=1/` are not hidden.
-    Ok(!is_hidden(&source.path, below) || (!is_hidden(&source.path, &format!("{below}/")) && is_directory()))
+    Ok(match selector.exclusion_of_match(below) {
+        Some(_) if is_directory() => selector.exclusion_of_match(&inside),
+        exclusion => exclusion,
+    })
 }
 
 /// `may` filters files and directories by their path relative to the source's directory. `on_error` decides whether to
@@ -74,7 +97,7 @@ pub(crate) fn is_data(source: &FileSource, below: &str) -> Result<bool> {
 pub(crate) fn find_where(
     source: &FileSource,
     most: usize,
-    may: impl Fn(&str) -> Result<bool>,
+    mut may: impl FnMut(&str) -> Result<bool>,
     mut on_error: impl FnMut(Error) -> Result<()>,
 ) -> Result<Vec<LocalFile>> {
     let folder = source

@@ -15,6 +15,7 @@ fn main() -> ExitCode {
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            stevedore::events::emit_error(&error);
             // Standard error may be closed.
             let _ = writeln!(std::io::stderr(), "error: {}", printable(&error.to_string(), &['\n', '\t']));
             ExitCode::FAILURE

@@ -96,11 +96,18 @@ pub(super) struct LoadArgs {
     /// such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "NAME")]
     connection: Option<String>,
+    /// For the Python module: digests that identify standard input.
+    #[arg(long, hide = true, value_parser = digest, requires = "name")]
+    content_id: Vec<[u8; 32]>,
 }
 
 /// Parses the value of `--format`.
 fn format_kind(name: &str) -> std::result::Result<FormatKind, String> {
     FormatKind::parse("--format", name).map_err(|error| error.message().to_owned())
+}
+
+fn digest(text: &str) -> std::result::Result<[u8; 32], hex::FromHexError> {
+    hex::FromHex::from_hex(text)
 }
 
 fn on_change(name: &str) -> std::result::Result<OnChange, String> {
@@ -155,6 +162,7 @@ impl LoadArgs {
             rejects: self.rejects.clone(),
             types: self.types.clone(),
             exclude: self.exclude.clone(),
+            content_ids: self.content_id.clone(),
         }
     }
 }

@@ -104,7 +104,9 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
     let (scheme, has_tls) = (scheme(config.tls.as_ref()), config.tls.is_some());
     let http_sql = config.http_sql;
     let mut instance = Instance::start_with(config, warehouse_options, options, metrics()?).await?;
-    println!("Stevedore is ready: {scheme}://{}", instance.client_address);
+    let address = &format!("{scheme}://{}", instance.client_address);
+    println!("Stevedore is ready: {address}");
+    crate::events::Event::Ready { address }.emit();
     if let Some(http) = instance.http_address.filter(|http| http_sql.unwrap_or(http.ip().is_loopback())) {
         let url = format!("http{}://{http}", if has_tls { "s" } else { "" });
         eprint!("Web console: {url}/\n{}", catalog_lines(&format!("{url}/iceberg")));

@@ -4,8 +4,9 @@
 //! decides which versions to upload, and the server only replaces rows.
 
 use stevedore_proto::v1::LocalFileStatus;
-use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::{Error, ErrorKind};
 
 use super::Load;
 
@@ -18,12 +19,6 @@ pub(super) struct ChangeRule {
 impl ChangeRule {
     pub(super) fn of(load: &Load) -> Self {
         Self { on_change: load.on_change, force: load.force }
-    }
-
-    /// The options of COPY INTO, each after a space.
-    pub(super) fn in_sql(self) -> String {
-        let on_change = self.on_change.map(|mode| format!(" ON_CHANGE = {}", mode.as_str()));
-        on_change.unwrap_or_default() + if self.force { " FORCE = TRUE" } else { "" }
     }
 
     /// Whether to upload and load a file with this status.
@@ -45,11 +40,9 @@ pub(super) fn changed_error(name: &str) -> Error {
 
 /// Converts the server's error for ON_CHANGE = ERROR to [`changed_error`].
 pub(super) fn error_with_flag(error: Error) -> Error {
-    let start = error.message().strip_suffix("' has changed since it was loaded, and ON_CHANGE is ERROR");
-    start.and_then(|start| start.strip_prefix("file '")).map(changed_error).unwrap_or(error)
-}
-
-/// Makes a note name the flag instead of the SQL option.
-pub(super) fn note_with_flag(note: &str) -> String {
-    note.replace("ON_CHANGE = REPLACE", "--on-change replace").replace("FORCE = TRUE", "--force")
+    error
+        .file()
+        .filter(|_| error.kind() == ErrorKind::InvalidInput && error.has_code(&Code::CHANGED_FILE))
+        .map(changed_error)
+        .unwrap_or(error)
 }

@@ -5,13 +5,14 @@ use std::io::Write;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::DataType;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_sql::load::plan::{Files, Layout, Plan};
 use stevedore_types::Result;
 use stevedore_types::file_identity::OnChange;
 
-use super::changes::{changed_error, note_with_flag};
-use super::plan::Plan;
+use super::changes::changed_error;
+use super::hints::with_copy_flags;
 use super::upload::Ready;
-use super::{Load, print_message, rows_of};
+use super::{Load, print_note, rows_of};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -23,6 +24,7 @@ pub(super) struct DryRun<'a> {
     pub(super) client: &'a Client,
     pub(super) load: &'a Load,
     pub(super) plan: &'a Plan,
+    pub(super) files: &'a Files,
     pub(super) ready: &'a Ready,
     pub(super) options: &'a Options,
 }
@@ -31,7 +33,7 @@ impl DryRun<'_> {
     pub(super) async fn print(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         self.render(&self.explain().await?, out).await?;
         for note in self.ready.notes(true) {
-            print_message(&format!("note: {}", note_with_flag(&note)));
+            print_note(&with_copy_flags(&note));
         }
         if self.options.format == Format::Table {
             self.print_errors(out).await?;
@@ -43,13 +45,14 @@ impl DryRun<'_> {
     async fn explain(&self) -> Result<Vec<RecordBatch>> {
         // EXPLAIN needs a table, and there is none yet.
         if self.plan.new_columns.is_some() {
-            let files = self.plan.files.in_function();
+            let files = self.files.in_function();
             return self
                 .client
                 .query(&format!("SELECT name, size FROM list_stage({files}) ORDER BY name"))
                 .await;
         }
-        let batches = self.client.query(&format!("EXPLAIN {}", self.plan.copy)).await?;
+        let batches =
+            self.client.query(&format!("EXPLAIN {}", self.plan.copy(self.files, Layout::OneLine))).await?;
         if self.load.on_change == Some(OnChange::Error) {
             for row in rows_of(&batches)? {
                 if let [section, name, status, ..] = row.as_slice()
@@ -65,7 +68,7 @@ impl DryRun<'_> {
 
     async fn print_errors(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         if self.plan.new_columns.is_some() {
-            print_message("note: the rows were not checked, because the table does not exist yet");
+            print_note("the rows were not checked, because the table does not exist yet");
             return Ok(());
         }
         match self.first_errors().await {
@@ -77,8 +80,8 @@ impl DryRun<'_> {
                 self.render(&errors, out).await?;
             }
             // As in EXPLAIN, a problem of the load is a result of the dry run.
-            Err(error) => print_message(&format!(
-                "note: the rows were not checked: {}",
+            Err(error) => print_note(&format!(
+                "the rows were not checked: {}",
                 self.ready.shown(&error.message_with_context())
             )),
         }
@@ -86,8 +89,10 @@ impl DryRun<'_> {
     }
 
     async fn first_errors(&self) -> Result<Vec<RecordBatch>> {
-        let sql =
-            format!("{} MAX_FILES = {MAX_CHECKED_FILES} VALIDATION_MODE = RETURN_ERRORS", self.plan.copy);
+        let sql = format!(
+            "{} MAX_FILES = {MAX_CHECKED_FILES} VALIDATION_MODE = RETURN_ERRORS",
+            self.plan.copy(self.files, Layout::OneLine)
+        );
         let mut batches = self.client.stream(&sql).await?.batches;
         let (mut first, mut left) = (Vec::new(), MAX_ERRORS);
         while left > 0
@@ -102,7 +107,7 @@ impl DryRun<'_> {
 
     async fn render(&self, batches: &[RecordBatch], out: &mut (dyn Write + Send)) -> Result<()> {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Ok(()) };
-        let shown = |text: &str| note_with_flag(&self.ready.shown(text));
+        let shown = |text: &str| with_copy_flags(&self.ready.shown(text));
         let batches: Vec<_> = batches.iter().map(|batch| renamed(batch, &shown)).collect();
         shell::render(&schema, futures::stream::iter(batches).boxed(), self.options, out).await.map(drop)
     }

@@ -114,12 +114,7 @@ impl Connection {
         let text = |text: &str| {
             self.secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
         };
-        let masked =
-            Error::new(error.kind(), text(&error.message_with_context())).retryable(error.is_retryable());
-        match error.hint_text() {
-            Some(hint) => masked.hint(text(hint)),
-            None => masked,
-        }
+        error.without_position().reworded(text)
     }
 }
 

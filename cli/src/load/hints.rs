@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 use stevedore_sql::load::options;
+use stevedore_sql::load::plan::shell_quoted;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
 
@@ -45,22 +47,21 @@ fn flags(list: &str) -> String {
     flags.join(" ")
 }
 
-/// Uses double quotes, because SQL strings have single ones.
-pub(super) fn shell_quoted(text: &str) -> String {
-    let text = text.replace(r"\\", r"\\\\").replace('"', "\\\"").replace('$', r"\$").replace('`', r"\`");
-    format!("\"{text}\"")
+/// Replaces the copy options in `text` with their flags.
+pub(super) fn with_copy_flags(text: &str) -> String {
+    text.replace("ON_CHANGE = REPLACE", "--on-change replace").replace("FORCE = TRUE", "--force")
 }
 
 /// Applies [`with_flags`] to an error about the contents of a file.
 pub(super) fn error_with_flags(error: Error) -> Error {
-    if error.kind() == ErrorKind::BadData { rewritten(&error, with_flags) } else { error }
-}
-
-/// Applies `rewrite` to the message and the hint.
-pub(super) fn rewritten(error: &Error, rewrite: impl Fn(&str) -> String) -> Error {
-    let new =
-        Error::new(error.kind(), rewrite(&error.message_with_context())).retryable(error.is_retryable());
-    error.hint_text().map(rewrite).into_iter().fold(new, Error::hint)
+    match error.kind() {
+        // The options in its message describe the files, and are not suggestions.
+        ErrorKind::BadData if error.has_code(&Code::FILES_DIFFER) => {
+            error.hint_text().map(with_flags).into_iter().fold(error, Error::hint)
+        }
+        ErrorKind::BadData => error.reworded(with_flags),
+        _ => error,
+    }
 }
 
 #[cfg(test)]

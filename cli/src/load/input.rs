@@ -10,6 +10,7 @@ use stevedore_types::{Error, Result};
 use tempfile::{Builder, TempPath};
 use tokio::sync::oneshot;
 
+use super::Load;
 use super::upload::Sending;
 use crate::local_files::LocalFile;
 
@@ -27,7 +28,7 @@ impl Input {
     ///
     /// # Errors
     /// I/O errors; bad data if the input is empty.
-    pub(super) async fn read(name: Option<&str>) -> Result<Self> {
+    pub(super) async fn read(load: &Load) -> Result<Self> {
         let (done, read) = oneshot::channel();
         // Not a runtime thread: a blocked read cannot be interrupted and would delay the process's exit.
         std::thread::spawn(move || {
@@ -44,14 +45,20 @@ impl Input {
         if metadata.len() == 0 {
             return Err(Error::bad_data("standard input is empty"));
         }
-        let name = name.unwrap_or(NAME);
+        let name = load.name.as_deref().unwrap_or(NAME);
         let path = file.into_temp_path();
         let local = LocalFile {
             path: path.to_path_buf(),
             size: metadata.len(),
             modified_ms: metadata.mtime() * 1000,
         };
-        let sending = Sending { file: local, shown: name.to_owned(), known_as: format!("-/{name}") };
+        let sending = Sending {
+            file: local,
+            shown: name.to_owned(),
+            known_as: format!("-/{name}"),
+            other_paths: Vec::new(),
+            content_ids: load.content_ids.clone(),
+        };
         Ok(Self { _file: path, sending })
     }
 

@@ -112,7 +112,7 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
                     Ok(Some(job)) if has_ended(job.phase()) => return Ok(job),
                     Ok(Some(job)) if job.phase() == JobPhase::Committing && job.error.is_some() => {
                         // The job is in doubt.
-                        return Err(failure(&job));
+                        return Err(failure(client, &job).await);
                     }
                     Ok(Some(_)) => heard = Instant::now(),
                     Ok(None) => break Error::unavailable("the server stopped sending job updates"),
@@ -149,13 +149,13 @@ pub(super) fn is_committed(job: &v1::Job) -> bool {
 }
 
 /// The error of a job that ended without committing.
-pub(super) fn failure(job: &v1::Job) -> Error {
+pub(super) async fn failure(client: &Client, job: &v1::Job) -> Error {
     if job.phase() == JobPhase::Cancelled {
         return Error::cancelled(format!("the load was cancelled, nothing was loaded (job {})", job.job_id));
     }
-    match &job.error {
+    match client.job_diagnostics(job).await.error {
         Some(error) => {
-            let error = super::without_position(stevedore_status::error_of(error));
+            let error = error.without_position();
             super::hints::error_with_flags(super::changes::error_with_flag(error))
         }
         None => Error::internal(format!("job {} was aborted without a reason", job.job_id)),

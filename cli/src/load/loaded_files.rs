@@ -14,6 +14,8 @@ use crate::client::Client;
 
 /// How many of the newest files in a table's history are searched on a server without LedgerService.
 const HISTORY: usize = 100_000;
+/// The server's limit for one request.
+const MAX_FILES: usize = 1_000;
 
 /// Looks files up in the ledger of one table.
 pub(super) struct LoadedFiles<'a> {
@@ -27,6 +29,25 @@ pub(super) struct LoadedFiles<'a> {
 impl<'a> LoadedFiles<'a> {
     pub(super) fn new(client: &'a Client, table: Option<&'a str>) -> Self {
         Self { client, table, history: None }
+    }
+
+    /// For files with several identities: the status under the first, unless only another one has this content.
+    pub(super) async fn statuses_by_any(
+        &mut self,
+        files: &[Vec<v1::LocalFile>],
+    ) -> Result<Vec<LocalFileStatus>> {
+        use LocalFileStatus::{Loaded, PartiallyLoaded, Reverted};
+        let mut all = Vec::new();
+        for identities in files.concat().chunks(MAX_FILES) {
+            all.extend(self.statuses(identities).await?);
+        }
+        let mut all = all.into_iter();
+        let status = |identities: &Vec<_>| {
+            let own = all.by_ref().take(identities.len());
+            own.min_by_key(|status| !matches!(status, Loaded | PartiallyLoaded | Reverted))
+                .unwrap_or_default()
+        };
+        Ok(files.iter().map(status).collect())
     }
 
     pub(super) async fn statuses(&mut self, files: &[v1::LocalFile]) -> Result<Vec<LocalFileStatus>> {

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
+use stevedore_sql::load::plan::{Choice, is_manifest_name};
 use stevedore_status::error_of_status;
 use stevedore_storage::FileTally;
 use stevedore_storage::manifests::check_entry;
@@ -15,17 +16,12 @@ use stevedore_types::manifest::{self, MAX_BYTES, ManifestEntry};
 use stevedore_types::{Error, Result};
 
 use super::environment::Connection;
-use super::files::Choice;
 use super::scratch::Scratch;
 use super::sources::{Sources, StageFiles, below_one_folder, named};
-use super::{Load, blocking, print_message};
+use super::{Load, blocking, print_note};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::transfer;
-
-pub(super) fn is_manifest_name(path: &str) -> bool {
-    path.strip_suffix(".json").unwrap_or(path).ends_with("manifest")
-}
 
 /// Returns the entries if the file is a manifest. Blocks.
 pub(super) fn read_local(file: &LocalFile) -> Option<Vec<ManifestEntry>> {
@@ -161,7 +157,7 @@ fn existing(
         if size.is_some() { found.push(name) } else { missing.add(&name) }
     }
     if let Some(note) = missing.note("of the manifest not found", str::to_owned) {
-        print_message(&format!("note: {note}"));
+        print_note(&note);
     }
     if found.is_empty() {
         return Err(Error::not_found("it lists no file that exists"));

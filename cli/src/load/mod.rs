@@ -8,21 +8,20 @@
 //! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
 mod changes;
-mod column_types;
-mod detect;
 mod dry_run;
 pub(crate) mod environment;
-mod files;
 mod hints;
 mod input;
 mod interrupt;
 mod job;
-mod late_fields;
+mod links;
 mod loaded_files;
 mod manifest;
+mod older_servers;
 mod plan;
 mod rejects;
 mod rejects_file;
+mod remote;
 mod report;
 mod scratch;
 mod selection;
@@ -42,16 +41,19 @@ use scratch::Scratch;
 use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
 pub(crate) use stevedore_sql::load::join_options;
+use stevedore_sql::load::plan::{Audience, ColumnTypes};
 use stevedore_sql::load::{Column, Request};
 use stevedore_sql::quote;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
 use upload::Uploads;
 use work::Work;
 
 use crate::client::Client;
 pub use crate::compat::in_load::*;
+use crate::events::Event;
 use crate::shell::{self, Options, print_message};
 
 /// What to load.
@@ -92,11 +94,14 @@ pub struct Load {
     pub types: Vec<String>,
     /// Globs for files to skip.
     pub exclude: Vec<String>,
+    /// Digests that identify standard input in place of its SHA-256. The first is recorded, and all are looked up.
+    #[doc(hidden)]
+    pub content_ids: Vec<[u8; 32]>,
 }
 
 impl Load {
     fn check(&self) -> Result<()> {
-        column_types::ColumnTypes::parse(&self.types)?;
+        ColumnTypes::parse(&self.types, Audience::Cli)?;
         selection::Exclusions::parse(&self.exclude)?;
         if self.sources == ["-"] && !self.exclude.is_empty() {
             return Err(Error::invalid("--exclude does not apply to standard input"));
@@ -126,22 +131,18 @@ impl Load {
         let load = format!("{:?}", Self { dry_run: false, ..self.clone() });
         // Keys outlive upgrades, so options added after 0.2.0 count only if they are set.
         let load = load.replace(", on_change: None, force: false, rejects: None", "");
-        let load = load.replace(", types: [], exclude: []", "");
+        let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }
 
-    fn request(&self) -> Request<'_> {
-        Request {
-            format: self.format,
-            format_options: self.format_options.as_deref().unwrap_or_default(),
-            header: self.header,
-            on_error: self.on_error.as_deref(),
-        }
+    fn tolerates_errors(&self) -> bool {
+        Request { on_error: self.on_error.as_deref(), ..Request::default() }.tolerates_errors()
     }
 
-    fn tolerates_errors(&self) -> bool {
-        self.request().tolerates_errors()
+    /// An HTTP URL is itself the stage, so there is no directory to list.
+    fn is_listable(&self) -> bool {
+        !matches!(StorageType::of_uri(&self.display_sources()), Ok(StorageType::Http | StorageType::Https))
     }
 
     /// The error of `--no-create`.
@@ -181,7 +182,7 @@ pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> 
 
 /// Removes the position from the error of a statement that the user did not write.
 pub(crate) fn without_position(error: Error) -> Error {
-    hints::rewritten(&error, str::to_owned)
+    error.without_position()
 }
 
 /// Returns the existing local directories that contain the files.
@@ -213,13 +214,14 @@ pub async fn run(
     result
 }
 
-/// The columns of a table; `None` if it does not exist.
-async fn known_columns(client: &Client, table: &str) -> Result<Option<Vec<Column>>> {
-    match client.query(&format!("DESC TABLE {table}")).await {
-        Ok(batches) => Ok(Some(Column::list(rows_of(&batches)?))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(without_position(error)),
-    }
+/// Whether a SQL name has a catalog.
+fn is_external(table: &str) -> Result<bool> {
+    Ok(stevedore_sql::parse_table_name(table)?.database.is_some_and(|name| name.contains('.')))
+}
+
+fn print_note(text: &str) {
+    Event::Note { text }.emit();
+    print_message(&format!("note: {text}"));
 }
 
 pub(crate) fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {

@@ -13,15 +13,15 @@ use arrow::datatypes::{Schema, SchemaRef};
 use futures::future::OptionFuture;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1;
+use stevedore_sql::load::plan::{Choice, Files, Layout, Plan};
 use stevedore_types::rejects::COLUMNS;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::files::{Choice, Files};
 use super::interrupt::Interrupt;
-use super::plan::Plan;
+use super::older_servers;
 use super::upload::Ready;
-use super::{blocking, counted, job, print_message, rejects_file, without_position};
+use super::{blocking, counted, job, print_note, rejects_file, without_position};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -29,8 +29,8 @@ const MODE: &str = "RETURN_REJECTS";
 
 pub(super) struct Rejects<'a> {
     pub(super) client: &'a Client,
-    /// The table, as a SQL name.
-    pub(super) table: &'a str,
+    pub(super) files: &'a Files,
+    pub(super) is_listable: bool,
     pub(super) plan: &'a Plan,
     pub(super) ready: &'a Ready,
     pub(super) path: &'a Path,
@@ -39,9 +39,9 @@ pub(super) struct Rejects<'a> {
 impl Rejects<'_> {
     /// Fails if the server could not return the rejected rows after the load. Reads no file.
     pub(super) async fn check_server(&self) -> Result<()> {
-        match self.client.prepare(&self.statement(&self.plan.files)).await {
+        match self.client.prepare(&self.statement(self.files)).await {
             Ok(_) => Ok(()),
-            Err(error) if error.message().contains(MODE) => {
+            Err(error) if older_servers::lacks(&error, MODE) => {
                 Err(Error::not_supported("--rejects with a server older than 0.3.0"))
             }
             Err(error) => Err(without_position(error)),
@@ -83,17 +83,13 @@ impl Rejects<'_> {
         let path = self.path.to_owned();
         blocking(move || rejects_file::append(&path, csv)).await?;
         if rows > 0 {
-            print_message(&format!(
-                "note: added {} to '{}'",
-                counted(rows, "rejected row"),
-                self.path.display()
-            ));
+            print_note(&format!("added {} to '{}'", counted(rows, "rejected row"), self.path.display()));
         }
         // A load stops counting the errors of a file when it skips the file.
         let errors: u64 = files.iter().map(|file| file.errors_seen).sum();
         if rows < errors || (rows > errors && files.iter().all(|file| file.status != "failed")) {
-            print_message(&format!(
-                "note: the load rejected {}, but reading the files again found {rows}; a file or the table may have changed",
+            print_note(&format!(
+                "the load rejected {}, but reading the files again found {rows}; a file or the table may have changed",
                 counted(errors, "row")
             ));
         }
@@ -101,14 +97,13 @@ impl Rejects<'_> {
     }
 
     fn statement(&self, files: &Files) -> String {
-        let (table, files, options) = (self.table, files.in_copy(), &self.plan.read_options);
-        format!("COPY INTO {table} FROM {files} {options} FORCE = TRUE VALIDATION_MODE = {MODE}")
+        self.plan.copy_with(files, &[format!("FORCE = TRUE VALIDATION_MODE = {MODE}")], Layout::OneLine)
     }
 
     /// Selections that cover these files of the job, each small enough for one statement.
     fn selections(&self, files: &[v1::JobFile]) -> Vec<Files> {
-        let all = &self.plan.files;
-        if !files.is_empty() && all.choice == Choice::All && !all.is_listable() {
+        let all = self.files;
+        if !files.is_empty() && all.choice == Choice::All && !self.is_listable {
             return vec![all.clone()];
         }
         all.only(files.iter().map(|file| file.path.as_str())).groups()

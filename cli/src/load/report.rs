@@ -14,8 +14,9 @@ use futures::StreamExt;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 
-use super::{job, print_message};
+use super::{job, print_note};
 use crate::client::Client;
+use crate::events::Event;
 use crate::shell::{self, Format, Options};
 
 /// A load that has committed.
@@ -75,7 +76,7 @@ pub(super) async fn print_all(
 ) {
     let mut out = UntilClosed { out, closed: false };
     if let Err(error) = print(&mut out).await {
-        print_message(&format!("note: the load succeeded, but its report cannot be shown: {error}"));
+        print_note(&format!("the load succeeded, but its report cannot be shown: {error}"));
     }
 }
 
@@ -90,14 +91,19 @@ impl Report<'_> {
         options: &Options,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
+        let files = self.job.progress.unwrap_or_default().files_total;
+        Event::Loaded { rows: self.job.rows_loaded, files, replaced_rows: self.job.rows_deleted }.emit();
         let files = self.files(client, options.max_rows).await?;
+        let rejected_rows = files.iter().map(|file| file.errors_seen).sum();
+        let failed = files.iter().filter(|file| file.status == "failed").count() as u64;
+        Event::Rejected { rows: rejected_rows, files: failed }.emit();
         if !files.is_empty() || options.format != Format::Table {
             let batch = batch_of(&files, self.tolerated)?;
             let (schema, rows) = (batch.schema(), futures::stream::iter([Ok(batch)]).boxed());
             shell::render(&schema, rows, options, out).await?;
         }
         if options.format == Format::Table {
-            writeln!(out, "{}{}", self.line(options.timing), rejected(&files))?;
+            writeln!(out, "{}{}", self.line(options.timing), rejected(rejected_rows, failed))?;
         }
         out.flush()?;
         Ok(())
@@ -163,10 +169,9 @@ impl Report<'_> {
     }
 }
 
-/// The end of the summary line, which the Python module parses: `; rejected: 3 rows, 1 file`. Empty without errors.
-fn rejected(files: &[v1::JobFile]) -> String {
-    let rows = files.iter().map(|file| file.errors_seen).sum();
-    match (rows, files.iter().filter(|file| file.status == "failed").count() as u64) {
+/// The end of the summary line: `; rejected: 3 rows, 1 file`. Empty without errors.
+fn rejected(rows: u64, files: u64) -> String {
+    match (rows, files) {
         (0, 0) => String::new(),
         (rows, 0) => format!("; rejected: {}", counted(rows, "row")),
         (rows, failed) => format!("; rejected: {}, {}", counted(rows, "row"), counted(failed, "file")),

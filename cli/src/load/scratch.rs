@@ -7,13 +7,14 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arrow::array::RecordBatch;
+use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::literal;
+use stevedore_types::Result;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
-use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use super::environment::Connection;
-use super::files::Files;
 use super::job::is_lost;
 use super::{rows_of, without_position};
 use crate::client::Client;
@@ -50,6 +51,9 @@ impl<'a> Scratch<'a> {
         let (stage, prefix) = files.stage_and_prefix();
         let last = self.last_stage.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some((_, definition)) = last.filter(|(name, _)| name == stage) else { return Ok(files.clone()) };
+        if self.made.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|(_, name)| name == stage) {
+            return Ok(files.clone());
+        }
         let stage = self.make("STAGE", &definition).await?;
         Ok(Files { location: format!("@{stage}/{prefix}"), ..files.clone() })
     }
@@ -62,9 +66,7 @@ impl<'a> Scratch<'a> {
         sql: impl Fn(&str) -> String,
     ) -> Result<Vec<RecordBatch>> {
         match self.client.query(&sql(&literal(options))).await {
-            Err(error)
-                if error.kind() == ErrorKind::NotFound && error.message().starts_with("file format ") =>
-            {
+            Err(error) if error.has_code(&Code::MISSING_FILE_FORMAT) => {
                 let name = self.make("FILE FORMAT", options).await?;
                 self.client.query(&sql(&literal(&name))).await
             }

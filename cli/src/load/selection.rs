@@ -4,13 +4,14 @@
 
 use regex::RegexSet;
 use stevedore_proto::v1;
+use stevedore_sql::load::plan::{Choice, Files, is_manifest_name};
 use stevedore_storage::FileTally;
-use stevedore_types::location::{is_hidden, refuse_table_directory};
+use stevedore_types::file_selector::{FileSelector, StagePattern};
+use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
-use super::files::{Choice, Files};
 use super::upload::Sending;
-use super::{manifest, print_message, sources};
+use super::{manifest, print_note, sources};
 use crate::client::Client;
 use crate::source::expression;
 use crate::transfer;
@@ -20,12 +21,12 @@ pub(super) fn is_lock_file(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.starts_with("~$") && name.contains(".xls"))
 }
 
-/// Whether an error names a file that filtering may remove.
-pub(super) fn names_side_file(error: &Error) -> bool {
-    error
-        .message_with_context()
-        .split('\'')
-        .any(|name| manifest::is_manifest_name(name) || is_lock_file(name))
+/// Whether filtering may remove one of the files.
+pub(super) async fn has_side_file(client: &Client, files: &Files) -> Result<bool> {
+    Ok(paths(client, files, StorageType::Fs)
+        .await?
+        .iter()
+        .any(|path| is_manifest_name(path) || is_lock_file(path)))
 }
 
 /// The globs of `--exclude`. Each matches a file's name or the last components of its path.
@@ -65,8 +66,14 @@ impl Exclusions {
     }
 
     /// Filters the files of the stage at `url`.
-    pub(super) async fn filter_staged(&self, client: &Client, url: &str, files: Files) -> Result<Files> {
-        let paths = paths(client, &files).await?;
+    pub(super) async fn filter_staged(
+        &self,
+        client: &Client,
+        url: &str,
+        files: Files,
+        shown: &str,
+    ) -> Result<Files> {
+        let paths = paths(client, &files, StorageType::of_uri(url)?).await?;
         let (mut kept, mut skipped) = (Vec::new(), Skipped::default());
         for path in &paths {
             if self.matches(&format!("{url}{path}")) {
@@ -84,15 +91,15 @@ impl Exclusions {
             return Ok(files);
         }
         if kept.is_empty() {
-            return Err(Error::not_found(format!("all files of '{}' are skipped", files.shown)));
+            return Err(Error::not_found(format!("all files of '{shown}' are skipped")));
         }
         let location = format!("@{}/", files.stage_and_prefix().0);
-        Ok(Files { location, choice: sources::named(kept, "select the data files with a glob")?, ..files })
+        Ok(Files { location, choice: sources::named(kept, "select the data files with a glob")? })
     }
 }
 
 /// The paths in the stage that a COPY would read.
-async fn paths(client: &Client, files: &Files) -> Result<Vec<String>> {
+async fn paths(client: &Client, files: &Files, storage: StorageType) -> Result<Vec<String>> {
     let (stage, prefix) = files.stage_and_prefix();
     let pattern = match &files.choice {
         Choice::Named(names) => return Ok(names.iter().map(|name| format!("{prefix}{name}")).collect()),
@@ -101,10 +108,13 @@ async fn paths(client: &Client, files: &Files) -> Result<Vec<String>> {
     };
     let location = v1::StagePath { stage: stage.to_owned(), path: prefix.to_owned() };
     let listed = transfer::list(client, &location, pattern).await?;
-    if pattern.is_none() {
-        listed.iter().try_for_each(|file| refuse_table_directory(prefix, &file.path))?;
-    }
-    Ok(listed.into_iter().map(|file| file.path).filter(|path| !is_hidden(prefix, path)).collect())
+    let selector = FileSelector::new(storage, prefix, pattern.map(StagePattern::new).transpose()?);
+    listed.iter().try_for_each(|file| selector.refuse_table_directory(&file.path))?;
+    Ok(listed
+        .into_iter()
+        .map(|file| file.path)
+        .filter(|path| selector.exclusion_of_match(path).is_none())
+        .collect())
 }
 
 #[derive(Default)]
@@ -123,6 +133,6 @@ impl Skipped {
             self.locks.note("skipped as an Excel lock file", name),
             self.manifests.note(manifests, name),
         ];
-        notes.iter().flatten().for_each(|note| print_message(&format!("note: {note}")));
+        notes.iter().flatten().for_each(|note| print_note(note));
     }
 }

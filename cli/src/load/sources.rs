@@ -5,9 +5,10 @@
 
 use std::path::{Path, PathBuf};
 
+use stevedore_sql::load::plan::{Choice, MAX_NAMES, MAX_PATTERN};
+use stevedore_storage::FileTally;
 use stevedore_types::{Error, Result};
 
-use super::files::{Choice, MAX_NAMES, MAX_PATTERN};
 use crate::local_files::{LocalFile, find_data};
 use crate::source::{FileSource, GLOB};
 
@@ -89,22 +90,24 @@ impl LocalSources {
                 Some("") => file.is_some_and(|file| file.exists()),
                 _ => source.local.as_ref().is_some_and(|folder| folder.is_dir()),
             };
-            let sample = if is_here { find_data(source, COMPARED)? } else { Vec::new() };
+            let sample =
+                if is_here { find_data(source, COMPARED, &mut FileTally::default())? } else { Vec::new() };
             // A path that does not exist here may exist on the server's machine.
             return Ok(match sample.is_empty() {
                 true => Sources::Server(target),
                 false => Sources::Local(Self { sources, target, sample, settled: Vec::new() }),
             });
         }
-        let mut files = Vec::new();
+        let (mut files, mut unfinished) = (Vec::new(), FileTally::default());
         for (source, argument) in sources.iter().zip(arguments) {
-            let found = find_data(source, usize::MAX)
+            let found = find_data(source, usize::MAX, &mut unfinished)
                 .map_err(|error| error.context(format!("argument '{argument}'")))?;
             if found.is_empty() {
                 return Err(Error::not_found(format!("no file matches '{argument}'")));
             }
             files.extend(found);
         }
+        note_unfinished(&unfinished);
         files.sort();
         files.dedup();
         let paths = files.iter().map(|file| text_of(&file.path)).collect::<Result<Vec<_>>>()?;
@@ -130,13 +133,25 @@ impl LocalSources {
 
     /// Lists all the files, sorted by path.
     pub(super) fn files(&self) -> Result<Vec<LocalFile>> {
-        let mut files = self.settled.clone();
+        let (mut files, mut unfinished) = (self.settled.clone(), FileTally::default());
         for source in &self.sources {
-            files.extend(find_data(source, usize::MAX)?);
+            files.extend(find_data(source, usize::MAX, &mut unfinished)?);
+        }
+        // Several arguments were listed when they were parsed.
+        if self.sources.len() == 1 {
+            note_unfinished(&unfinished);
         }
         files.sort();
         files.dedup();
         Ok(files)
+    }
+}
+
+fn note_unfinished(files: &FileTally) {
+    if let Some(note) =
+        files.note("skipped because of a temporary name (name a file to load it)", str::to_owned)
+    {
+        super::print_note(&note);
     }
 }
 
@@ -265,9 +280,15 @@ mod tests {
     fn what_the_shell_expanded_is_one_place() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(folder.path().join("j/sub/_temporary")).unwrap();
-        for name in
-            ["j/a.csv", "j/b [1].csv", "j/sub/c.csv", "j/sub/_temporary/d.csv", "j/sub/.hidden", "_e.csv"]
-        {
+        for name in [
+            "j/a.csv",
+            "j/b [1].csv",
+            "j/sub/c.csv",
+            "j/sub/_temporary/d.csv",
+            "j/sub/.hidden",
+            "j/sub/f.csv.part",
+            "_e.csv",
+        ] {
             std::fs::write(folder.path().join(name), name).unwrap();
         }
         let Sources::Local(local) = parse(&["j/b [1].csv", "j/a.csv", "j/sub"], folder.path()).unwrap()

@@ -15,6 +15,7 @@ use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{self, LocalFileStatus};
+use stevedore_sql::load::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
 use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
@@ -24,7 +25,6 @@ use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::changes::{ChangeRule, changed_error};
-use super::files::{Choice, Files, MAX_NAMES};
 use super::job::is_lost;
 use super::loaded_files::LoadedFiles;
 use super::{rows_of, without_position};
@@ -51,6 +51,10 @@ pub(super) struct Sending {
     pub(super) shown: String,
     /// The file's identity in the ledger, apart from its content: its local path.
     pub(super) known_as: String,
+    /// Other paths of the same file, through symbolic links.
+    pub(super) other_paths: Vec<String>,
+    /// As in [`super::Load::content_ids`].
+    pub(super) content_ids: Vec<[u8; 32]>,
 }
 
 /// A load's files in the stage.
@@ -82,12 +86,21 @@ pub(super) struct Ready {
 
 /// The name of an upload, relative to [`FOLDER`].
 fn upload_name(sending: &Sending, sha256: &[u8]) -> String {
-    upload_path(&sending.known_as, sha256).split_off(FOLDER.len())
+    upload_path(&sending.known_as, sending.content_ids.first().map_or(sha256, |id| id))
+        .split_off(FOLDER.len())
 }
 
 impl Sending {
     fn about(&self, error: Error) -> Error {
         error.context(format!("local file '{}'", self.shown))
+    }
+
+    /// All identities under which the ledger may have the file. The first is the one that a load records.
+    fn identities(&self, hashed: &v1::LocalFile) -> Vec<v1::LocalFile> {
+        let by_id = self.content_ids.iter().map(|id| v1::LocalFile { sha256: id.to_vec(), ..hashed.clone() });
+        let by_path =
+            self.other_paths.iter().map(|path| v1::LocalFile { path: path.clone(), ..hashed.clone() });
+        by_id.chain([hashed.clone()]).chain(by_path).collect()
     }
 
     async fn hashed(&self) -> Result<v1::LocalFile> {
@@ -125,13 +138,15 @@ impl<'a> Uploads<'a> {
         for files in files.chunks(CHECK_BATCH_SIZE) {
             let hashed = futures::stream::iter(files).map(Sending::hashed).buffered(PARALLEL);
             let hashed: Vec<v1::LocalFile> = hashed.try_collect().await?;
-            let statuses = loaded.statuses(&hashed).await?;
+            let identities: Vec<_> =
+                files.iter().zip(&hashed).map(|(file, hashed)| file.identities(hashed)).collect();
+            let statuses = loaded.statuses_by_any(&identities).await?;
             let mut uploads = Vec::new();
             for ((file, hashed), status) in files.iter().zip(hashed).zip(statuses) {
                 match ready.note(&file.shown, status, self.rule)? {
                     true => {
                         uploads.push(self.send_one(file, hashed.sha256.clone(), bar));
-                        ready.sent.push(hashed);
+                        ready.sent.extend(file.identities(&hashed).into_iter().take(1));
                     }
                     false => bar.add(file.file.size),
                 }
@@ -227,7 +242,7 @@ impl<'a> Uploads<'a> {
             let mut bytes = 0;
             let fits = |name: &&String| {
                 bytes += name.len() + 1;
-                bytes <= super::files::MAX_PATTERN
+                bytes <= MAX_PATTERN
             };
             let count = rest.iter().take(REMOVE_BATCH_SIZE).take_while(fits).count().max(1);
             let (now, later) = rest.split_at(count);
@@ -294,10 +309,10 @@ impl Ready {
         self.reloaded.iter().map(reloaded).chain(others.into_iter().flatten()).collect()
     }
 
-    /// The uploaded files, for use in statements. `shown` holds the user's arguments.
-    pub(super) fn files(&self, shown: String) -> Files {
+    /// The uploaded files, for use in statements.
+    pub(super) fn files(&self) -> Files {
         let names = self.names.keys().cloned().collect();
-        Files { shown, location: format!("@~/{FOLDER}"), choice: Choice::Named(names) }
+        Files { location: format!("@~/{FOLDER}"), choice: Choice::Named(names) }
     }
 
     /// Replaces upload paths in `text` with the names that the user knows.

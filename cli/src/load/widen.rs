@@ -2,31 +2,24 @@
 
 use stevedore_sql::Statement;
 use stevedore_sql::load::FormatOptions;
+use stevedore_sql::load::plan::{Depth, Files, Server, infer_columns, modify_statement, table_definition};
 use stevedore_sql::quote;
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::merged_type::{MAX_DIGITS, merged};
 use stevedore_types::schema::{converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 
-use super::detect::table_definition;
-use super::files::Files;
-use super::plan::{Depth, infer_columns};
-use super::scratch::Scratch;
-use super::{Column, rows_of};
-use crate::client::Client;
+use super::Column;
+use super::remote::Remote;
 
 /// DOUBLE holds every integer up to this magnitude.
 const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// The scale for fractions of unknown length. It leaves room for any BIGINT.
 const WIDE_SCALE: u8 = 18;
 
-pub(super) fn modify_statement(table: &str, columns: &[Column]) -> String {
-    format!("ALTER TABLE {table} MODIFY COLUMN {}", Column::in_sql(columns))
-}
-
 pub(super) struct Widening<'a> {
-    pub(super) client: &'a Client,
-    pub(super) scratch: &'a Scratch<'a>,
+    pub(super) server: &'a Remote<'a>,
     /// The table, as a SQL name.
     pub(super) table: &'a str,
     pub(super) known: &'a [Column],
@@ -37,18 +30,16 @@ pub(super) struct Widening<'a> {
 impl Widening<'_> {
     /// Returns `None` unless `error` is about a value that a wider type would hold, and names no other remedy.
     pub(super) async fn hint(&self, error: &Error) -> Option<String> {
-        let message = error.to_string();
-        let (place, value) =
-            message.split_once("invalid value '").filter(|_| !message.contains("--format"))?;
-        let failed =
-            self.known.iter().find(|column| value.contains(&format!("({} {}): ", column.name, column.ty)))?;
-        let (file, _) = place.split_once("file '")?.1.split_once("', ")?;
-        let files = self.scratch.reopen(self.files).await.ok()?;
+        let found =
+            error.diagnostic().filter(|found| found.code == Code::INVALID_VALUE && found.option.is_none())?;
+        let failed = self.known.iter().find(|column| Some(&column.name) == found.column.as_ref())?;
+        let file = error.file()?;
+        let files = self.server.scratch.reopen(self.files).await.ok()?;
         // Reading every file to its end would delay the error too much.
-        let whole = infer_columns(self.scratch, &files.only([file]), self.format, Depth::Whole).await;
-        let sampled = infer_columns(self.scratch, &files, self.format, Depth::Sample).await;
+        let whole = infer_columns(self.server, &files.only([file]), self.format, Depth::Whole).await;
+        let sampled = infer_columns(self.server, &files, self.format, Depth::Quick).await;
         let (whole, sampled) = (whole.unwrap_or_default(), sampled.unwrap_or_default());
-        let definition = table_definition(self.client, self.table).await;
+        let definition = table_definition(self.server, self.table).await;
         let partitions = match definition.and_then(|sql| stevedore_sql::parse(&sql)) {
             Ok(Statement::CreateTable(table)) => table.partition_by,
             _ => Vec::new(),
@@ -100,7 +91,7 @@ impl Widening<'_> {
         let sql = format!(
             "SELECT 1 FROM {table} WHERE {name} > {MAX_EXACT_INTEGER} OR {name} < -{MAX_EXACT_INTEGER} LIMIT 1"
         );
-        self.client.query(&sql).await.and_then(|batches| rows_of(&batches)).is_ok_and(|rows| !rows.is_empty())
+        self.server.query(sql).await.is_ok_and(|rows| !rows.is_empty())
     }
 }
 

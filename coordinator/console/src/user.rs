@@ -11,7 +11,9 @@ use stevedore_coordinator::api::sessions::ClientSession;
 use stevedore_coordinator::api::web::{Backend, Call};
 use stevedore_coordinator::engine::monitor::Monitor;
 use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_coordinator::engine::{Engine, Execution, NO_SESSION, StatementHandle, SubmittedJob};
+use stevedore_coordinator::engine::{
+    Engine, Execution, NO_SESSION, PlanningServer, StatementHandle, SubmittedJob,
+};
 use stevedore_coordinator::security::sign_in::{Caller, SessionToken};
 use stevedore_state::accounts::Identity;
 use stevedore_types::{Error, Result};
@@ -94,9 +96,14 @@ impl User {
         Ok(self.sql_session(NO_SESSION.to_owned(), statement).await?.statement(statement.sql.clone(), None))
     }
 
+    pub(crate) async fn planning_server(&self) -> Result<PlanningServer<'_>> {
+        Ok(PlanningServer::new(self.engine(), &self.handle(&Statement::new("")).await?))
+    }
+
     /// Runs a statement that the console has written. Its errors have no position, since the user does not see the text.
     pub(crate) fn execute<'a>(&'a self, statement: &'a Statement) -> BoxFuture<'a, Result<Execution>> {
-        async { self.backend.execute(&self.handle(statement).await?).await.map_err(without_position) }.boxed()
+        async { self.backend.execute(&self.handle(statement).await?).await.map_err(Error::without_position) }
+            .boxed()
     }
 
     /// Runs a statement that returns nothing of interest.
@@ -132,9 +139,4 @@ impl User {
     ) -> Result<SubmittedJob> {
         self.backend.submit(&self.handle(statement).await?, key).await
     }
-}
-
-fn without_position(error: Error) -> Error {
-    let plain = Error::new(error.kind(), error.message_with_context());
-    error.hint_text().into_iter().fold(plain, Error::hint)
 }

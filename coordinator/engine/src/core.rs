@@ -29,6 +29,7 @@ use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
 
 /// The statement engine of one coordinator.
+#[derive(Clone)]
 pub struct Engine {
     pub(crate) replica: Replica,
     pub(crate) stores: Arc<Stores>,
@@ -42,7 +43,7 @@ pub struct Engine {
     pub(crate) running: Arc<DashMap<Uuid, RunningQuery>>,
     /// Transactions with a failed statement whose failure could not be recorded in the state.
     pub(crate) failed: Unrecorded,
-    pub(crate) result_columns: ResultColumns,
+    pub(crate) result_columns: Arc<ResultColumns>,
     pub(crate) audit: AuditLog,
     pub(crate) access: Arc<Authorizer>,
     pub(crate) proposer: Arc<Proposer>,
@@ -107,7 +108,7 @@ impl Engine {
             queues,
             running: Arc::default(),
             failed: Arc::default(),
-            result_columns: ResultColumns::default(),
+            result_columns: Arc::default(),
             audit,
             access,
             proposer,

@@ -63,6 +63,8 @@ pub use self::listing::jobs::needs_worker;
 #[doc(hidden)]
 pub use self::listing::jobs::seen_job;
 pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
+#[doc(hidden)]
+pub use self::query::load_plan::PlanningServer;
 pub use self::session::handle::{
     DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
 };

@@ -101,3 +101,17 @@ async fn the_directory_of_a_table_is_refused_by_both_routes() {
         assert_eq!(rows(&client, &format!("SELECT id FROM {table}")).await, ["1"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_uploaded_link_is_the_same_file_as_its_target() {
+    let (instance, folder) = (TestInstance::start().await, tempfile::tempdir().unwrap());
+    let folder = folder.path();
+    for (id, name) in ["a", "b", "c"].into_iter().enumerate() {
+        files::write(&folder.join(format!("{name}.csv")), format!("id,v\n{id},x\n"));
+        std::os::unix::fs::symlink(format!("{name}.csv"), folder.join(format!("to_{name}.csv"))).unwrap();
+    }
+    for path in ["a.csv", "to_a.csv", "to_b.csv", "", ""] {
+        load_into_t(&instance, &folder.join(path)).await;
+    }
+    assert_eq!(rows(&instance.client().await, "SELECT id FROM t ORDER BY id").await, ["0", "1", "2"]);
+}

@@ -11,7 +11,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::Watch;
 use crate::load::manifest;
 use crate::load::selection::{Exclusions, is_lock_file};
-use crate::local_files::{LocalFile, about, find_where, is_data};
+use crate::local_files::{LocalFile, about, exclusion, find_where, selector_of};
 use crate::source::FileSource;
 
 #[derive(Debug, Clone)]
@@ -66,10 +66,15 @@ impl Directory {
     /// If the directory is missing, or contains a table of Delta Lake, Hudi or Iceberg.
     pub(super) fn scan(&self) -> Result<Scan> {
         self.path.read_dir().map_err(about(&self.path))?;
-        let mut notes = Vec::new();
+        let (mut notes, selector) = (Vec::new(), selector_of(&self.source)?.continuous());
         let is_wanted = |below: &str| {
             let is_output = self.outputs.iter().any(|output| output == Path::new(below));
-            Ok(!is_output && !is_temporary(below) && !is_lock_file(below) && is_data(&self.source, below)?)
+            // A local directory can be renamed when it is complete.
+            let is_unfinished = is_temporary(below) && self.path.join(below).is_dir();
+            Ok(!is_output
+                && !is_unfinished
+                && !is_lock_file(below)
+                && exclusion(&self.source, &selector, below)?.is_none())
         };
         let mut files = find_where(&self.source, usize::MAX, is_wanted, |error| {
             notes.extend((error.kind() != ErrorKind::NotFound).then(|| format!("skipping {error}")));

@@ -16,6 +16,7 @@ use directory::{Directory, Scan};
 use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_sql::load::FormatOptions;
 use stevedore_sql::quote::literal;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -29,7 +30,7 @@ use super::selection::Exclusions;
 use super::sources::Sources;
 use super::upload::Uploads;
 use super::work::Work;
-use super::{Load, blocking, counted, job, rejects_file, table_name, without_position};
+use super::{Load, blocking, counted, job, print_note, rejects_file, table_name, without_position};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{Options, print_message};
@@ -75,7 +76,7 @@ pub(crate) async fn run(
     .await?;
     // Only the table can be created, not its database.
     match client.query(&format!("DESC TABLE {table}")).await {
-        Err(error) if !is_missing(&error, "table ") => return Err(without_position(error)),
+        Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(without_position(error)),
         Err(_) if !load.create => return Err(load.missing_table()),
         _ => {}
     }
@@ -146,7 +147,7 @@ impl Watcher<'_> {
         };
         let earlier = std::mem::replace(&mut self.notes, notes.into_iter().collect());
         for note in self.notes.difference(&earlier) {
-            print_message(&format!("note: {note}"));
+            print_note(note);
         }
         due
     }
@@ -245,7 +246,7 @@ impl Watcher<'_> {
         self.tracker.retry(files, MAX_STALL_DELAY, Instant::now());
         if self.stalled_by.replace(error.kind()) != Some(error.kind()) {
             let state = if self.work.interrupt.is_asked() { "" } else { "loading is delayed: " };
-            print_message(&format!("note: {state}{}", error.message_with_context()));
+            print_note(&format!("{state}{}", error.message_with_context()));
         }
     }
 
@@ -270,9 +271,7 @@ impl Watcher<'_> {
 fn affects_all_files(error: &Error) -> bool {
     job::is_lost(error)
         || matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied)
-        || ["table ", "database ", "catalog "].iter().any(|object| is_missing(error, object))
-}
-
-fn is_missing(error: &Error, object: &str) -> bool {
-    error.kind() == ErrorKind::NotFound && error.message().starts_with(object)
+        || [Code::MISSING_TABLE, Code::MISSING_DATABASE, Code::MISSING_CATALOG]
+            .iter()
+            .any(|code| error.has_code(code))
 }

@@ -13,32 +13,29 @@ use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
-use stevedore_sql::load::{Detected, FormatOptions};
+use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan, table_columns};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::changes::note_with_flag;
-use super::column_types::ColumnTypes;
-use super::detect::{Detection, remember};
 use super::dry_run::DryRun;
-use super::files::Files;
 use super::input::Input;
 use super::interrupt::Interrupt;
-use super::plan::{Depth, Plan, plan};
 use super::rejects::Rejects;
+use super::remote::Remote;
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
-use super::selection::names_side_file;
+use super::selection::has_side_file;
 use super::sources::{LocalSources, Sources};
 use super::upload::{Ready, Uploads};
 use super::widen::Widening;
 use super::{
-    Column, Load, blocking, hints, job, known_columns, manifest, print_message, rejects_file, rows_of,
-    without_position,
+    Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_message,
+    print_note, rejects_file, rows_of, without_position,
 };
 use crate::client::Client;
 use crate::local_files::LocalFile;
@@ -137,10 +134,7 @@ impl<'a> Work<'a> {
 
     async fn load_sources(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         if let Some(job) = self.known_job().await? {
-            print_message(&format!(
-                "note: the idempotency key belongs to job {}, which is not run again",
-                job.job_id
-            ));
+            print_note(&format!("the idempotency key belongs to job {}, which is not run again", job.job_id));
             return self.finish(&job.job_id, &Ready::default(), out).await.map(drop);
         }
         let arguments = self.load.sources.clone();
@@ -153,7 +147,7 @@ impl<'a> Work<'a> {
             blocking(move || rejects_file::check(&path, &sources)).await?;
         }
         let input = match &sources {
-            Sources::Input => Some(self.unless_interrupted(Input::read(self.load.name.as_deref())).await?),
+            Sources::Input => Some(self.unless_interrupted(Input::read(self.load)).await?),
             _ => None,
         };
         self.attempts(&sources, input.as_ref(), out).await
@@ -205,7 +199,7 @@ impl<'a> Work<'a> {
         input: Option<&Input>,
         out: &mut (dyn Write + Send),
     ) -> Result<Tried> {
-        let known = known_columns(self.client, self.table).await?;
+        let known = table_columns(&self.server(), self.table).await?;
         if known.is_none() && !self.load.create {
             return Err(self.load.missing_table());
         }
@@ -218,10 +212,9 @@ impl<'a> Work<'a> {
         let ended = self.load_files(&files, known.as_deref(), &ready, out).await;
         let Err(error) = ended else { return Ok(Tried::Done) };
         if error.kind() == ErrorKind::BadData
-            && names_side_file(&error)
-            && !self.filters(&files)
-            && files.is_listable()
+            && self.may_have_side_files(&files)
             && self.known_job().await?.is_none()
+            && self.finds_side_file(&files).await
         {
             self.has_seen_side_file.store(true, Ordering::Relaxed);
             return Ok(Tried::Retry(error));
@@ -232,7 +225,7 @@ impl<'a> Work<'a> {
         }
         if let Sources::Local(local) = sources
             && ready.names.is_empty()
-            && is_unseen(&error, local)
+            && is_unseen(&error)
         {
             self.check_fallback(local)?;
             self.sends.store(true, Ordering::Relaxed);
@@ -254,70 +247,81 @@ impl<'a> Work<'a> {
     ) -> Result<()> {
         // A load that tolerates bad rows or has an idempotency key runs only once, and a table of an external catalog cannot be
         // dropped and created again. So the types must fit all rows.
-        let is_external =
-            stevedore_sql::parse_table_name(self.table)?.database.is_some_and(|name| name.contains('.'));
+        let is_external = is_external(self.table)?;
         let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some() || is_external;
-        let types = ColumnTypes::parse(&self.load.types)?;
-        if let Some(known) = known
-            && let Some(note) = types.difference(self.table, known)?
-        {
-            print_message(&format!("note: {note}"));
+        let request = LoadRequest {
+            new_table: known.is_none(),
+            all_records: has_one_try && !self.load.dry_run,
+            ..plan::request(self.load, files, self.table)
+        };
+        let mut plan = self.plan(&request).await?;
+        if plan.may_have_manifest && self.may_have_side_files(files) && self.finds_side_file(files).await {
+            return Err(Error::bad_data("one of the files may be a manifest"));
         }
-        let Detected { mut format, mut to_remember, .. } = self.format(files, known).await?;
-        // Fields that first appear beyond a sample would be dropped without an error.
-        let needs_all = has_one_try || (format.allows_ragged_rows() && !format.has_header());
-        let depth =
-            if known.is_none() && needs_all && !self.load.dry_run { Depth::Whole } else { Depth::Sample };
-        let mut plan = self.plan((files, &format), known, depth).await?;
+        plan::print(&plan, self.load.dry_run);
+        let create_table = plan.create_table(Layout::OneLine);
         if self.load.dry_run {
-            if let Some(columns) = &plan.new_columns {
-                writeln!(out, "{};", self.create_table(columns))?;
+            if let Some(sql) = create_table {
+                writeln!(out, "{sql};")?;
             }
-            let dry_run =
-                DryRun { client: self.client, load: self.load, plan: &plan, ready, options: self.options };
+            let dry_run = DryRun {
+                client: self.client,
+                load: self.load,
+                plan: &plan,
+                files,
+                ready,
+                options: self.options,
+            };
             return self.unless_interrupted(dry_run.print(out)).await.map_err(without_position);
         }
-        if let Some(columns) = &plan.new_columns {
-            match self.client.query(&self.create_table(columns)).await {
+        if let Some(sql) = create_table {
+            // The table may have been dropped during the upload.
+            if !self.load.create {
+                return Err(self.load.missing_table());
+            }
+            match self.client.query(&sql).await {
                 Ok(_) => {
-                    print_message(&format!("created table {} ({columns})", self.load.table));
+                    print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
                     self.created.store(true, Ordering::Relaxed);
                 }
                 // Another load created the table first.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                    let known = known_columns(self.client, self.table).await?;
-                    Detected { format, to_remember, .. } = self.format(files, known.as_deref()).await?;
-                    plan = self.plan((files, &format), known.as_deref(), Depth::Sample).await?;
+                    plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
+                    plan::print(&plan, false);
                 }
                 Err(error) => return Err(without_position(error)),
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
-            print_message(&format!(
-                "note: table {} already exists; --partition-by applies only to a new table",
+            print_note(&format!(
+                "table {} already exists; --partition-by applies only to a new table",
                 self.load.table
             ));
         }
-        let mut ended = self.run_job(&plan, ready, out).await;
-        if let Some(copy) = super::late_fields::for_older_cluster(&plan.copy, &ended) {
-            plan.copy = copy;
-            ended = self.run_job(&plan, ready, out).await;
+        let mut ended = self.run_job(&plan, files, ready, out).await;
+        if plan.rejects_late_fields
+            && ended.as_ref().is_err_and(|error| older_servers::lacks(error, "ERROR_ON_UNKNOWN_FIELD"))
+        {
+            plan.rejects_late_fields = false;
+            ended = self.run_job(&plan, files, ready, out).await;
         }
         let ended = match ended {
             Err(error) if plan.is_sampled && error.kind() == ErrorKind::BadData => {
-                self.load_by_all_records((files, &format), &plan, ready, out, error).await
+                self.load_by_all_records(request, &plan, ready, out, error).await
             }
             ended => ended,
         };
-        if self.committed.get().is_some_and(|job| job.rows_loaded > 0)
-            && !is_external
-            && let Some(format) = &to_remember
-        {
-            remember(self.client, self.table, format).await;
+        if self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
+            plan::save_format(self.client, &plan).await;
         }
         match (ended, known) {
             (Err(error), Some(known)) if error.kind() == ErrorKind::BadData && !is_external => {
-                let Self { client, scratch, table, .. } = *self;
-                let widening = Widening { client, scratch, table, known, files, format: &format };
+                let widening = Widening {
+                    server: &self.server(),
+                    table: self.table,
+                    known,
+                    files,
+                    format: &plan.format,
+                };
                 let hint = self.unless_interrupted(async { Ok(widening.hint(&error).await) }).await;
                 Err(hint.ok().flatten().into_iter().fold(error, Error::hint))
             }
@@ -328,62 +332,70 @@ impl<'a> Work<'a> {
     /// Retries with types inferred from all records, if they differ from those of the sample.
     async fn load_by_all_records(
         &self,
-        files: (&Files, &FormatOptions),
+        request: LoadRequest,
         sampled: &Plan,
         ready: &Ready,
         out: &mut (dyn Write + Send),
         error: Error,
     ) -> Result<()> {
-        let Ok(plan) = self.plan(files, None, Depth::Whole).await else { return Err(error) };
-        let Some(columns) = plan.new_columns.as_ref().filter(|_| plan.new_columns != sampled.new_columns)
+        let request = LoadRequest { new_table: true, all_records: true, ..request };
+        let Ok(plan) = self.plan(&request).await else { return Err(error) };
+        let Some(sql) =
+            plan.create_table(Layout::OneLine).filter(|_| plan.new_columns != sampled.new_columns)
         else {
             return Err(error);
         };
         let error = self.drop_created(error).await;
-        if self.client.query(&self.create_table(columns)).await.is_err() {
+        if self.client.query(&sql).await.is_err() {
             return Err(error);
         }
-        print_message(&format!(
-            "note: later records have different types or fields, so table {} was recreated as ({columns})",
-            self.load.table
+        print_note(&format!(
+            "later records have different types or fields, so table {} was recreated as ({})",
+            self.load.table,
+            column_list(&plan)
         ));
-        self.run_job(&plan, ready, out).await
+        self.run_job(&plan, &request.files, ready, out).await
     }
 
-    async fn format(&self, files: &Files, known: Option<&[Column]>) -> Result<Detected> {
-        let Self { client, scratch, load, table, .. } = *self;
-        let may_have_manifests = !self.filters(files) && files.is_listable();
-        let detection = Detection { client, scratch, files, may_have_manifests };
-        self.examine(files, detection.run(load, known.map(|known| (table, known)))).await
+    fn server(&self) -> Remote<'a> {
+        Remote { client: self.client, scratch: self.scratch, load: self.load }
     }
 
-    async fn plan(
-        &self,
-        files: (&Files, &FormatOptions),
-        known: Option<&[Column]>,
-        depth: Depth,
-    ) -> Result<Plan> {
-        self.examine(files.0, plan(self.scratch, self.load, files, self.table, (known, depth))).await
-    }
-
-    /// Runs a step that reads the files and changes nothing.
-    async fn examine<T>(&self, files: &Files, step: impl Future<Output = Result<T>>) -> Result<T> {
-        self.unless_interrupted(step).await.map_err(|error| match error.kind() {
-            ErrorKind::NotFound if error.message().contains(&files.shown) => nothing_found(files),
-            _ => error,
+    /// Its errors name the user's arguments, not the temporary stage.
+    async fn plan(&self, request: &LoadRequest) -> Result<Plan> {
+        let (files, shown) = (&request.files, self.load.display_sources());
+        self.unless_interrupted(plan::fetch(&self.server(), request)).await.map_err(|error| {
+            if error.kind() == ErrorKind::NotFound
+                && !error.has_code(&Code::MISSING_BUCKET)
+                && !error.has_code(&Code::MISSING_TABLE)
+            {
+                return nothing_found(&files.choice, &shown);
+            }
+            hints::error_with_flags(error)
+                .reworded(|text| text.replace(&format!("'{}'", files.location), &format!("'{shown}'")))
         })
     }
 
-    fn create_table(&self, columns: &str) -> String {
-        let partition = self.load.partition_by.as_ref();
-        let partition = partition.map(|by| format!(" PARTITION BY ({by})")).unwrap_or_default();
-        format!("CREATE TABLE {} ({columns}){partition}", self.table)
+    fn may_have_side_files(&self, files: &Files) -> bool {
+        !self.filters(files) && self.load.is_listable()
     }
 
-    async fn run_job(&self, plan: &Plan, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<()> {
+    async fn finds_side_file(&self, files: &Files) -> bool {
+        let search = async { has_side_file(self.client, &self.scratch.reopen(files).await?).await };
+        self.unless_interrupted(search).await.unwrap_or(false)
+    }
+
+    async fn run_job(
+        &self,
+        plan: &Plan,
+        files: &Files,
+        ready: &Ready,
+        out: &mut (dyn Write + Send),
+    ) -> Result<()> {
         let rejects = self.load.rejects.as_deref().map(|path| Rejects {
             client: self.client,
-            table: self.table,
+            files,
+            is_listable: self.load.is_listable(),
             plan,
             ready,
             path,
@@ -398,7 +410,7 @@ impl<'a> Work<'a> {
             Some(key) => (key, self.load.mark()),
             None => (&own_key, String::new()),
         };
-        let sql = format!("{mark}{}", plan.copy);
+        let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
         let job_id = match job::submit(self.client, &job::Request { sql: &sql, key }).await {
             Ok(job_id) => job_id,
             // Another load with this key submitted its job first.
@@ -429,13 +441,13 @@ impl<'a> Work<'a> {
     pub(super) async fn clean_up(&self) {
         self.clear_scratch().await;
         if let Err(error) = self.uploads.clear().await {
-            print_message(&format!("note: failed to remove the uploaded files from your stage: {error}"));
+            print_note(&format!("failed to remove the uploaded files from your stage: {error}"));
         }
     }
 
     async fn clear_scratch(&self) {
         if let Err(error) = self.scratch.clear().await {
-            print_message(&format!("note: {error}"));
+            print_note(&error.to_string());
         }
     }
 
@@ -443,11 +455,12 @@ impl<'a> Work<'a> {
     async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<v1::Job> {
         let job = job::end(self.client, job_id, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
-            return Err(job::failure(&job));
+            return Err(job::failure(self.client, &job).await);
         }
         let listed = job.progress.unwrap_or_default().files_total + job.skipped.values().sum::<u64>();
         if listed == 0 {
-            return Err(Error::not_found(format!("no file matches '{}'", self.load.display_sources())));
+            return Err(Error::not_found(format!("no file matches '{}'", self.load.display_sources()))
+                .diagnosed(Code::NO_MATCHING_FILE));
         }
         self.report(&job, ready, out).await;
         Ok(job)
@@ -478,7 +491,7 @@ impl<'a> Work<'a> {
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
         for note in job.notes.iter().map(|note| ready.shown(note)).chain(ready.notes(self.load.dry_run)) {
-            print_message(&format!("note: {}", hints::with_flags(&note_with_flag(&note))));
+            print_note(&hints::with_flags(&hints::with_copy_flags(&note)));
         }
     }
 
@@ -530,5 +543,11 @@ fn error_with_display_names(error: Error, ready: &Ready) -> Error {
     if ready.names.is_empty() {
         return error;
     }
-    hints::rewritten(&error, |text| ready.shown(text))
+    let file = error.file().map(|file| ready.shown(file));
+    let diagnostic = error.diagnostic().map(|found| Diagnostic { file, ..found.clone() });
+    diagnostic.into_iter().fold(error.reworded(|text| ready.shown(text)), Error::diagnosed)
+}
+
+fn column_list(plan: &Plan) -> String {
+    Column::in_sql(plan.new_columns.as_deref().unwrap_or_default())
 }

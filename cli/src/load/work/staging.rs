@@ -4,17 +4,18 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use stevedore_proto::v1;
+use stevedore_sql::load::plan::{Choice, Files, shell_quoted};
 use stevedore_status::error_of_status;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Work;
 use crate::load::environment::Connection;
-use crate::load::files::{Choice, Files};
 use crate::load::input::Input;
 use crate::load::selection::Exclusions;
 use crate::load::sources::{LocalSources, Sources, StageFiles};
 use crate::load::upload::{Ready, Sending};
-use crate::load::{blocking, hints, job};
+use crate::load::{blocking, job, links};
 use crate::local_files::LocalFile;
 use crate::source::format_of;
 use crate::transfer::Progress;
@@ -35,23 +36,24 @@ impl Work<'_> {
                     Ok(stage) => stage,
                     // The path does not exist on this machine, and the server is not allowed to read it.
                     Err(error) if error.kind() == ErrorKind::PermissionDenied && !shown.contains("://") => {
-                        return Err(nothing_found(&files_of(target, None, "", shown)));
+                        return Err(nothing_found(&target.choice, &shown));
                     }
                     Err(error) => return Err(connection.masked(error)),
                 };
                 let spelled = self.spelled(target, &stage).await;
-                self.staged(&target.url, files_of(target, spelled, &stage, shown)).await
+                self.staged(&target.url, files_of(target, spelled, &stage)).await
             }
             (Sources::Local(local), _) => {
                 if !self.sends.load(Ordering::Relaxed)
                     && let Some(stage) = self.common_stage(local).await?
                 {
-                    return self
-                        .staged(&local.target.url, files_of(&local.target, None, &stage, shown))
-                        .await;
+                    return self.staged(&local.target.url, files_of(&local.target, None, &stage)).await;
                 }
                 let (local, exclusions) = (local.clone(), Exclusions::parse(&self.load.exclude)?);
-                let sending = blocking(move || Ok(exclusions.filter_local(sending_of(&local)?))).await?;
+                let mut sending = blocking(move || Ok(exclusions.filter_local(sending_of(&local)?))).await?;
+                if !self.load.force {
+                    sending = blocking(move || Ok(links::merge(sending))).await?;
+                }
                 self.send(&sending, exists, shown).await
             }
             (Sources::Input, Some(input)) => {
@@ -71,7 +73,9 @@ impl Work<'_> {
     /// Selects the files that the server reads in place.
     async fn staged(&self, url: &str, mut files: Files) -> Result<(Files, Ready)> {
         if self.filters(&files) {
-            files = Exclusions::parse(&self.load.exclude)?.filter_staged(self.client, url, files).await?;
+            files = Exclusions::parse(&self.load.exclude)?
+                .filter_staged(self.client, url, files, &self.load.display_sources())
+                .await?;
         }
         Ok((files, Ready::default()))
     }
@@ -134,7 +138,7 @@ impl Work<'_> {
         let ready = self.uploads.send(files, exists.then_some(self.table), &bar).await;
         bar.finish();
         let ready = ready?;
-        Ok((ready.files(shown), ready))
+        Ok((ready.files(), ready))
     }
 
     /// Rejects files of mixed formats before they are uploaded.
@@ -151,27 +155,29 @@ impl Work<'_> {
             ))
             .hint(format!(
                 "skip the second with --exclude {}, or specify the format with --format",
-                hints::shell_quoted(other_name)
+                shell_quoted(other_name)
             ))),
             None => Ok(()),
         }
     }
 }
 
-fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str, shown: String) -> Files {
+fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str) -> Files {
     match spelled {
-        Some(path) => Files { shown, location: format!("@{stage}/"), choice: Choice::Named(vec![path]) },
-        None => Files { shown, location: format!("@{stage}/{}", target.path), choice: target.choice.clone() },
+        Some(path) => Files { location: format!("@{stage}/"), choice: Choice::Named(vec![path]) },
+        None => Files { location: format!("@{stage}/{}", target.path), choice: target.choice.clone() },
     }
 }
 
 /// Whether a load that reads local files in place failed because the server cannot see them.
-pub(super) fn is_unseen(error: &Error, local: &LocalSources) -> bool {
-    let folder = local.target.url.trim_start_matches("fs://");
-    let text = error.message_with_context();
+pub(super) fn is_unseen(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::PermissionDenied => true,
-        ErrorKind::NotFound => text.contains(folder) || text.starts_with("no file"),
+        ErrorKind::NotFound => {
+            error.file().is_some()
+                || error.has_code(&Code::MISSING_FILE)
+                || error.has_code(&Code::NO_MATCHING_FILE)
+        }
         _ => false,
     }
 }
@@ -185,15 +191,15 @@ fn sending_of(local: &LocalSources) -> Result<Vec<Sending>> {
         // A file has one identity, whichever symbolic links lead to its directory.
         let folder = file.path.parent().and_then(|folder| folder.canonicalize().ok());
         let whole = folder.zip(file.path.file_name()).map(|(folder, own)| folder.join(own));
-        Sending { known_as: name(whole.as_deref().unwrap_or(&file.path)), file, shown }
+        let known_as = name(whole.as_deref().unwrap_or(&file.path));
+        Sending { known_as, file, shown, other_paths: Vec::new(), content_ids: Vec::new() }
     };
     Ok(local.files()?.into_iter().map(sending).collect())
 }
 
 /// Builds a not-found error that explains how the argument was interpreted.
-pub(super) fn nothing_found(files: &Files) -> Error {
-    let shown = &files.shown;
-    match &files.choice {
+pub(super) fn nothing_found(choice: &Choice, shown: &str) -> Error {
+    let error = match choice {
         Choice::Pattern(_) => {
             Error::not_found(format!("no file matches the glob '{shown}' (empty files are ignored)"))
                 .hint("*, ?, [ ] and { } are wildcards, unless a file has exactly this name")
@@ -206,5 +212,6 @@ pub(super) fn nothing_found(files: &Files) -> Error {
             }
         }
         Choice::All => Error::not_found(format!("no file found in '{shown}' (empty files are ignored)")),
-    }
+    };
+    error.diagnosed(Code::NO_MATCHING_FILE)
 }

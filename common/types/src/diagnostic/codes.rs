@@ -70,5 +70,7 @@ impl Code {
     pub const TEXT_BECAUSE_OF_VALUE: Self = Self::new("text_because_of_value");
     pub const REQUIRED_OPTION: Self = Self::new("required_option");
     pub const NOT_TABULAR: Self = Self::new("not_tabular");
+    pub const FILES_DIFFER: Self = Self::new("files_differ");
+    pub const LOAD_PLAN: Self = Self::new("load_plan");
     pub const FORMAT_GUESS: Self = Self::new("format_guess");
 }

@@ -98,7 +98,7 @@ pub(crate) fn badge(state: &str) -> Markup {
         "partially_loaded" | "paused" | "suspended" | "in_doubt" | "stopping" | "changed"
         | "missing_in_stage" => "warning",
         "aborted" | "failed" | "rejected" | "unreachable" | "disconnected" | "unreadable" | "degraded"
-        | "rows_differ" | "stalled" | "stopped" => "bad",
+        | "rows_differ" | "uncounted" | "incomplete" | "stalled" | "stopped" => "bad",
         _ => "neutral",
     };
     html! { span.badge.(tone) { @if state == "ok" { "OK" } @else { (label(state)) } } }

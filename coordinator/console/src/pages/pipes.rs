@@ -118,6 +118,7 @@ fn facts(pipe: &Pipe) -> Markup {
             dt { "Last load" } dd { (time(pipe.last_load_on)) }
             dt { "Warehouse" } dd { (pipe.warehouse) }
             dt { "Owner" } dd { (pipe.owner) }
+            @if let Some(warning) = &pipe.last_warning { dt { "Last warning" } dd { (time(pipe.last_warning_on)) small { (warning) } } }
             @if let Some(error) = &pipe.last_error { dt { "Last error" } dd { (time(pipe.last_error_on)) small { (error) } } }
         }
     }

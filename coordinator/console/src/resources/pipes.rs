@@ -32,6 +32,8 @@ pub(crate) struct Pipe {
     pub(crate) last_listing_on: Option<DateTime<Utc>>,
     pub(crate) last_error: Option<String>,
     pub(crate) last_error_on: Option<DateTime<Utc>>,
+    pub(crate) last_warning: Option<String>,
+    pub(crate) last_warning_on: Option<DateTime<Utc>>,
     pub(crate) auto_ingest: bool,
     pub(crate) integration: Option<String>,
     pub(crate) warehouse: String,

@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_coordinator::engine::monitor::{ErrorDetails, Statement};
+use stevedore_sql::load::plan::{Depth, LoadRequest, Planner, infer_columns};
+use stevedore_sql::quote::literal;
 use stevedore_types::Result;
 
 use super::stage_files::StageFiles;
@@ -60,11 +62,25 @@ impl Confidence {
 
 pub(crate) async fn preview(user: &User, stage: &str, selection: &Selection) -> Result<Preview> {
     let Selection { path, pattern, file_format } = selection;
-    let files = StageFiles::select(user, stage, path, pattern.as_deref(), SAMPLE_FILES).await?;
-    let detected = files.detect(file_format.as_deref(), None, None).await?;
-    let format = &detected.format;
-    let columns = files.columns(format, SAMPLE_FILES, SAMPLE_RECORDS).await?;
-    let query = Statement::new(format!("SELECT * FROM {} LIMIT {}", files.in_query(format), ROWS + 1));
+    let files = StageFiles::select(user, stage, path, pattern.as_deref()).await?.files;
+    let request = LoadRequest {
+        format_options: file_format.clone().unwrap_or_default(),
+        max_files: SAMPLE_FILES,
+        ..LoadRequest::new(files, String::new())
+    };
+    let server = user.planning_server().await?;
+    let planner = Planner::open(&server, &request).await?;
+    let detected = planner.detect(None).await?;
+    let (format, depth) = (&detected.format, Depth::First { files: SAMPLE_FILES, records: SAMPLE_RECORDS });
+    let columns = infer_columns(&server, &request.files, format, depth).await?;
+    let (location, pattern) = request.files.location_and_pattern();
+    let query = Statement::new(format!(
+        "SELECT * FROM {} (file_format => ({}){}) LIMIT {}",
+        literal(&location),
+        format.in_sql(),
+        pattern.map(|pattern| format!(", pattern => {}", literal(&pattern))).unwrap_or_default(),
+        ROWS + 1
+    ));
     let (mut rows, error) = match user.query(&query, ROWS).await {
         Ok(rows) => (rows, None),
         Err(error) => (Rows::default(), Some(ErrorDetails::from(&error))),
@@ -81,7 +97,7 @@ pub(crate) async fn preview(user: &User, stage: &str, selection: &Selection) -> 
             .into_iter()
             .find(is_reported)
             .unwrap_or(Confidence::Sure),
-        notes: files.into_notes(),
+        notes: planner.notes().into_iter().map(|note| note.text).collect(),
         columns: columns
             .into_iter()
             .map(|column| Column { name: column.name, data_type: column.ty })

@@ -11,6 +11,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
+use super::load_plan::PlanningServer;
 use super::paged_scan::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};
 use crate::core::Engine;
@@ -32,6 +33,9 @@ impl Engine {
         let text = |name: &str| function.named(name).and_then(FunctionArg::text).map(str::to_owned);
         let count = |name: &str| function.named(name).and_then(FunctionArg::count);
         let first = || function.arguments.first().and_then(|(_, value)| value.text()).map(str::to_owned);
+        if function.name == "plan_load" {
+            return rows_target(&[PlanningServer::new(self, handle).call(function, reader).await?]);
+        }
         if function.name == "task_history" {
             let seen = self.access.seen(&handle.who).await?;
             let rows = self.listings.task_history(&*seen, handle, function).await?;

@@ -1,6 +1,7 @@
 //! SELECT and EXPLAIN: planned and run by a worker, relayed to the client.
 
 mod functions;
+pub(crate) mod load_plan;
 mod paged_scan;
 pub(crate) mod relations;
 pub(crate) mod streams;

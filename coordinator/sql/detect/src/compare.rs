@@ -2,18 +2,24 @@
 
 use std::collections::{HashMap, HashSet};
 
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::{Error, Result};
 
 use crate::format::FormatOptions;
 use crate::report::{FileReport, FoundHeader};
 use crate::source::Messages;
 
-// A `selection` follows these two remedies.
 const SELECT_FILES: &str = "select only the data files with";
 const SEPARATELY: &str = "load one kind at a time: select it with";
 const RAGGED_ROWS: &str = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE";
 /// Maximum number of additional files that an error lists.
 const MAX_NAMED: usize = 3;
+
+enum Remedy {
+    Complete(String),
+    /// The way to select the other files follows the text.
+    Select(String),
+}
 
 /// Whether the files have a header, and how that is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,10 +58,15 @@ pub(crate) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) 
     let all: Vec<&FileReport> = files.iter().collect();
     let mismatched = filter_files(&all, |file| file.problem.is_some());
     if mismatched.len() == all.len() {
-        return Err(Error::bad_data(format!("file '{}': {}", file.name, messages.with_options(problem))));
+        return Err(Error::bad_data(format!(
+            "file '{}': {}",
+            file.name,
+            messages.with_options(&problem.text)
+        ))
+        .with_file(&file.name));
     }
     // A remedy for this file would not suit the others.
-    let finding = problem.split("; ").next().unwrap_or_default();
+    let finding = file.finding().unwrap_or_default();
     Err(Error::bad_data(format!("file '{}': {finding}", file.name))
         .hint(format!("{SELECT_FILES} {}", selection(messages, &mismatched, &all))))
 }
@@ -126,7 +137,7 @@ pub(crate) fn require_agreement(
             let value = file.required(option).unwrap_or_default();
             (
                 format!("requires {option} {value}, but '{}' is read with {expected}", usual.name),
-                SEPARATELY.to_owned(),
+                Remedy::Select(SEPARATELY.to_owned()),
             )
         },
     )
@@ -228,14 +239,16 @@ fn reject_mismatched(
     messages: &dyn Messages,
     all: &[&FileReport],
     mismatched: &[&FileReport],
-    describe: impl Fn(&FileReport) -> (String, String),
+    describe: impl Fn(&FileReport) -> (String, Remedy),
 ) -> Result<()> {
     let Some((file, others)) = mismatched.split_first() else { return Ok(()) };
     let (finding, remedy) = describe(file);
-    let mut remedy = messages.with_options(&remedy);
-    if remedy.ends_with(SELECT_FILES) || remedy.ends_with(SEPARATELY) {
-        remedy = format!("{remedy} {}", selection(messages, mismatched, all));
-    }
+    let remedy = match remedy {
+        Remedy::Complete(text) => messages.with_options(&text),
+        Remedy::Select(text) => {
+            format!("{} {}", messages.with_options(&text), selection(messages, mismatched, all))
+        }
+    };
     let mut message = format!("the files differ: '{}' {finding}", file.name);
     if !others.is_empty() {
         let names: Vec<String> =
@@ -247,7 +260,9 @@ fn reject_mismatched(
         };
         message.push_str(&format!("; also affected: {}{more}", names.join(", ")));
     }
-    Err(Error::bad_data(message).hint(remedy))
+    let names: HashSet<&str> = mismatched.iter().map(|file| file.name.as_str()).collect();
+    let usual = all.iter().find(|other| !names.contains(other.name.as_str())).unwrap_or(file);
+    Err(Error::bad_data(message).hint(remedy).diagnosed(mismatch(file, usual)))
 }
 
 /// How to select all files but the `mismatched` ones.
@@ -268,7 +283,7 @@ fn text_files<'f>(
 ) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
     reject_mismatched(messages, &files, &filter_files(&files, |file| !file.format.kind.is_text()), |file| {
-        (format!("is {}, not {expected}", file.format.kind), SELECT_FILES.to_owned())
+        (format!("is {}, not {expected}", file.format.kind), Remedy::Select(SELECT_FILES.to_owned()))
     })?;
     Ok(filter_files(&files, |file| file.field_count > 0))
 }
@@ -289,13 +304,10 @@ pub(crate) fn check_json(
             &files,
             &filter_files(&files, |file| !file.format.kind.is_json()),
             |file| {
-                let problem = file
-                    .problem
-                    .as_ref()
-                    .map(|problem| format!(": {}", problem.split("; ").next().unwrap_or_default()));
+                let problem = file.finding().map(|finding| format!(": {finding}"));
                 (
                     format!("does not start with a JSON object{}", problem.unwrap_or_default()),
-                    SELECT_FILES.to_owned(),
+                    Remedy::Select(SELECT_FILES.to_owned()),
                 )
             },
         )?;
@@ -310,7 +322,7 @@ pub(crate) fn check_json(
                 reference.name,
                 reference.display_record()
             ),
-            format!("to load all into one table, create it first; otherwise {SELECT_FILES}"),
+            Remedy::Select(format!("to load all into one table, create it first; otherwise {SELECT_FILES}")),
         )
     })
 }
@@ -344,15 +356,17 @@ fn check_headers(
             reference.display_record()
         );
         let remedy = if file.field_count != reference.field_count {
-            format!("the files share no columns, or differ in title lines or delimiter: {SELECT_FILES}")
+            Remedy::Select(format!(
+                "the files share no columns, or differ in title lines or delimiter: {SELECT_FILES}"
+            ))
         } else if expected.format.skipped_lines() != "0" {
-            format!("if it lacks the title or header of the others, {SEPARATELY}")
+            Remedy::Select(format!("if it lacks the title or header of the others, {SEPARATELY}"))
         } else if expected.header == HeaderChoice::Guessed(true) {
-            "if no file has a header, use PARSE_HEADER = FALSE; if only some have one, load the others separately with PARSE_HEADER = FALSE".to_owned()
+            Remedy::Complete("if no file has a header, use PARSE_HEADER = FALSE; if only some have one, load the others separately with PARSE_HEADER = FALSE".to_owned())
         } else {
-            "if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; parts of one file can be \
+            Remedy::Complete("if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; parts of one file can be \
              joined: cat PARTS | stevedore load - --into TABLE"
-                .to_owned()
+                .to_owned())
         };
         (finding, remedy)
     })
@@ -382,7 +396,12 @@ fn check_rows(
         messages,
         files,
         &filter_files(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
-        |_| (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned()),
+        |_| {
+            (
+                format!("does not look like a data file, unlike '{}'", reference.name),
+                Remedy::Select(SELECT_FILES.to_owned()),
+            )
+        },
     )?;
     let skipped = expected.format.skipped_lines();
     reject_mismatched(
@@ -392,7 +411,7 @@ fn check_rows(
         |file| {
             (
                 format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
-                SEPARATELY.to_owned(),
+                Remedy::Select(SEPARATELY.to_owned()),
             )
         },
     )?;
@@ -404,7 +423,9 @@ fn check_rows(
             |file| {
                 (
                     format!("has the header {}, the first files have none", file.display_record()),
-                    "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
+                    Remedy::Complete(
+                        "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
+                    ),
                 )
             },
         )?;
@@ -420,13 +441,15 @@ fn check_rows(
                     file.field_count, reference.name, reference.field_count
                 ),
                 if is_change_file(file) {
-                    format!("the change files of AWS DMS start each row with I, U or D, so {SEPARATELY}")
+                    Remedy::Select(format!(
+                        "the change files of AWS DMS start each row with I, U or D, so {SEPARATELY}"
+                    ))
                 } else if starts_alike(file, reference) {
-                    format!(
+                    Remedy::Select(format!(
                         "if fields were added at the end, load all with {RAGGED_ROWS}; otherwise {SEPARATELY}"
-                    )
+                    ))
                 } else {
-                    SELECT_FILES.to_owned()
+                    Remedy::Select(SELECT_FILES.to_owned())
                 },
             )
         },
@@ -438,4 +461,9 @@ fn starts_alike(a: &FileReport, b: &FileReport) -> bool {
     let is_number = |field: &String| field.parse::<f64>().is_ok();
     let mut pairs = a.first_record.iter().zip(&b.first_record);
     pairs.len() > 1 && pairs.all(|(a, b)| is_number(a) == is_number(b) || a.is_empty() || b.is_empty())
+}
+
+/// `file` does not fit `other`.
+pub(crate) fn mismatch(file: &FileReport, other: &FileReport) -> Diagnostic {
+    Diagnostic::from(Code::FILES_DIFFER).with_file(&file.name).with_value(&other.name)
 }

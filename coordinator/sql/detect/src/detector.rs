@@ -4,6 +4,7 @@
 //! anything is created. `compare` makes these decisions, `report` parses the server's rows, and `notes` lists each uncertain
 //! guess with the option that overrides it. `remembered` resolves ambiguous values as earlier loads did.
 
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -52,6 +53,10 @@ pub struct Detected {
     pub sample: Vec<FileReport>,
     /// Notes about what is uncertain in them.
     pub guesses: Vec<String>,
+    /// `guesses`, with their codes.
+    pub(crate) notes: Vec<Note>,
+    /// The files that were checked against the format.
+    pub(crate) checked: Vec<FileReport>,
 }
 
 /// The format of some files, before earlier loads are considered.
@@ -102,7 +107,8 @@ impl<'a, S: Source> Detector<'a, S> {
         let asked = self.requested_format().await?;
         let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
         if !format.kind.is_text() {
-            return Ok(Detected { format, to_remember: None, sample: Vec::new(), guesses: Vec::new() });
+            let (sample, guesses, notes) = Default::default();
+            return Ok(Detected { format, to_remember: None, sample, guesses, notes, checked });
         }
         let files = if checked.is_empty() { &first } else { &checked };
         let is_asked = |option| asked.as_ref().is_some_and(|asked| asked.has_option(option));
@@ -146,9 +152,12 @@ impl<'a, S: Source> Detector<'a, S> {
                 self.source.note(&note);
             }
         }
+        let notes = notes::guesses(&format, &first, header);
         Ok(Detected {
             to_remember: remembered::updated(earlier.as_ref(), &format, files),
-            guesses: notes::guesses(&format, &first, header),
+            guesses: notes.iter().map(Note::to_string).collect(),
+            notes,
+            checked,
             format,
             sample: first,
         })
@@ -359,10 +368,7 @@ impl<'a, S: Source> Detector<'a, S> {
         let is_left_to_copy = skips_bad_files && header.has_header();
         // A date order or decimal separator, whether detected or remembered, must still suit every file.
         let is_regional = format.has_any(&REGIONAL_OPTIONS)
-            || first
-                .iter()
-                .flat_map(|file| &file.notes)
-                .any(|note| REGIONAL_OPTIONS.iter().any(|option| note.contains(option)));
+            || first.iter().flat_map(|file| &file.notes).any(notes::is_regional);
         if is_left_to_copy && !is_regional {
             return Ok(Vec::new());
         }

@@ -4,6 +4,7 @@
 //! NULL unless the user specifies otherwise, which suits the nullable columns of a created table. The server validates the
 //! options with the statement.
 
+use serde::{Deserialize, Serialize};
 use stevedore_types::file_format::{FormatKind, Records};
 use stevedore_types::{Error, Result};
 
@@ -17,7 +18,7 @@ pub enum Header {
     No,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormatOptions {
     pub kind: FormatKind,
     /// The options other than TYPE, with names in upper case and values as written.

@@ -1,6 +1,6 @@
-//! Decides how files are loaded when the user writes no SQL, for `stevedore load` and the web console.
+//! Decides how files are loaded when the user writes no COPY: for `plan_load`, `stevedore load` and the web console.
 //!
-//! Does no I/O: the caller's [`Source`] runs the queries, and its [`Messages`] word the remedies.
+//! Does no I/O: the caller's [`plan::Server`] runs the queries.
 
 #![doc(hidden)]
 
@@ -9,6 +9,9 @@ mod compare;
 mod detector;
 mod format;
 mod notes;
+mod older_releases;
+#[doc(hidden)]
+pub mod plan;
 mod remembered;
 mod report;
 mod source;

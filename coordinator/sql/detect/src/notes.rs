@@ -1,7 +1,9 @@
 //! The notes about uncertain guesses, each with the option that overrides it.
 
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+
 use crate::compare::HeaderChoice;
-use crate::format::FormatOptions;
+use crate::format::{FormatOptions, options};
 use crate::remembered::RECORDS;
 use crate::report::FileReport;
 
@@ -13,36 +15,38 @@ pub(crate) fn guesses(
     format: &FormatOptions,
     files: &[FileReport],
     header: Option<HeaderChoice>,
-) -> Vec<String> {
-    let mut notes: Vec<String> = Vec::new();
+) -> Vec<Note> {
+    let mut notes: Vec<Note> = Vec::new();
     if let (Some(HeaderChoice::NotColumns), Some(file)) =
         (header, files.iter().find(|file| file.field_count > 0))
     {
-        notes.push(format!(
-            "the first line ({}) matches no column of the table and is assumed to be a row; SKIP_HEADER = {} \
-             skips it",
-            file.display_record(),
-            format.skipped_lines().parse::<u64>().unwrap_or_default() + 1
-        ));
+        let option =
+            format!("SKIP_HEADER = {}", format.skipped_lines().parse::<u64>().unwrap_or_default() + 1);
+        let text = format!(
+            "the first line ({}) matches no column of the table and is assumed to be a row; {option} skips it",
+            file.display_record()
+        );
+        notes.push(Note::new(Diagnostic::from(Code::HEADER_GUESS).with_option(option), text));
     }
     let is_header_open = matches!(header, Some(HeaderChoice::Guessed(_)));
     for (file, note) in
         files.iter().flat_map(|file| file.problem.iter().chain(&file.notes).map(move |note| (file, note)))
     {
         // Another file may have resolved what is ambiguous in this one.
-        let is_settled = !is_header_open && note.contains("PARSE_HEADER = ")
-            || RECORDS
+        let Diagnostic { code, value, .. } = &note.diagnostic;
+        let is_settled = !is_header_open && suggested(note, "PARSE_HEADER").is_some()
+            || *code == Code::RECORD_PATH
+                && RECORDS.iter().any(|option| format.get(option) != file.format.get(option))
+            || *code == Code::NULL_MARKER && value.as_deref() == Some("-") && !format.has_option("NULL_IF")
+            || *code == Code::AMBIGUOUS_NUMBERS
+                && suggested(note, "DECIMAL_SEPARATOR").is_some()
+                && format.has_any(&["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"])
+            || *code == Code::AMBIGUOUS_DATES && format.has_option("DATE_ORDER")
+            || REGIONAL_OPTIONS
                 .iter()
-                .any(|option| note.contains(option) && format.get(option) != file.format.get(option))
-            || note.starts_with("'-' is read as NULL") && !format.has_option("NULL_IF")
-            || note.contains("stay text; DECIMAL_SEPARATOR") && format.has_option("THOUSANDS_SEPARATOR")
-            || REGIONAL_OPTIONS.iter().chain(&["FOOTER_PATTERN"]).any(|option| {
-                format.get(option).is_some_and(|value| {
-                    note.contains(&format!("stay text; {option}"))
-                        || note.contains(&format!("use {option} = {value}"))
-                })
-            });
-        if !notes.contains(note) && !is_settled {
+                .chain(&["FOOTER_PATTERN"])
+                .any(|option| format.has_option(option) && format.get(option) == suggested(note, option));
+        if !is_settled && notes.iter().all(|other| other.text != note.text) {
             notes.push(note.clone());
         }
     }
@@ -58,4 +62,16 @@ pub(crate) fn disagreement(files: &[FileReport], option: &str) -> Option<String>
         "'{first}' requires {option} {value} and '{other}' requires {other_value}, so columns with both stay \
          text; to avoid that, load one kind at a time into a new table"
     ))
+}
+
+/// The value that a note suggests for an option.
+fn suggested<'n>(note: &'n Note, option: &str) -> Option<&'n str> {
+    let all = options(note.diagnostic.option.as_deref()?)?;
+    all.into_iter().find(|(name, _)| name == option).map(|(_, value)| value)
+}
+
+/// Whether a note is about the date order or the decimal separator.
+pub(crate) fn is_regional(note: &Note) -> bool {
+    [Code::AMBIGUOUS_DATES, Code::AMBIGUOUS_NUMBERS].contains(&note.diagnostic.code)
+        || REGIONAL_OPTIONS.iter().any(|option| suggested(note, option).is_some())
 }

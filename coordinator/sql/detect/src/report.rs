@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use regex::Regex;
 use stevedore_parser::quote::literal;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
 use crate::format::FormatOptions;
+use crate::older_releases;
 
 /// Whether the first record is a header, from least to most certain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,38 +27,55 @@ pub struct FileReport {
     pub confidence: String,
     pub(crate) format: FormatOptions,
     pub(crate) header: FoundHeader,
-    pub(crate) notes: Vec<String>,
-    /// The evidence for the format.
-    reasons: String,
+    pub(crate) notes: Vec<Note>,
+    /// The options that its values prove.
+    required: FormatOptions,
     /// The first fields of the first record that is not skipped; for JSON, the keys.
     pub first_record: Vec<String>,
     /// The total number of fields, or 0 for a file without records.
     pub(crate) field_count: usize,
     /// Why the file is not tabular, with a remedy.
-    pub(crate) problem: Option<String>,
+    pub(crate) problem: Option<Note>,
 }
 
 impl FileReport {
     /// Older servers return no columns after `notes`. Their files count as having no records and are not compared.
     pub fn parse(row: Vec<String>) -> Result<Self> {
         let mut row = row.into_iter();
-        let [name, format, confidence, header, reasons, notes, first_record, field_count, problem] =
-            std::array::from_fn(|_| row.next().unwrap_or_default());
+        let [
+            name,
+            format,
+            confidence,
+            header,
+            reasons,
+            notes,
+            first_record,
+            field_count,
+            problem,
+            diagnostics,
+        ] = std::array::from_fn(|_| row.next().unwrap_or_default());
+        let format = FormatOptions::parse(&format, None)?
+            .ok_or_else(|| Error::internal("infer_format returned no type"))?;
+        let mut notes: Vec<Note> = serde_json::from_str(&diagnostics)
+            .unwrap_or_else(|_| older_releases::diagnostics(&reasons, &notes, &problem));
+        let problem = notes.extract_if(.., |note| note.diagnostic.code == Code::NOT_TABULAR).next();
+        let required = notes.extract_if(.., |note| note.diagnostic.code == Code::REQUIRED_OPTION);
+        let required: Vec<String> = required.filter_map(|note| note.diagnostic.option).collect();
         Ok(Self {
             name,
             confidence,
-            reasons,
-            format: FormatOptions::parse(&format, None)?
-                .ok_or_else(|| Error::internal("infer_format returned no type"))?,
+            required: FormatOptions::parse(&required.join(" "), Some(format.kind))?
+                .unwrap_or(FormatOptions::of_kind(format.kind)),
+            format,
             header: match header.as_str() {
                 "yes" => FoundHeader::Yes,
                 "likely" => FoundHeader::Likely,
                 _ => FoundHeader::No,
             },
-            notes: notes.lines().map(str::to_owned).collect(),
+            notes,
             first_record: serde_json::from_str(&first_record).unwrap_or_default(),
             field_count: field_count.parse().unwrap_or_default(),
-            problem: Some(problem).filter(|problem| !problem.is_empty()),
+            problem,
         })
     }
 
@@ -67,7 +86,12 @@ impl FileReport {
 
     /// The only value of DATE_ORDER or DECIMAL_SEPARATOR that reads the file, as SQL. `None` if the file is ambiguous.
     pub(crate) fn required(&self, option: &str) -> Option<&str> {
-        self.reasons.split_once(&format!("the values require {option} = "))?.1.split(';').next()
+        self.required.get(option)
+    }
+
+    /// Why the file is not tabular, without the remedy.
+    pub(crate) fn finding(&self) -> Option<&str> {
+        self.problem.as_ref().map(|problem| problem.diagnostic.value.as_deref().unwrap_or(&problem.text))
     }
 
     /// The name without its directory, and without the hashes of an upload. For a member, that of its archive.

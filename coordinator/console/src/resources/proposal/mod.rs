@@ -1,17 +1,14 @@
 //! Proposes the statements that load files of a stage. Changes nothing.
 
-mod column_order;
 mod pipe;
 mod table;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_sql::ast::CopyOptions;
-use stevedore_sql::load::{FormatOptions, Messages, options};
-use stevedore_sql::quote::table_name;
-use stevedore_types::{Error, Result};
+use stevedore_sql::load::plan::{Layout, LoadRequest, Server, plan};
+use stevedore_sql::quote::{database_name, table_name};
+use stevedore_types::{ErrorKind, Result, file_identity};
 
-use self::table::MAX_FILES;
 use super::stage_files::StageFiles;
 use crate::user::User;
 
@@ -90,72 +87,54 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
         (OnError::Abort, Mode::Continuous) => ("SKIP_FILE", None),
         (OnError::Keep, _) => ("CONTINUE", Some(table_name(&database, &format!("{table}_rejects")))),
     };
-    if (rejects.is_some() || request.on_change == OnChange::Replace)
-        && table::is_external(user, &database).await?
-    {
-        return Err(Error::not_supported("keeping rejected rows or replacing files in an external catalog"));
-    }
+    let mut notes = Vec::new();
     let files = match request.mode {
-        Mode::Once => StageFiles::select(user, stage, path, pattern, MAX_FILES).await?,
-        Mode::Continuous => pipe::watched_files(user, stage, path, pattern).await?,
+        Mode::Once => StageFiles::select(user, stage, path, pattern).await?.files,
+        Mode::Continuous => pipe::watched_files(user, stage, path, pattern, &mut notes).await?,
     };
-    let name = table_name(&database, &table);
-    let known = table::columns(user, &name).await?;
-    let existing = known.as_deref().map(|columns| (name.as_str(), columns));
-    let detected = files.detect(request.file_format.as_deref(), Some(on_error), existing).await;
-    let detected = detected.map_err(|error| pipe::with_pattern_hint(error, &files, path))?;
-    column_order::check(&files, &detected.format, known.as_deref().unwrap_or_default()).await?;
-    let (setup, format) = match &known {
-        Some(known) => {
-            table::note_unknown_fields(&files, &detected.format, known).await;
-            (Vec::new(), detected.format)
-        }
-        None => table::create(user, &files, &database, &name, detected).await?,
+    let wanted = LoadRequest {
+        format_options: request.file_format.clone().unwrap_or_default(),
+        on_error: Some(on_error.to_owned()),
+        on_change: (request.on_change == OnChange::Replace).then_some(file_identity::OnChange::Replace),
+        rejects,
+        ..LoadRequest::new(files, table_name(&database, &table))
     };
-
-    let head = format!("COPY INTO {name}\nFROM {}\nFILE_FORMAT", files.in_copy());
-    let mut clauses = vec![format!("{head} = {}", option_list(&format)), format!("ON_ERROR = {on_error}")];
-    clauses.extend(rejects.map(|rejects| format!("REJECTS = {rejects}")));
-    match request.on_change {
-        OnChange::Replace => clauses.push("ON_CHANGE = REPLACE".to_owned()),
-        OnChange::Skip => {
-            clauses.extend(files.settings.copy_options.on_change.map(|_| "ON_CHANGE = SKIP".to_owned()))
-        }
+    let server = user.planning_server().await?;
+    let plan = plan(&server, &wanted).await.map_err(|error| pipe::with_pattern_hint(error, path))?;
+    notes.extend(plan.notes.iter().map(ToString::to_string));
+    let mut setup = Vec::new();
+    if let Some(create_table) = plan.create_table(Layout::Lines) {
+        setup.extend(create_database(&server, &database).await?);
+        setup.push(create_table);
     }
-    clauses.push("LOSSLESS = TRUE".to_owned());
-    let inherited = CopyOptions {
-        on_error: None,
-        on_change: None,
-        force: None,
-        lossless: None,
-        ..files.settings.copy_options.clone()
-    }
-    .to_string();
-    if !inherited.is_empty() {
-        files.note(&format!("the stage's copy options also apply: {inherited}"));
-    }
-    let pipe = match request.mode {
-        Mode::Once => {
-            clauses.extend(files.settings.copy_options.force().then(|| "FORCE = FALSE".to_owned()));
-            None
-        }
+    let (pipe, load) = match request.mode {
+        Mode::Once => (None, plan.copy(&wanted.files, Layout::Lines)),
         Mode::Continuous => {
-            if format.allows_ragged_rows() && !format.has_header() {
-                files.note("if a later file has more fields than the table has columns, they are dropped");
+            if plan.format.allows_ragged_rows() && !plan.format.has_header() {
+                notes.push(
+                    "if a later file has more fields than the table has columns, they are dropped".to_owned(),
+                );
             }
-            let pipe = pipe::choose_name(user, &files, &table, &head).await?;
-            clauses.insert(0, pipe::create_clause(&pipe));
-            Some(pipe)
+            let head = plan.copy_head(&wanted.files, Layout::Lines);
+            let pipe = pipe::choose_name(&server, &table, &head, &mut notes).await?;
+            let load = format!(
+                "{}\n{}",
+                pipe::create_clause(&pipe),
+                plan.copy_for_pipe(&wanted.files, Layout::Lines)
+            );
+            (Some(pipe), load)
         }
     };
-    let (notes, load) = (files.into_notes(), clauses.join("\n"));
-    Ok(Proposal { database, table, table_exists: known.is_some(), pipe, notes, setup, load })
+    Ok(Proposal { database, table, table_exists: plan.new_columns.is_none(), pipe, notes, setup, load })
 }
 
-/// One option on each line, in parentheses.
-fn option_list(format: &FormatOptions) -> String {
-    let text = format.in_sql();
-    let lines =
-        options(&text).unwrap_or_default().into_iter().map(|(name, value)| format!("  {name} = {value}\n"));
-    format!("(\n{})", lines.collect::<String>())
+/// `None` if the database exists.
+async fn create_database(server: &dyn Server, database: &str) -> Result<Option<String>> {
+    let database = database_name(database);
+    match server.query(format!("SHOW TABLES FROM {database} LIKE ''")).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Ok(Some(format!("CREATE DATABASE IF NOT EXISTS {database}")))
+        }
+        rows => rows.map(|_| None),
+    }
 }

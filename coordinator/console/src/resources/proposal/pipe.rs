@@ -1,30 +1,35 @@
 //! The files and the name of a proposed pipe.
 
-use stevedore_sql::load::{Messages, name_patterns};
+use stevedore_sql::load::name_patterns;
+use stevedore_sql::load::plan::{Files, Server, escaped, extension, split_path};
 use stevedore_sql::quote::{identifier, literal};
-use stevedore_types::location::{is_hidden, is_temporary};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_selector::{Exclusion, FileSelector};
+use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::table::MAX_FILES;
-use crate::resources::stage_files::{StageFiles, escaped, extension, split_path, text_rows};
+use crate::resources::stage_files::StageFiles;
 use crate::user::User;
 
 /// A pipe starts with the files that exist, so a file's neighbors must be examined with it.
-pub(super) async fn watched_files<'a>(
-    user: &'a User,
-    stage: &'a str,
-    path: &'a str,
+pub(super) async fn watched_files(
+    user: &User,
+    stage: &str,
+    path: &str,
     pattern: Option<&str>,
-) -> Result<StageFiles<'a>> {
-    let selected = StageFiles::select(user, stage, path, pattern, MAX_FILES).await?;
+    notes: &mut Vec<String>,
+) -> Result<Files> {
+    let selected = StageFiles::select(user, stage, path, pattern).await?;
     if selected.settings.is_http {
         return Err(Error::not_supported("a pipe on an HTTP location").hint("load it once, or in a task"));
     }
     let (directory, name) = split_path(path);
     if name.is_empty() {
-        return Ok(selected);
+        return Ok(selected.files);
     }
-    if is_hidden(directory, path) || is_temporary(path) {
+    // The type of the store affects neither of these exclusions.
+    let selector = FileSelector::new(StorageType::Fs, directory, None).continuous();
+    if matches!(selector.exclusion(path), Some(Exclusion::Hidden | Exclusion::Temporary)) {
         return Err(Error::invalid(format!("a pipe skips hidden and temporary files such as '{name}'"))
             .hint("load it once, or rename it"));
     }
@@ -33,22 +38,25 @@ pub(super) async fn watched_files<'a>(
         (None, "") => "[^/.]*".to_owned(),
         (None, extension) => format!("[^/]*{}", escaped(extension)),
     };
-    let files = StageFiles::select(user, stage, directory, Some(&pattern), MAX_FILES).await?;
+    let files = StageFiles::select(user, stage, directory, Some(&pattern)).await?;
     if let Some(other) = files.listed.files.iter().find(|file| file.path != path) {
-        files.note(&format!(
+        notes.push(format!(
             "the pipe also loads the other files that match {pattern}, such as '{}'; a narrower pattern excludes them",
             other.name
         ));
     }
-    Ok(files)
+    Ok(files.files)
 }
 
 /// If the neighbors of the chosen file do not fit it, suggests a pattern for names like its own.
-pub(super) fn with_pattern_hint(error: Error, files: &StageFiles<'_>, path: &str) -> Error {
+pub(super) fn with_pattern_hint(error: Error, path: &str) -> Error {
     let (_, name) = split_path(path);
-    let is_named = |path: &str| error.message_with_context().contains(&format!("'{path}'"));
-    let odd = files.listed.files.iter().filter(|file| file.path != path && is_named(&file.path));
-    let odd: Vec<&str> = odd.map(|file| file.name.as_str()).collect();
+    let other = error
+        .diagnostic()
+        .filter(|found| found.code == Code::FILES_DIFFER)
+        .and_then(|found| found.value.as_deref());
+    let mut named = error.file().into_iter().chain(other).filter_map(|file| file.split("!/").next());
+    let odd = Vec::from_iter(named.find(|file| *file != path).map(|file| split_path(file).1));
     match name_patterns(&odd, &[name]) {
         Some(pattern) if error.kind() == ErrorKind::BadData && !name.is_empty() && !odd.is_empty() => error
             .hint(format!(
@@ -60,10 +68,10 @@ pub(super) fn with_pattern_hint(error: Error, files: &StageFiles<'_>, path: &str
 
 /// A name that is free, or belongs to a pipe with the same table and files, whose statement starts with `head`.
 pub(super) async fn choose_name(
-    user: &User,
-    files: &StageFiles<'_>,
+    server: &dyn Server,
     table: &str,
     head: &str,
+    notes: &mut Vec<String>,
 ) -> Result<String> {
     let base = format!("{table}_pipe");
     let sql = format!(
@@ -71,12 +79,12 @@ pub(super) async fn choose_name(
         literal(head),
         literal(&base)
     );
-    let pipes = text_rows(user, sql).await?;
+    let pipes = server.query(sql).await?;
     for pipe in &pipes {
         if let [name, is_same] = pipe.as_slice()
             && is_same == "true"
         {
-            files.note(&format!(
+            notes.push(format!(
                 "pipe '{name}' already loads these files, and will be replaced, which resets its options"
             ));
             return Ok(name.clone());

@@ -22,6 +22,7 @@ pub(crate) const OWN_FUNCTIONS: &[&str] = &[
     "infer_schema",
     "infer_format",
     "inspect_parquet",
+    "plan_load",
     "copy_history",
     "task_history",
     STREAM_STATUS,
@@ -248,7 +249,7 @@ impl Rewriter {
         if !OWN_FUNCTIONS.contains(&function.as_str()) {
             return Err(Error::invalid(format!("unknown table function '{function}'"))
                 .hint(
-                    "available: list_stage, infer_schema, infer_format, inspect_parquet, copy_history, \
+                    "available: list_stage, infer_schema, infer_format, inspect_parquet, plan_load, copy_history, \
                      task_history, stream_status, system.snapshots, numbers, range, generate_series, flatten, unnest",
                 )
                 .at(line, column));

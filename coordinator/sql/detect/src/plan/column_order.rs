@@ -1,40 +1,39 @@
 //! Finds files whose fields would be loaded, by position, into the wrong columns.
 
-use stevedore_sql::load::{Column, FileReport, FormatOptions, Header, Messages, Source};
 use stevedore_types::{Error, Result};
 
-use super::table::MAX_FILES;
-use crate::resources::stage_files::StageFiles;
+use super::{MAX_FILES, Planner};
+use crate::compare::mismatch;
+use crate::{Column, Detected, FileReport, Header, Messages, Source};
 
-pub(super) async fn check(files: &StageFiles<'_>, format: &FormatOptions, known: &[Column]) -> Result<()> {
+pub(super) async fn check(files: &Planner<'_>, detected: &Detected, known: &[Column]) -> Result<()> {
+    let format = &detected.format;
     if !format.kind.is_delimited() || format.has_header() {
         return Ok(());
     }
     let titles = format.skipped_lines().parse::<u64>().ok().and_then(|lines| lines.checked_sub(1));
     if let Some(titles) = titles {
         let by_name = format.clone().without("SKIP_HEADER").or("SKIP_HEADER", &titles.to_string());
-        let reports = with_several_fields(files, &by_name.with_header(Header::Yes)).await?;
-        check_skipped_headers(files, &reports, known).map_err(|error| {
+        let reports = files.sample(Some(&by_name.with_header(Header::Yes)), MAX_FILES).await?;
+        check_skipped_headers(files, &with_several_fields(&reports), known).map_err(|error| {
             error.hint(format!("select fewer files or, to match columns by name, use SKIP_HEADER = {titles} PARSE_HEADER = TRUE"))
         })?;
     }
     if format.has_option("PARSE_HEADER") {
         return Ok(());
     }
-    check_first_rows(&with_several_fields(files, format).await?)
+    check_first_rows(&with_several_fields(&detected.checked))
 }
 
-async fn with_several_fields(files: &StageFiles<'_>, format: &FormatOptions) -> Result<Vec<FileReport>> {
-    let mut reports = files.sample(Some(format), MAX_FILES).await?;
-    reports.retain(|file| file.first_record.len() > 1);
-    Ok(reports)
+fn with_several_fields(files: &[FileReport]) -> Vec<&FileReport> {
+    files.iter().filter(|file| file.first_record.len() > 1).collect()
 }
 
 fn normalized<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     names.into_iter().map(|name| name.trim().to_lowercase()).collect()
 }
 
-fn check_skipped_headers(messages: &dyn Messages, files: &[FileReport], known: &[Column]) -> Result<()> {
+fn check_skipped_headers(messages: &dyn Messages, files: &[&FileReport], known: &[Column]) -> Result<()> {
     let Some(first) = files.first() else { return Ok(()) };
     let of_table = normalized(known.iter().map(|column| &column.name));
     let of_first = normalized(&first.first_record);
@@ -49,14 +48,16 @@ fn check_skipped_headers(messages: &dyn Messages, files: &[FileReport], known: &
                 return Err(Error::bad_data(format!(
                     "file '{}' has the column '{name}' at another position than {owner}",
                     file.name
-                )));
+                ))
+                .diagnosed(mismatch(file, first)));
             }
         }
         if !names.iter().any(|name| of_first.contains(name)) {
             return Err(Error::bad_data(format!(
                 "the files differ: the skipped headers of '{}' and '{}' share no column",
                 first.name, file.name
-            )));
+            ))
+            .diagnosed(mismatch(file, first)));
         }
         other = other.or((names != of_first).then_some(&file.name));
     }
@@ -70,7 +71,7 @@ fn check_skipped_headers(messages: &dyn Messages, files: &[FileReport], known: &
 }
 
 /// Without names, the only evidence is a number and a text that have changed places.
-fn check_first_rows(files: &[FileReport]) -> Result<()> {
+fn check_first_rows(files: &[&FileReport]) -> Result<()> {
     let Some((first, others)) = files.split_first() else { return Ok(()) };
     let is_number = |field: &str| field.trim().parse::<f64>().is_ok();
     let has_text_for_number = |a: &FileReport, b: &FileReport| {
@@ -85,6 +86,7 @@ fn check_first_rows(files: &[FileReport]) -> Result<()> {
             "the files differ: '{}' and '{}' have no header, and have numbers in different fields",
             first.name, file.name
         ))
+        .diagnosed(mismatch(file, first))
         .hint("load them separately or, if their columns are in the same order, use PARSE_HEADER = FALSE")),
     }
 }

@@ -1,30 +1,35 @@
-//! `--types`: column types that replace the inferred ones.
+//! Column types that replace the inferred ones.
 
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::widen::modify_statement;
-use super::{Column, without_position};
+use super::Audience;
+use crate::Column;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ColumnTypes(Vec<Column>);
+pub struct ColumnTypes {
+    columns: Vec<Column>,
+    /// What the user calls the list.
+    argument: &'static str,
+}
 
 impl ColumnTypes {
     /// Parses comma-separated lists of `column=TYPE`. The last type of a column counts.
-    pub(super) fn parse(lists: &[String]) -> Result<Self> {
+    pub fn parse(lists: &[String], audience: Audience) -> Result<Self> {
+        let argument = if audience == Audience::Cli { "--types" } else { "types" };
         let mut columns: Vec<Column> = Vec::new();
         for list in lists {
             let mut rest = list.as_str();
             loop {
                 let (name, after) = rest.split_once('=').ok_or_else(|| {
                     Error::invalid(format!(
-                        "invalid --types '{list}': expected COLUMN=TYPE, such as zip=VARCHAR"
+                        "invalid {argument} '{list}': expected COLUMN=TYPE, such as zip=VARCHAR"
                     ))
                 })?;
                 let (ty, after) = after.split_at(type_end(after));
                 let name = name.trim().trim_matches('"');
                 let ty = SqlType::parse(ty.trim()).map_err(|error| {
-                    without_position(error).context(format!("--types for column '{name}'"))
+                    error.without_position().context(format!("{argument} for column '{name}'"))
                 })?;
                 columns.retain(|column| !column.has_name(name));
                 columns.push(Column { name: name.to_owned(), ty: ty.to_string() });
@@ -34,16 +39,19 @@ impl ColumnTypes {
                 }
             }
         }
-        Ok(Self(columns))
+        Ok(Self { columns, argument })
     }
 
     /// Replaces the types of the named columns.
     pub(super) fn apply(&self, mut columns: Vec<Column>) -> Result<Vec<Column>> {
-        for stated in &self.0 {
+        for stated in &self.columns {
             let Some(column) = columns.iter_mut().find(|column| column.has_name(&stated.name)) else {
                 let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
-                return Err(Error::invalid(format!("--types names the unknown column '{}'", stated.name))
-                    .hint(format!("the columns are: {}", names.join(", "))));
+                return Err(Error::invalid(format!(
+                    "{} names the unknown column '{}'",
+                    self.argument, stated.name
+                ))
+                .hint(format!("the columns are: {}", names.join(", "))));
             };
             column.ty.clone_from(&stated.ty);
         }
@@ -51,7 +59,7 @@ impl ColumnTypes {
     }
 
     pub(super) fn are_all_in(&self, columns: &[Column]) -> bool {
-        self.0.iter().all(|stated| columns.iter().any(|column| column.has_name(&stated.name)))
+        self.columns.iter().all(|stated| columns.iter().any(|column| column.has_name(&stated.name)))
     }
 
     /// A note for an existing table that has other types.
@@ -60,7 +68,8 @@ impl ColumnTypes {
         let changed: Vec<Column> = stated.filter(|(new, old)| new != *old).map(|(new, _)| new).collect();
         Ok((!changed.is_empty()).then(|| {
             format!(
-                "--types applies only to a new table; to change this one, run: {}",
+                "{} applies only to a new table; to change this one, run: {}",
+                self.argument,
                 modify_statement(table, &changed)
             )
         }))
@@ -75,4 +84,8 @@ fn type_end(text: &str) -> usize {
         c == ',' && depth == 0
     });
     end.unwrap_or(text.len())
+}
+
+pub fn modify_statement(table: &str, columns: &[Column]) -> String {
+    format!("ALTER TABLE {table} MODIFY COLUMN {}", Column::in_sql(columns))
 }

@@ -1,31 +1,24 @@
 //! The files of a load, as SQL statements refer to them.
 
-use stevedore_sql::quote::literal;
-use stevedore_types::file_format::FormatKind;
-use stevedore_types::storage_type::StorageType;
-use stevedore_types::{Error, ErrorKind};
-
-use super::{hints, without_position};
-use crate::source::format_of;
+use stevedore_parser::quote::{literal, split_quoted_stage};
+use stevedore_types::file_format::Compression;
 
 /// Maximum total size of the file names in one statement, in bytes.
-pub(super) const MAX_NAMES: usize = 900 << 10;
+pub const MAX_NAMES: usize = 900 << 10;
 /// Maximum length of a pattern in bytes, with a margin for SQL escaping.
-pub(super) const MAX_PATTERN: usize = 4_000;
+pub const MAX_PATTERN: usize = 4_000;
 
 /// A set of files under a location.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Files {
-    /// The user's arguments, for messages.
-    pub(super) shown: String,
+pub struct Files {
     /// `@stage/` followed by the literal path prefix.
-    pub(super) location: String,
-    pub(super) choice: Choice,
+    pub location: String,
+    pub choice: Choice,
 }
 
 /// Selects files in a location.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Choice {
+pub enum Choice {
     All,
     /// Files where the rest of the path matches a regular expression.
     Pattern(String),
@@ -34,50 +27,38 @@ pub(super) enum Choice {
 }
 
 impl Files {
-    /// The format that the file extensions indicate, if they agree.
-    pub(super) fn format(&self) -> Option<FormatKind> {
-        let Choice::Named(names) = &self.choice else { return format_of(&self.shown) };
-        let first = format_of(names.first()?)?;
-        names.iter().all(|name| format_of(name) == Some(first)).then_some(first)
-    }
-
-    /// The text that follows FROM in a COPY INTO.
-    pub(super) fn in_copy(&self) -> String {
-        let location = literal(&self.location);
+    /// The clauses of a COPY INTO that select the files.
+    pub(super) fn clauses(&self) -> Vec<String> {
+        let from = format!("FROM {}", literal(&self.location));
         match &self.choice {
-            Choice::All => location,
-            Choice::Pattern(pattern) => format!("{location} PATTERN = {}", literal(pattern)),
+            Choice::All => vec![from],
+            Choice::Pattern(pattern) => vec![from, format!("PATTERN = {}", literal(pattern))],
             Choice::Named(names) => {
                 let names: Vec<String> = names.iter().map(|name| literal(name)).collect();
-                format!("{location} FILES = ({})", names.join(", "))
+                vec![from, format!("FILES = ({})", names.join(", "))]
             }
         }
     }
 
-    /// An HTTP URL is itself the stage, so there is no directory to list.
-    pub(super) fn is_listable(&self) -> bool {
-        !matches!(StorageType::of_uri(&self.shown), Ok(StorageType::Http | StorageType::Https))
-    }
-
-    /// The name of the stage, and the path prefix in it.
-    pub(super) fn stage_and_prefix(&self) -> (&str, &str) {
-        self.location.trim_start_matches('@').split_once('/').unwrap_or_default()
-    }
-
-    /// Selects some of the files by their paths in the stage.
-    pub(super) fn only<'p>(&self, paths: impl IntoIterator<Item = &'p str>) -> Self {
-        let (stage, prefix) = self.stage_and_prefix();
-        let folder = prefix.trim_end_matches(|c| c != '/');
-        let names = paths.into_iter().map(|path| path.strip_prefix(folder).unwrap_or(path).to_owned());
-        Self {
-            shown: self.shown.clone(),
-            location: format!("@{stage}/{folder}"),
-            choice: Choice::Named(names.collect()),
+    /// The name of the stage as SQL, and the path prefix in it.
+    pub fn stage_and_prefix(&self) -> (&str, &str) {
+        let text = self.location.trim_start_matches('@');
+        match split_quoted_stage(&self.location) {
+            Some((_, prefix)) => (text[..text.len() - prefix.len()].trim_end_matches('/'), prefix),
+            None => text.split_once('/').unwrap_or((text, "")),
         }
     }
 
+    /// Selects some of the files by their paths in the stage.
+    pub fn only<'p>(&self, paths: impl IntoIterator<Item = &'p str>) -> Self {
+        let (stage, prefix) = self.stage_and_prefix();
+        let folder = prefix.trim_end_matches(|c| c != '/');
+        let names = paths.into_iter().map(|path| path.strip_prefix(folder).unwrap_or(path).to_owned());
+        Self { location: format!("@{stage}/{folder}"), choice: Choice::Named(names.collect()) }
+    }
+
     /// Splits the files into groups that are small enough for [`Files::in_function`] to select completely.
-    pub(super) fn groups(&self) -> Vec<Self> {
+    pub fn groups(&self) -> Vec<Self> {
         let Choice::Named(names) = &self.choice else { return vec![self.clone()] };
         let mut groups: Vec<Vec<String>> = Vec::new();
         let mut bytes = 0;
@@ -92,30 +73,19 @@ impl Files {
                 }
             }
         }
-        let (shown, location) = (&self.shown, &self.location);
-        let files =
-            |names| Self { shown: shown.clone(), location: location.clone(), choice: Choice::Named(names) };
+        let files = |names| Self { location: self.location.clone(), choice: Choice::Named(names) };
         groups.into_iter().map(files).collect()
     }
 
-    /// Converts the error of a table function on these files into one for the user.
-    pub(super) fn query_error(&self, error: Error) -> Error {
-        let is_missing_bucket = error.hint_text() == Some(stevedore_storage::MISSING_BUCKET_HINT);
-        if error.kind() == ErrorKind::NotFound && !is_missing_bucket {
-            self.not_found()
-        } else {
-            hints::error_with_flags(without_position(error))
-        }
+    /// The arguments of a table function that reads the files.
+    pub fn in_function(&self) -> String {
+        let (location, pattern) = self.location_and_pattern();
+        let pattern = pattern.map(|pattern| format!(", pattern => {}", literal(&pattern)));
+        format!("location => {}{}", literal(&location), pattern.unwrap_or_default())
     }
 
-    pub(super) fn not_found(&self) -> Error {
-        Error::not_found(format!("no file matches '{}' (empty files are ignored)", self.shown))
-            .hint("the path is resolved on the server")
-    }
-
-    /// The arguments of a table function that reads the files. Such functions accept only a pattern, so a long list of names is
-    /// sampled evenly.
-    pub(super) fn in_function(&self) -> String {
+    /// The files for functions that accept no names. A long list of names is sampled evenly.
+    pub fn location_and_pattern(&self) -> (String, Option<String>) {
         let (beginning, pattern) = match &self.choice {
             Choice::All => ("", None),
             Choice::Pattern(pattern) => ("", Some(pattern.clone())),
@@ -125,10 +95,40 @@ impl Files {
                 (beginning, Some(pattern))
             }
         };
-        let pattern = pattern.map(|pattern| format!(", pattern => {}", literal(&pattern)));
-        let location = literal(&format!("{}{beginning}", self.location));
-        format!("location => {location}{}", pattern.unwrap_or_default())
+        let (stage, prefix) = self.stage_and_prefix();
+        let slash = if beginning.is_empty() || prefix.is_empty() || prefix.ends_with('/') { "" } else { "/" };
+        (format!("@{stage}/{prefix}{slash}{beginning}"), pattern)
     }
+}
+
+/// The directory with its slash, and the file name. Either can be empty.
+pub fn split_path(path: &str) -> (&str, &str) {
+    path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
+}
+
+/// `.csv`, `.csv.gz`, or nothing.
+pub fn extension(path: &str) -> &str {
+    let (_, name) = split_path(path);
+    let last = name.rfind('.').unwrap_or(name.len());
+    let is_word = |dot: &usize| name[dot + 1..last].chars().all(|c| c.is_ascii_alphabetic());
+    let inner =
+        name[..last].rfind('.').filter(|dot| Compression::of_path(name) != Compression::None && is_word(dot));
+    &name[inner.unwrap_or(last)..]
+}
+
+/// `csv` for both `.csv` and `.csv.gz`.
+pub(super) fn file_type(path: &str) -> &str {
+    extension(path).split('.').nth(1).unwrap_or_default()
+}
+
+/// A regular expression for the text. It avoids `\.`, which SQL strings would double.
+pub fn escaped(text: &str) -> String {
+    text.split('.').map(regex::escape).collect::<Vec<_>>().join("[.]")
+}
+
+/// Whether a file is named like a Redshift manifest.
+pub fn is_manifest_name(path: &str) -> bool {
+    path.strip_suffix(".json").unwrap_or(path).ends_with("manifest")
 }
 
 /// Returns the common prefix of the names and a pattern for their remainders. If the pattern would be too long, it covers an
@@ -158,28 +158,20 @@ mod tests {
     use super::*;
 
     fn files(choice: Choice) -> Files {
-        Files { shown: "in/*.csv".to_owned(), location: "@s/in/".to_owned(), choice }
+        Files { location: "@s/in/".to_owned(), choice }
     }
 
     #[test]
     fn files_are_named_in_statements_as_they_are() {
-        assert_eq!(files(Choice::All).in_copy(), "'@s/in/'");
+        assert_eq!(files(Choice::All).clauses().join(" "), "FROM '@s/in/'");
         let pattern = files(Choice::Pattern("[^/]*\\.csv".to_owned()));
-        assert_eq!(pattern.in_copy(), "'@s/in/' PATTERN = '[^/]*\\\\.csv'");
+        assert_eq!(pattern.clauses().join(" "), "FROM '@s/in/' PATTERN = '[^/]*\\\\.csv'");
         assert_eq!(pattern.in_function(), "location => '@s/in/', pattern => '[^/]*\\\\.csv'");
         let named = files(Choice::Named(vec!["it's [1].csv".to_owned(), "b.csv".to_owned()]));
-        assert_eq!(named.in_copy(), "'@s/in/' FILES = ('it''s [1].csv', 'b.csv')");
+        assert_eq!(named.clauses().join(" "), "FROM '@s/in/' FILES = ('it''s [1].csv', 'b.csv')");
         assert_eq!(named.in_function(), r"location => '@s/in/', pattern => 'it''s \\[1\\]\\.csv|b\\.csv'");
         let one = files(Choice::Named(vec!["a.csv".to_owned()]));
         assert_eq!(one.in_function(), "location => '@s/in/a.csv', pattern => ''");
-    }
-
-    #[test]
-    fn names_that_agree_say_the_format() {
-        let named = |names: &[&str]| files(Choice::Named(names.iter().map(|&name| name.into()).collect()));
-        assert_eq!(named(&["a.tsv", "b.tsv.gz"]).format(), Some(FormatKind::Tsv));
-        assert_eq!(named(&["a.tsv", "b.csv"]).format(), None);
-        assert_eq!(files(Choice::All).format(), Some(FormatKind::Csv));
     }
 
     #[test]

@@ -1,0 +1,16 @@
+//! Recognizes, by their frozen texts, the errors with which older releases refuse newer features.
+
+use stevedore_types::diagnostic::Code;
+use stevedore_types::{Error, ErrorKind};
+
+/// Up to 0.3.0.
+pub(super) fn lacks_planner(error: &Error) -> bool {
+    error.kind() == ErrorKind::InvalidInput && error.message() == "unknown table function 'plan_load'"
+}
+
+/// Whether a server, or a member of its cluster, is too old for an option or a value.
+pub(super) fn lacks(error: &Error, word: &str) -> bool {
+    error.has_code(&Code::FEATURE_LEVEL)
+        || matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported)
+            && error.message().contains(word)
+}

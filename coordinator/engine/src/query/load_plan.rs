@@ -1,0 +1,168 @@
+//! `plan_load`, and the load planner's access to this cluster.
+//!
+//! The planner's queries are ordinary statements of the caller, so each is authorized and audited.
+
+use arrow::array::RecordBatch;
+use arrow::util::display::array_value_to_string;
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryStreamExt};
+use stevedore_cluster::security::audit::Entry;
+use stevedore_detect::plan::{Files, Layout, Listing, LoadRequest, Rows, Server, Settings, plan};
+use stevedore_parser::ast::{Statement, TableFunction};
+use stevedore_state::catalog::Stage;
+use stevedore_state::external_catalogs;
+use stevedore_tables::stores::SourcePlan;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use super::paged_scan::Reader;
+use crate::access::Needs;
+use crate::core::Engine;
+use crate::formats::{copy_options_of, declared_format};
+use crate::names::{location_of, qualified};
+use crate::results::ColumnKind::Text;
+use crate::results::{Columns, batch_of};
+use crate::session::handle::{NO_SESSION, StatementHandle};
+
+const COLUMNS: Columns = &[
+    ("file_format", Text),
+    ("create_table", Text),
+    ("copy_into", Text),
+    ("save_format", Text),
+    ("notes", Text),
+    ("details", Text),
+];
+/// Limits the text of one query's result.
+const MAX_BYTES: usize = 256 << 20;
+
+pub struct PlanningServer<'a> {
+    engine: &'a Engine,
+    caller: StatementHandle,
+}
+
+impl<'a> PlanningServer<'a> {
+    pub fn new(engine: &'a Engine, caller: &StatementHandle) -> Self {
+        // Outside the caller's transaction, which a query for a missing table would fail.
+        let caller = StatementHandle {
+            who: caller.who.clone(),
+            settings: caller.settings.clone(),
+            traceparent: caller.traceparent.clone(),
+            ..StatementHandle::new(
+                String::new(),
+                NO_SESSION.to_owned(),
+                caller.user.clone(),
+                caller.database.clone(),
+            )
+        };
+        Self { engine, caller }
+    }
+
+    pub(super) async fn call(&self, call: &TableFunction, reader: Reader<'_>) -> Result<RecordBatch> {
+        let request = LoadRequest::of_call(call)?;
+        if matches!(reader, Reader::Description) {
+            return batch_of(COLUMNS, &[]);
+        }
+        let plan = plan(self, &request).await?;
+        let (create_table, copy) =
+            (plan.create_table(Layout::OneLine), plan.copy(&request.files, Layout::OneLine));
+        // They contain arguments that nothing has checked yet.
+        for sql in create_table.iter().chain([&copy]) {
+            stevedore_parser::parse(sql).map_err(Error::without_position)?;
+        }
+        let notes: Vec<&str> = plan.notes.iter().map(|note| note.text.as_str()).collect();
+        let details = serde_json::to_string(&plan)
+            .map_err(|e| Error::internal(format!("a plan cannot be encoded: {e}")))?;
+        let row = vec![
+            plan.format.shown().into(),
+            create_table.into(),
+            copy.into(),
+            plan.save_format.clone().into(),
+            notes.join("\n").into(),
+            details.into(),
+        ];
+        batch_of(COLUMNS, &[row])
+    }
+
+    fn statement(&self, sql: String) -> StatementHandle {
+        StatementHandle { sql, ..self.caller.clone() }.fresh(0)
+    }
+
+    /// Requires READ on the stage.
+    async fn source(&self, files: &Files) -> Result<(SourcePlan, Option<Stage>)> {
+        let (location, pattern) = files.location_and_pattern();
+        let (location, mut needs) = (location_of(&location, None)?, Needs::default());
+        needs.files(&location, Privilege::Read);
+        self.engine.access.require(&self.caller, &needs, &mut Entry::default()).await?;
+        self.engine.stores.plan(&*self.engine.replica.local(), &self.caller.user, &location, None, pattern)
+    }
+
+    fn is_external(&self, table: &str) -> Result<bool> {
+        // Parsing a statement applies the session's catalog to the name.
+        let parsed = self.engine.parse(&self.statement(format!("DESC TABLE {table}")));
+        let (Statement::DescTable { table }, _) = parsed.map_err(Error::without_position)? else {
+            return Ok(false);
+        };
+        let (database, _) = qualified(&self.caller, &table);
+        Ok(external_catalogs::split(&*self.engine.replica.local(), &database)?.is_some())
+    }
+}
+
+impl Server for PlanningServer<'_> {
+    fn query(&self, sql: String) -> BoxFuture<'_, Result<Rows>> {
+        Box::pin(async move {
+            let (engine, statement) = (self.engine.clone(), self.statement(sql));
+            // On its own task, because a thread's stack may not hold one statement within another.
+            let (task, execution) = async move { engine.execute(&statement).await }.remote_handle();
+            tokio::spawn(task);
+            let mut batches = execution.await.map_err(Error::without_position)?.batches;
+            let (mut rows, mut bytes) = (Rows::new(), 0);
+            while let Some(batch) = batches.try_next().await? {
+                for row in 0..batch.num_rows() {
+                    let cells = batch.columns().iter().map(|column| array_value_to_string(column, row));
+                    let cells = cells.collect::<Result<Vec<_>, _>>()?;
+                    bytes += cells.iter().map(String::len).sum::<usize>();
+                    if bytes > MAX_BYTES {
+                        return Err(Error::exhausted("there are too many files or columns to examine")
+                            .hint("select fewer files"));
+                    }
+                    rows.push(cells);
+                    tokio::task::consume_budget().await;
+                }
+            }
+            Ok(rows)
+        })
+    }
+
+    fn settings<'a>(&'a self, files: &'a Files, table: Option<&'a str>) -> BoxFuture<'a, Result<Settings>> {
+        Box::pin(async move {
+            let (_, stage) = self.source(files).await?;
+            let format = declared_format(&*self.engine.replica.local(), None, stage.as_ref())?;
+            Ok(Settings {
+                file_format: format.map(|format| format.to_string()).unwrap_or_default(),
+                copy_options: stage
+                    .map(|stage| copy_options_of(&stage.copy_options))
+                    .transpose()?
+                    .unwrap_or_default(),
+                is_external: table.map_or(Ok(false), |table| self.is_external(table))?,
+                feature_level: Some(self.engine.replica.level()?),
+                kind_by_name: None,
+            })
+        })
+    }
+
+    fn list<'a>(&'a self, files: &'a Files, limit: usize) -> BoxFuture<'a, Result<Listing>> {
+        Box::pin(async move {
+            let (source, _) = self.source(files).await?;
+            let source = self.engine.stores.resolve(&*self.engine.replica.local(), &source)?;
+            let (mut listing, mut files) = (source.data_files()?, Vec::new());
+            while files.len() <= limit
+                && let Some(file) = listing.next().await?
+            {
+                if file.version.size > 0 {
+                    files.push((source.name_of(&file.path).to_owned(), file.version.size));
+                }
+            }
+            Ok(Listing { is_complete: files.len() <= limit, files, notes: source.notes(&listing) })
+        })
+    }
+}

@@ -1,0 +1,140 @@
+//! Runs format detection on the files of a plan.
+
+use futures::{StreamExt, TryStreamExt};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::{Audience, Choice, Files, Planner, exclusion, is_manifest_name, table_definition};
+use crate::compare::mismatch;
+use crate::{Column, Detected, Detector, FileReport, FormatOptions, Messages, Request, Source};
+
+const QUERY_CONCURRENCY: usize = 4;
+
+impl Planner<'_> {
+    /// Completes the user's options. `known` holds the columns of an existing table.
+    pub async fn detect(&self, known: Option<&[Column]>) -> Result<Detected> {
+        let format_options = &self.with_stage_format()?;
+        let request = Request { format_options, ..self.request.for_detection() };
+        let table = known.map(|columns| (self.request.table.as_str(), columns));
+        let detected = Detector::new(self, request, table, self.request.max_files).format().await;
+        let detected = detected.map_err(|error| match self.findings().mismatch.take() {
+            Some(mismatch) if error.kind() == ErrorKind::BadData => error.diagnosed(mismatch),
+            _ => error,
+        })?;
+        detected.format.check().map_err(|error| error.without_position().context("file_format"))?;
+        // An existing table has its types already.
+        let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
+        self.findings().notes.extend(detected.notes.iter().filter(applies).cloned());
+        Ok(detected)
+    }
+
+    /// Options with a TYPE replace the stage's format, and others amend it.
+    fn with_stage_format(&self) -> Result<String> {
+        let (declared, options) = (&self.settings.file_format, self.request.format_options.as_str());
+        let (Some(mut declared), None) =
+            (FormatOptions::parse(declared, None)?, FormatOptions::parse(options, self.request.format)?)
+        else {
+            return Ok(options.to_owned());
+        };
+        self.note(&format!("the stage declares {}; options with a TYPE replace that", declared.shown()));
+        let stated = FormatOptions::parse(options, Some(declared.kind))?
+            .unwrap_or(FormatOptions::of_kind(declared.kind));
+        // The stage skips the header, so the line after it must not be taken for one.
+        if declared.skipped_lines() != "0" && !declared.has_header() {
+            declared = match stated.has_header() {
+                true => declared.without("SKIP_HEADER"),
+                false => declared.or("PARSE_HEADER", "false"),
+            };
+        }
+        Ok(stated.or_all(&declared).shown())
+    }
+
+    async fn infer_format(
+        &self,
+        files: &Files,
+        asked: Option<&FormatOptions>,
+        max_files: usize,
+    ) -> Result<Vec<FileReport>> {
+        let start =
+            format!("SELECT * FROM infer_format({}, max_file_count => {max_files}", files.in_function());
+        let with_format = |format: &str| format!("{start}, file_format => {format})");
+        let rows = match asked {
+            Some(asked) => self.server.query_with_format(&asked.shown(), &with_format).await,
+            None => self.server.query(format!("{start})")).await,
+        };
+        let reports = match rows {
+            // All files of one group may be empty.
+            Err(error) if error.kind() == ErrorKind::NotFound && *files != self.request.files => Vec::new(),
+            rows => rows?.into_iter().map(FileReport::parse).collect::<Result<_>>()?,
+        };
+        self.findings().may_have_manifest |= reports.iter().any(|file| is_manifest_name(&file.name));
+        Ok(reports)
+    }
+}
+
+impl Messages for Planner<'_> {
+    fn note(&self, text: &str) {
+        self.findings().notes.push(Note::new(Code::LOAD_PLAN, text));
+    }
+
+    fn with_options(&self, text: &str) -> String {
+        text.to_owned()
+    }
+
+    fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String {
+        self.findings().mismatch = odd.first().zip(kept.first()).map(|(odd, kept)| mismatch(odd, kept));
+        match self.request.audience {
+            Audience::Sql => exclusion::for_sql(&self.request.files, &self.listing, odd, kept),
+            Audience::Cli => exclusion::for_cli(odd, kept),
+        }
+    }
+}
+
+impl Source for Planner<'_> {
+    fn kind_by_name(&self) -> Option<FormatKind> {
+        let names: Vec<&String> = match &self.request.files.choice {
+            Choice::Named(names) => names.iter().collect(),
+            _ => self.listing.files.iter().map(|(path, _)| path).collect(),
+        };
+        // The name of a URL includes its query.
+        let mut kinds = names
+            .into_iter()
+            .map(|name| FormatKind::of_path(name).or_else(|| FormatKind::of_path(name.split_once('?')?.0)));
+        kinds
+            .next()
+            .unwrap_or(self.settings.kind_by_name)
+            .filter(|first| kinds.all(|kind| kind == Some(*first)))
+    }
+
+    async fn sample(&self, asked: Option<&FormatOptions>, max_files: usize) -> Result<Vec<FileReport>> {
+        self.infer_format(&self.request.files, asked, max_files).await
+    }
+
+    fn needs_several_queries(&self) -> bool {
+        self.request.files.groups().len() > 1
+    }
+
+    async fn all(&self, format: &FormatOptions, max_files: usize) -> Result<Vec<FileReport>> {
+        let groups = self.request.files.groups();
+        let queries: Vec<_> =
+            groups.iter().map(|files| self.infer_format(files, Some(format), max_files)).collect();
+        futures::stream::iter(queries).buffered(QUERY_CONCURRENCY).try_concat().await
+    }
+
+    async fn table_definition(&self, table: &str) -> Result<String> {
+        table_definition(self.server, table).await
+    }
+
+    fn not_found(&self) -> Error {
+        let files = &self.request.files;
+        let matching = match &files.choice {
+            Choice::All => String::new(),
+            Choice::Pattern(pattern) => format!(" that matches '{pattern}'"),
+            Choice::Named(_) => " with one of these names".to_owned(),
+        };
+        Error::not_found(format!("'{}' has no data file{matching}", files.location))
+            .hint("empty files, and names that begin with '_' or '.', are skipped")
+            .diagnosed(Code::NO_MATCHING_FILE)
+    }
+}

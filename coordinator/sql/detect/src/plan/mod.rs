@@ -1,0 +1,217 @@
+//! The load planner: detects the format of files, and proposes the CREATE TABLE and COPY INTO for them. Changes nothing.
+//!
+//! It runs on a coordinator, for `plan_load` and the console. `stevedore load` calls `plan_load`, and runs this code itself only
+//! if the server is too old for that.
+
+mod column_order;
+mod column_types;
+mod detection;
+mod exclusion;
+mod files;
+mod request;
+mod sampling;
+mod server;
+mod statements;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use column_types::{ColumnTypes, modify_statement};
+pub use exclusion::shell_quoted;
+pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name, split_path};
+use futures::future::BoxFuture;
+pub use request::{Audience, LoadRequest};
+pub use sampling::{Depth, infer_columns};
+pub use server::{Listing, Rows, Server, Settings, table_columns, table_definition};
+pub use statements::{Layout, Plan};
+use stevedore_parser::ast::CopyOptions;
+use stevedore_parser::quote::literal;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::{Error, Result};
+
+use crate::{Column, Detected, FormatOptions, Messages, Source, check_new_columns};
+
+/// The most files that are examined while a user waits.
+pub const MAX_FILES: usize = 1_000;
+/// The feature level of LOAD_FORMAT and ERROR_ON_UNKNOWN_FIELD.
+const OPTIONS_LEVEL: u32 = 2;
+
+pub fn plan<'a>(server: &'a dyn Server, request: &'a LoadRequest) -> BoxFuture<'a, Result<Plan>> {
+    Box::pin(async move { Planner::open(server, request).await?.plan().await })
+}
+
+pub struct Planner<'a> {
+    server: &'a dyn Server,
+    request: &'a LoadRequest,
+    settings: Settings,
+    listing: Listing,
+    findings: Mutex<Findings>,
+}
+
+#[derive(Default)]
+struct Findings {
+    notes: Vec<Note>,
+    /// The files that made detection fail.
+    mismatch: Option<Diagnostic>,
+    may_have_manifest: bool,
+}
+
+impl<'a> Planner<'a> {
+    pub async fn open(server: &'a dyn Server, request: &'a LoadRequest) -> Result<Self> {
+        let table = Some(request.table.as_str()).filter(|table| !table.is_empty());
+        let settings = server.settings(&request.files, table).await?;
+        let mut planner =
+            Self { server, request, settings, listing: Listing::default(), findings: Mutex::default() };
+        // Named files can be loaded into an existing table without permission to list their bucket.
+        if planner.is_reviewed() || request.new_table || !matches!(request.files.choice, Choice::Named(_)) {
+            planner.listing = server.list(&request.files, request.max_files.min(MAX_FILES)).await?;
+            planner.listing.is_complete &= !planner.needs_several_queries();
+        }
+        if planner.is_reviewed() {
+            if planner.listing.files.is_empty() {
+                return Err(planner.not_found());
+            }
+            planner.listing.notes.iter().for_each(|note| planner.note(note));
+        }
+        Ok(planner)
+    }
+
+    pub fn notes(&self) -> Vec<Note> {
+        self.findings().notes.clone()
+    }
+
+    fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Otherwise the job runs at once, and reports skipped files and fields itself.
+    fn is_reviewed(&self) -> bool {
+        self.request.audience == Audience::Sql
+    }
+
+    async fn plan(&self) -> Result<Plan> {
+        let Self { request, settings, .. } = self;
+        let other_options = self.copy_options()?;
+        let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
+        let known = if request.new_table { None } else { table_columns(self.server, &request.table).await? };
+        let detected = self.detect(known.as_deref()).await?;
+        self.check_column_order(&detected, known.as_deref().unwrap_or_default()).await?;
+        let Detected { format, to_remember, sample, .. } = detected;
+        let (new_columns, is_sampled) = match &known {
+            Some(known) => {
+                types.difference(&request.table, known)?.inspect(|note| self.note(note));
+                self.note_unknown_fields(&format, known).await;
+                (None, false)
+            }
+            None => self
+                .new_columns(&format, &types)
+                .await
+                .map(|(columns, is_sampled)| (Some(columns), is_sampled))?,
+        };
+
+        let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
+        let mut load_format = to_remember
+            .filter(|_| may_have_options && !settings.is_external)
+            .map(|format| format!("LOAD_FORMAT = {}", literal(&format.shown())));
+        let mut table_options =
+            Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
+        table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
+
+        let mut row_options =
+            vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
+        // A new table has exactly the types of self-describing files, unless somebody edits them.
+        if format.kind.is_text() || known.is_some() || request.types.is_some() || self.is_reviewed() {
+            row_options.push("LOSSLESS = TRUE".to_owned());
+        }
+        let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
+        Ok(Plan {
+            table: request.table.clone(),
+            rejects_late_fields: is_sampled && format.kind.is_json() && may_have_options,
+            force: (request.force || settings.copy_options.force()).then_some(request.force),
+            is_detected: !sample.is_empty(),
+            save_format: load_format
+                .map(|option| format!("ALTER TABLE {} SET OPTIONS ({option})", request.table)),
+            new_columns,
+            table_options,
+            is_sampled,
+            format,
+            row_options,
+            other_options,
+            may_have_manifest,
+            notes,
+        })
+    }
+
+    /// The evidence is not conclusive, so it stops no unattended load.
+    async fn check_column_order(&self, detected: &Detected, known: &[Column]) -> Result<()> {
+        match column_order::check(self, detected, known).await {
+            Err(error) if !self.is_reviewed() => {
+                let mismatch = error.diagnostic().filter(|found| found.code == Code::FILES_DIFFER);
+                self.findings()
+                    .notes
+                    .extend(mismatch.map(|found| Note::new(found.clone(), error.to_string())));
+                Ok(())
+            }
+            checked => checked,
+        }
+    }
+
+    /// Also returns whether they come from a sample of the records.
+    async fn new_columns(&self, format: &FormatOptions, types: &ColumnTypes) -> Result<(Vec<Column>, bool)> {
+        let files = &self.request.files;
+        let mut depth = Depth::choose(self.request, &self.listing, format);
+        let mut columns = infer_columns(self.server, files, format, depth).await?;
+        // A field may first appear beyond the sample.
+        if depth != Depth::Whole && format.kind.is_json() && !types.are_all_in(&columns) {
+            depth = Depth::Whole;
+            columns = infer_columns(self.server, files, format, depth).await?;
+        }
+        if depth != Depth::Whole && self.is_reviewed() {
+            self.note(
+                "the columns are inferred from a sample; a later value that does not fit them is a bad row",
+            );
+        }
+        let columns = types.apply(columns)?;
+        check_new_columns(&columns, &files.location)?;
+        Ok((columns, depth != Depth::Whole && format.kind.is_text()))
+    }
+
+    /// Warns of the first file's fields that the table lacks. The load reports those of other files, and unreadable files.
+    async fn note_unknown_fields(&self, format: &FormatOptions, known: &[Column]) {
+        let is_positional = format.kind.is_delimited() && !format.has_header();
+        if !self.is_reviewed() || is_positional || matches!(known, [only] if only.ty == "VARIANT") {
+            return;
+        }
+        let depth = Depth::First { files: 1, records: 1_000 };
+        let mut fields =
+            infer_columns(self.server, &self.request.files, format, depth).await.unwrap_or_default();
+        fields.retain(|field| !known.iter().any(|column| column.has_name(&field.name)));
+        if !fields.is_empty() {
+            self.note(&format!("the table has no column for {}", Column::in_sql(&fields)));
+        }
+    }
+
+    /// Overrides the stage's options where they would load a file twice.
+    fn copy_options(&self) -> Result<Vec<String>> {
+        let (request, of_stage) = (self.request, &self.settings.copy_options);
+        if self.settings.is_external
+            && (request.rejects.is_some() || request.on_change == Some(OnChange::Replace))
+        {
+            return Err(Error::not_supported(
+                "keeping rejected rows or replacing files in an external catalog",
+            ));
+        }
+        let inherited =
+            CopyOptions { on_error: None, on_change: None, force: None, lossless: None, ..of_stage.clone() }
+                .to_string();
+        if !inherited.is_empty() {
+            self.note(&format!("the stage's copy options also apply: {inherited}"));
+        }
+        let on_change = request.on_change.or(of_stage.on_change.map(|_| OnChange::Skip));
+        let options = [
+            request.rejects.as_ref().map(|table| format!("REJECTS = {table}")),
+            on_change.map(|mode| format!("ON_CHANGE = {}", mode.as_str().to_uppercase())),
+        ];
+        Ok(options.into_iter().flatten().collect())
+    }
+}

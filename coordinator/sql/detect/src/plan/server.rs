@@ -1,0 +1,68 @@
+//! What the planner asks of a cluster.
+
+use futures::future::BoxFuture;
+use stevedore_parser::ast::CopyOptions;
+use stevedore_parser::quote::literal;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{ErrorKind, Result};
+
+use super::Files;
+use crate::Column;
+
+pub type Rows = Vec<Vec<String>>;
+
+/// A cluster, with the privileges of one user.
+pub trait Server: Sync {
+    /// Runs a statement that changes nothing. Its errors have no position.
+    fn query(&self, sql: String) -> BoxFuture<'_, Result<Rows>>;
+
+    /// Runs the query that `sql` builds from a `file_format` argument.
+    fn query_with_format<'a>(
+        &'a self,
+        options: &'a str,
+        sql: &'a (dyn Fn(&str) -> String + Sync),
+    ) -> BoxFuture<'a, Result<Rows>> {
+        self.query(sql(&literal(options)))
+    }
+
+    /// `table` is a SQL name.
+    fn settings<'a>(&'a self, files: &'a Files, table: Option<&'a str>) -> BoxFuture<'a, Result<Settings>>;
+
+    /// The first data files that are not empty.
+    fn list<'a>(&'a self, files: &'a Files, limit: usize) -> BoxFuture<'a, Result<Listing>>;
+}
+
+/// What the stage and the cluster contribute to a load.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// The options of the stage's format, or nothing.
+    pub file_format: String,
+    pub copy_options: CopyOptions,
+    /// Whether the table belongs to an external catalog.
+    pub is_external: bool,
+    /// `None` if it is unknown.
+    pub feature_level: Option<u32>,
+    /// The type that the user's glob indicates, for files that cannot be listed.
+    pub kind_by_name: Option<FormatKind>,
+}
+
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Paths in the stage, and sizes in bytes.
+    pub files: Vec<(String, u64)>,
+    pub is_complete: bool,
+    /// About skipped files.
+    pub notes: Vec<String>,
+}
+
+/// `None` if the table does not exist.
+pub async fn table_columns(server: &dyn Server, table: &str) -> Result<Option<Vec<Column>>> {
+    match server.query(format!("DESC TABLE {table}")).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        rows => Ok(Some(Column::list(rows?))),
+    }
+}
+
+pub async fn table_definition(server: &dyn Server, table: &str) -> Result<String> {
+    Ok(server.query(format!("SHOW CREATE TABLE {table}")).await?.concat().pop().unwrap_or_default())
+}

@@ -1,0 +1,136 @@
+"""The CLI, the console and SQL plan a load alike, and notice each other's loads of a local file."""
+
+import hashlib
+import re
+import subprocess
+
+import pytest
+
+from stevedore_server import binary
+from support.console_fixture import Console
+from support.coordinator_cluster import wait_for
+
+ORDERS = "id,name\n1,Ada\n2,Grace\n"
+FILES = {
+    "regional": {"a.csv": "day;price\n31.01.2024;1,50\n01.02.2024;2,25\n"},
+    "late_type": {"a.csv": "id,v\n" + "1,2\n" * 2000 + "1,2.5\n"},
+    "reordered": {"a.csv": ORDERS, "b.csv": "name,id\nAlan,3\n"},
+    "wrapped": {"a.json": '{"items": [{"id": 1, "v": "a"}, {"id": 2, "v": "b"}]}'},
+}
+
+
+@pytest.fixture(scope="module")
+def console(tmp_path_factory):
+    with Console(tmp_path_factory.mktemp("console")) as console:
+        yield console
+
+
+@pytest.fixture
+def local(console):
+    """A directory that the server reads in place."""
+    return console.files
+
+
+def load(console, folder, files, table, *flags):
+    folder.mkdir(exist_ok=True)
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    command = [binary(), "load", "--addr", console.server.address, folder, "--into", table, *flags]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stderr
+    return ran
+
+
+def plan_query(stage, table, more=""):
+    return f"SELECT * FROM plan_load(location => '@{stage}/', table_name => '{table}'{more})"
+
+
+def from_first_list(statement):
+    return re.sub(r"\s", "", statement[statement.index("(") :]).rstrip(";")
+
+
+def copy(table, location):
+    return f"COPY INTO {table} FROM '{location}' FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"
+
+
+@pytest.mark.parametrize("table", FILES)
+def test_all_clients_propose_the_same(console, local, table):
+    stage = console.stage(FILES[table])
+    (plan,) = console.sql(plan_query(stage, table))
+    proposal = console.api.get(f"stages/{stage}/proposal", table=table)
+    create = load(console, local / table, FILES[table], table, "--dry-run").stdout.splitlines()[0]
+    load(console, local / table, {}, table)
+    (job,) = console.sql(f"SELECT statement FROM system.jobs WHERE statement LIKE 'COPY INTO _{table}%'")
+    assert from_first_list(plan["create_table"]) == from_first_list(proposal["setup"][0]) == from_first_list(create)
+    assert from_first_list(plan["copy_into"]) == from_first_list(proposal["load"]) == from_first_list(job["statement"])
+    assert plan["notes"].splitlines() == proposal["notes"]
+
+
+def test_a_plan_uses_the_remembered_format(console):
+    for files in (FILES["regional"], {"b.csv": "day;price\n03/04/2024;1\n"}):
+        (plan,) = console.sql(plan_query(console.stage(files), "prices"))
+        for statement in filter(None, (plan["create_table"], plan["copy_into"])):
+            console.sql(statement)
+    assert console.sql("SELECT max(day)::VARCHAR AS day FROM prices") == [{"day": "2024-04-03"}]
+
+
+def test_a_plan_has_the_privileges_of_its_caller(tmp_path):
+    with Console(tmp_path, accounts=True) as console:
+        stage = console.stage({"a.csv": ORDERS})
+        console.sql("CREATE TABLE private (secret INT)")
+        query = plan_query(stage, "private")
+        assert stage in console.user().error("POST", "statements", sql=query)["message"]
+        assert "CREATE TABLE" in str(console.user(f"READ ON STAGE {stage}").post("statements", sql=query))
+        assert console.sql(query)[0]["create_table"] is None
+
+
+@pytest.mark.parametrize("argument", ["files", "on_change", "on_error", "types", "client", "file_type", "file_format"])
+def test_an_invalid_argument_is_refused(console, argument):
+    query = plan_query(console.stage({"a.csv": ORDERS}), "t", f", {argument} => 'x'")
+    assert console.api.error("POST", "statements", sql=query)["kind"] == "invalid_input"
+
+
+def test_the_cli_warns_of_swapped_fields(console, tmp_path):
+    ran = load(console, tmp_path, {"a.csv": "1,Ada\n2,Bob\n", "b.csv": "Cyd,3\nDan,4\n"}, "swapped")
+    assert "have numbers in different fields" in ran.stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("a.csv", "id,v\n" + "1,2\n" * 300_000 + "1,2.5\n"), ("a.ndjson", '{"id":1}\n' * 130_000 + '{"v":2.5}\n')],
+    ids=["type", "field"],
+)
+def test_the_cli_plans_again_if_its_sample_was_too_small(console, tmp_path, name, text):
+    table = name.replace(".", "_")
+    assert "was recreated" in load(console, tmp_path, {name: text}, table).stderr
+    assert console.sql(f"SELECT max(v) AS v FROM {table}") == [{"v": 2.5}]
+
+
+@pytest.mark.parametrize("table", ["in_place", "uploaded"])
+def test_an_upload_and_its_local_original_are_reported(console, local, tmp_path, table):
+    def load_upload(name, text):
+        console.api.put("stages/~/files", text.encode(), path=f"{table}/{name}")
+        return str(console.api.load(copy(table, f"@~/{table}/{name}")))
+
+    folder, warning = local / table if table == "in_place" else tmp_path, "same content was loaded"
+    load(console, folder, {"a.csv": ORDERS, "b.csv": "id,name\n3,x\n"}, table)
+    assert warning in load_upload("a.csv", ORDERS)
+    assert warning not in load_upload("b.csv", "id,name\n4,x\n")
+    assert warning not in load_upload("c.csv", "id,name\n5,x\n")
+    assert warning in load(console, folder, {"c.csv": "id,name\n5,x\n"}, table).stderr
+    assert "changed" in load(console, folder, {"c.csv": "id,name\n66,x\n"}, table).stderr
+
+
+def test_an_upload_fails_if_its_file_was_claimed_or_loaded_in_place_meanwhile(console, local):
+    (file := local / "race.csv").write_text(ORDERS)
+    of_path, of_content = (hashlib.sha256(text.encode()).hexdigest() for text in (str(file), ORDERS))
+    upload = f"stevedore-load/{of_path[:16]}.{of_content[:32]}.race.csv"
+    console.api.put("stages/~/files", ORDERS.encode(), path=upload)
+    console.sql("CREATE TABLE race (id INT, name VARCHAR)")
+    with console.pause("lease"):
+        first = console.api.post("loads", sql=copy("race", f"fs://{file}"))
+        wait_for(lambda: console.api.get(f"loads/{first['id']}")["files_total"])
+        assert "two jobs started" in str(console.api.load(copy("race", f"@~/{upload}")))
+    console.api.get(f"loads/{first['id']}", wait=30)
+    assert "two jobs started" in str(console.api.load(copy("race", f"@~/{upload}")))
+    assert console.ids("race") == [1, 2]
