@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import tempfile
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -15,8 +16,9 @@ from adbc_driver_manager import Error as DriverError
 
 from . import _server
 from ._errors import of_driver, of_program
+from ._events import EVENTS_VARIABLE, read_events
 from ._frames import Frame, as_parquet, is_frame
-from ._report import Loaded, parse_report
+from ._report import Loaded, report_of
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -123,7 +125,8 @@ class Connection:
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         options |= {"--format": "parquet", "--name": name or f"frame-{uuid.uuid4()}"}
-        with as_parquet(files) as file:
+        with as_parquet(files, identify=name is not None) as (file, content_ids):
+            flags += [f"--content-id={content_id}" for content_id in content_ids]
             return self._run_load(options, flags, ["-"], file)
 
     def _run_load(
@@ -131,18 +134,22 @@ class Connection:
     ) -> Loaded:
         given = [f"{name}={value}" for name, value in options.items() if value is not None]
         # `subprocess.run` would kill the command on Ctrl-C, before it can ask the server to cancel the load.
-        with subprocess.Popen(
-            [*self._load_command, *given, *flags, "--", *sources],
-            stdin=stdin,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            env=self._load_environment(),
-        ) as process:
+        with (
+            tempfile.NamedTemporaryFile("r", encoding="utf-8", prefix="stevedore-events-") as results,
+            subprocess.Popen(
+                [*self._load_command, *given, *flags, "--", *sources],
+                stdin=stdin,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+                env=self._load_environment() | {EVENTS_VARIABLE: results.name},
+            ) as process,
+        ):
             report, errors = process.communicate()
+            events = list(read_events(results))
         if process.returncode != 0:
-            raise of_program(errors, "load_failed")
-        return parse_report(report, errors)
+            raise of_program(events, errors, "load_failed")
+        return report_of(events, report)
 
     def _load_environment(self) -> dict[str, str]:
         """The current environment, but with the session's user: `sql` and `load` must not act as two users."""

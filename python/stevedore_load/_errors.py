@@ -5,7 +5,10 @@ import re
 from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 
+from ._events import Event
+
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
+# Servers up to 0.3.0 send no diagnostic.
 _OF_A_FILE = re.compile(r"file '(?P<file>.*?)'(?:, (?:line|row) (?P<line>\d+))?: ")
 
 
@@ -40,39 +43,37 @@ class StevedoreError(Exception):
         self.code, self.message, self.hint = code, message, hint
         self.line, self.column, self.retryable = line, column, retryable
         self.file = None
-        if of_a_file := _OF_A_FILE.search(message):
-            self.file = of_a_file["file"]
-            self.line = int(of_a_file["line"]) if of_a_file["line"] else None
         place = f" (line {line}, column {column})" if line and column else ""
         super().__init__(f"{message}{place}; {hint}" if hint else f"{message}{place}")
 
 
 def of_driver(error: DriverError) -> StevedoreError:
     """Returns the server's error if it sent one, and otherwise the driver's."""
-    for name, value in error.details:
-        if name in _DETAILS and (info := _error_info(value)):
-            return info
+    if found := _of_details([value for name, value in error.details if name in _DETAILS]):
+        return found
     if error.status_code in (AdbcStatusCode.IO, AdbcStatusCode.TIMEOUT):
         return StevedoreError("unavailable", str(error), retryable=True)
     return StevedoreError(error.status_code.name.lower(), str(error))
 
 
-def of_program(printed: str, code: str) -> StevedoreError:
-    """Parses the binary's final `error: message; hint` output. The kind is `code`, unless the error is about a row."""
-    _, _, text = f"\n{printed}".rpartition("\nerror: ")
-    message, _, hint = (text or printed).strip().partition("; ")
-    of_a_row = (of_a_file := _OF_A_FILE.search(message)) and of_a_file["line"]
-    return StevedoreError("bad_data" if of_a_row else code, message, hint or None)
+def of_program(events: list[Event], printed: str, code: str) -> StevedoreError:
+    """The binary's error, or else what it printed. The kind is `code`, unless the error is about a row."""
+    event = next((event for event in events if event.get("event") == "error"), None)
+    if event is None:
+        return StevedoreError(code, printed.strip().removeprefix("error: "))
+    diagnostic = event["diagnostic"] or {}
+    line = diagnostic.get("line")
+    error = StevedoreError("bad_data" if line else code, event["message"], event["hint"], line=line)
+    error.file = diagnostic.get("file")
+    return error
 
 
-def _error_info(details: bytes) -> StevedoreError | None:
-    """Reads a `google.protobuf.Any` that holds a `stevedore.v1.ErrorInfo`."""
+def _of_details(details: list[bytes]) -> StevedoreError | None:
+    """Each detail is a `google.protobuf.Any`."""
     try:
-        packed = _Message(details)
-        if not packed.text(1).endswith("/stevedore.v1.ErrorInfo"):
-            return None
-        info = _Message(packed.bytes(2))
-        return StevedoreError(
+        by_type = {packed.text(1).rpartition("/")[2]: packed.bytes(2) for packed in map(_Message, details)}
+        info = _Message(by_type["stevedore.v1.ErrorInfo"])
+        error = StevedoreError(
             info.text(1),
             info.text(2),
             info.text(3) or None,
@@ -80,8 +81,15 @@ def _error_info(details: bytes) -> StevedoreError | None:
             column=info.number(5) or None,
             retryable=bool(info.number(6)),
         )
-    except (IndexError, ValueError):
+        if "stevedore.v1.Diagnostic" in by_type:
+            diagnostic = _Message(by_type["stevedore.v1.Diagnostic"])
+            if file := diagnostic.text(2):
+                error.file, error.line = file, diagnostic.number(3) or None
+        elif found := _OF_A_FILE.search(error.message):
+            error.file, error.line = found["file"], int(found["line"] or 0) or None
+    except (LookupError, ValueError):
         return None
+    return error
 
 
 class _Message:

@@ -1,21 +1,23 @@
 """Converts Arrow tables, record batch readers and data frames to a temporary Parquet file.
 
-A table recognizes a named frame by the checksum of that file. So the file depends on the values and types only, not on
-how they are split into chunks or laid out in memory.
+Up to 0.3.0, a table recognized a named frame by the checksum of that file. So how it is written must not change.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from itertools import chain
 from typing import IO, TYPE_CHECKING, Protocol, cast
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from ._errors import StevedoreError
+from ._frame_identity import FIRST_WITH_V2_PAGES, ValueDigest, earlier_checksums
 
 if TYPE_CHECKING:
     import pandas
@@ -24,6 +26,9 @@ if TYPE_CHECKING:
 _BATCH_ROWS = 8192
 _ROW_GROUP_ROWS = 64 * _BATCH_ROWS
 _ROW_GROUP_BYTES = 64 << 20
+
+_Outputs = dict[IO[bytes], dict[str, str]]
+"""Files to write, with the options of their writers."""
 
 
 class Frame(Protocol):
@@ -39,20 +44,27 @@ def is_frame(source: object) -> bool:
 
 
 @contextmanager
-def as_parquet(frame: object) -> Iterator[IO[bytes]]:
-    """Reads the frame to its end first, so that a failing reader loads nothing."""
+def as_parquet(frame: object, *, identify: bool) -> Iterator[tuple[IO[bytes], list[str]]]:
+    """Yields the file and its content ids. Reads the whole frame first, so that a failing reader loads nothing."""
+    digest = ValueDigest() if identify else None
     if column := _opaque_column(frame):
         message = f"column {column} has a type that cannot be loaded"
         raise StevedoreError("invalid_input", message, "convert it to strings or timestamps, or drop it")
-    with tempfile.TemporaryFile(prefix="stevedore-frame-") as file:
+    with tempfile.TemporaryFile(prefix="stevedore-frame-") as file, tempfile.TemporaryFile() as older:
+        outputs: _Outputs = {file: {}}
+        if identify and pa.cpp_version_info.major >= FIRST_WITH_V2_PAGES:
+            outputs[older] = {"data_page_version": "1.0"}
         try:
             read = _pandas_reader if _is_frame_of("pandas", frame) else pa.RecordBatchReader.from_stream
-            _write(read(frame), file)
+            _write(read(frame), outputs, digest)
         except pa.ArrowException as error:
             message = f"cannot convert the {type(frame).__name__} to Parquet: {error}"
             raise StevedoreError("invalid_input", message, "cast or drop columns of unsupported types") from error
-        file.seek(0)
-        yield file
+        content_ids = [digest.hex(), *chain(*map(earlier_checksums, outputs))] if digest else []
+        file.flush()
+        # A buffered seek need not move the descriptor that the command reads.
+        os.lseek(file.fileno(), 0, os.SEEK_SET)
+        yield file, content_ids
 
 
 def _is_frame_of(library: str, source: object) -> bool:
@@ -81,7 +93,7 @@ def _pandas_reader(frame: pandas.DataFrame) -> pa.RecordBatchReader:
     return pa.Table.from_pandas(frame, preserve_index=not is_row_number).to_reader()
 
 
-def _write(reader: pa.RecordBatchReader, file: IO[bytes]) -> None:
+def _write(reader: pa.RecordBatchReader, outputs: _Outputs, digest: ValueDigest | None) -> None:
     if not reader.schema.names:
         raise StevedoreError("invalid_input", "the data frame has no columns")
     # Arrow cannot decode a dictionary of string views in one cast.
@@ -90,9 +102,16 @@ def _write(reader: pa.RecordBatchReader, file: IO[bytes]) -> None:
         for keep_dictionaries in (True, False)
     )
     batches = (piece.cast(without_views).cast(plain) for piece in _sliced(reader))
-    with pq.ParquetWriter(file, plain, compression="zstd") as writer:
+    with ExitStack() as stack:
+        writers = [
+            stack.enter_context(pq.ParquetWriter(file, plain, compression="zstd", **options))
+            for file, options in outputs.items()
+        ]
         for group in _row_groups(_rebatched(batches)):
-            writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
+            for writer in writers:
+                writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
+            if digest:
+                digest.update(group)
 
 
 def _plain_field(field: pa.Field, keep_dictionaries: bool) -> pa.Field:

@@ -1,12 +1,8 @@
-"""Parses the output of `stevedore load`. This module and the binary ship in the same wheel."""
+"""The result of `stevedore load`."""
 
-import re
 from dataclasses import dataclass
 
-_SUMMARY = re.compile(r"^loaded ([\d,]+) rows? from ([\d,]+) files? into ", re.MULTILINE)
-_REJECTED = re.compile(r"; rejected: ([\d,]+) rows?(?:, ([\d,]+) files?)?$", re.MULTILINE)
-_REPLACED = re.compile(r"^loaded .*; replaced: ([\d,]+) row", re.MULTILINE)
-_NOTE = re.compile(r"^note: (.*)", re.MULTILINE)
+from ._events import Event
 
 
 @dataclass(frozen=True)
@@ -28,14 +24,16 @@ class Loaded:
     """Rows of earlier versions that `on_change="replace"` removed."""
 
 
-def parse_report(stdout: str, stderr: str) -> Loaded:
-    rows, files = _totals(_SUMMARY, stdout)
-    rejected_rows, rejected_files = _totals(_REJECTED, stdout)
-    replaced = sum(int(count.replace(",", "")) for count in _REPLACED.findall(stdout))
-    return Loaded(rows, files, stdout, rejected_rows, rejected_files, tuple(_NOTE.findall(stderr)), replaced)
+def report_of(events: list[Event], printed: str) -> Loaded:
+    def total(kind: str, field: str) -> int:
+        return sum(event[field] for event in events if event["event"] == kind)
 
-
-def _totals(pattern: re.Pattern[str], text: str) -> tuple[int, int]:
-    """The sums of the pattern's two numbers over its matches."""
-    pairs = [[int(count.replace(",", "") or 0) for count in found] for found in pattern.findall(text)]
-    return sum(first for first, _ in pairs), sum(second for _, second in pairs)
+    return Loaded(
+        rows=total("loaded", "rows"),
+        files=total("loaded", "files"),
+        report=printed,
+        rejected_rows=total("rejected", "rows"),
+        rejected_files=total("rejected", "files"),
+        notes=tuple(event["text"] for event in events if event["event"] == "note"),
+        replaced_rows=total("loaded", "replaced_rows"),
+    )

@@ -16,12 +16,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from ._errors import StevedoreError, of_program
+from ._events import EVENTS_VARIABLE, read_events
 
 _STARTS_WITHIN_SECONDS = 60.0
 _STOPS_WITHIN_SECONDS = 30.0
 # Stops the server when standard input closes, which happens however the parent process exits.
 _KEEPER = '"$@" </dev/null & exec >/dev/null 2>&1; read -r _; kill "$!"; wait "$!"'
-_READY = "Stevedore is ready: "
 
 
 def program() -> Path:
@@ -80,15 +80,17 @@ def _start(data_dir: Path, address: Path, log: int) -> str:
         stdout=subprocess.PIPE,
         stderr=log,
         text=True,
+        env=os.environ | {EVENTS_VARIABLE: "/dev/stdout"},
         # Ctrl-C is for this process, not for the server.
         start_new_session=True,
     )
     assert keeper.stdin and keeper.stdout
     with keeper.stdout as printed:
-        found = next((line[len(_READY) :].strip() for line in printed if line.startswith(_READY)), "")
+        event = next(read_events(printed), {})
+    found: str = event.get("address", "")
     if not found:
         _stop(keeper)
-        raise of_program((data_dir / "server.log").read_text(errors="replace"), "unavailable")
+        raise of_program([event], (data_dir / "server.log").read_text(errors="replace"), "unavailable")
     atexit.register(_stop, keeper)
     written = address.with_suffix(".new")
     written.write_text(found)

@@ -247,6 +247,26 @@ print(json.dumps([[each.rows for each in loads], loads[4].notes]))
     assert any("'monday' has changed" in note for note in notes), notes
 
 
+def test_a_named_frame_is_recognized_after_an_upgrade(script):
+    counts = script("""
+import functools, tempfile, pyarrow as pa, pyarrow.parquet as pq
+from stevedore_load._frames import as_parquet
+table = pa.table({"id": [1, None], "tags": [["a", None], None], "place": [None, {"open": True}]})
+table = table.append_column("map", pa.array([[("k", 1.5)], None], pa.map_(pa.string(), pa.float64())))
+connection = stevedore_load.connect()
+# As 0.3.0 loaded it, with pyarrow 18.1.0.
+with as_parquet(table, identify=False) as (file, _), tempfile.TemporaryFile(buffering=0) as old:
+    old.write(file.read().replace(pa.cpp_version.encode(), b"18.1.0"))
+    old.seek(0)
+    loads = [connection._run_load({"--into": "t", "--format": "parquet", "--name": "old"}, [], ["-"], old)]
+loads += [connection.load(table, "t", name=name) for name in ("old", "new")]
+pq.ParquetWriter = functools.partial(pq.ParquetWriter, use_dictionary=False)
+loads += [connection.load(frame, "t", name="new") for frame in (table, table.take([1, 0]))]
+print(json.dumps([each.rows for each in loads]))
+""")
+    assert counts == [2, 0, 2, 0, 2]
+
+
 def test_bad_frames_are_rejected_or_load_nothing(script):
     errors, rejected, rows = script("""
 import pandas, polars, pyarrow as pa

@@ -1,0 +1,14 @@
+"""The results that the binary writes for programs. This module and the binary ship in the same wheel."""
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any, TypeAlias
+
+EVENTS_VARIABLE = "STEVEDORE_EVENTS_FILE"
+
+Event: TypeAlias = dict[str, Any]
+
+
+def read_events(lines: Iterable[str]) -> Iterator[Event]:
+    """Skips other output, and a line that a killed process left incomplete."""
+    return (json.loads(line) for line in lines if line.startswith("{") and line.endswith("}\n"))
