@@ -130,6 +130,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::SweepLedger { table, limit } => ledger::finalize::sweep(writes, *table, *limit),
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
         Command::ForgetJobs { jobs } => jobs::trim::forget_finalized(writes, jobs),
+        Command::LoadStep { job, step } => ledger::facts::run(writes, *job, step),
+        Command::PipeStep { name, id, step } => crate::pipes::run_step(writes, name, *id, step),
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
         Command::CreateLoadJob { job, spec, options } => {
             jobs::load_options::create_load(writes, *job, spec, options)

@@ -379,6 +379,17 @@ pub enum Command {
     ForgetJobs {
         jobs: Vec<JobId>,
     },
+    #[doc(hidden)]
+    LoadStep {
+        job: JobId,
+        step: crate::ledger::LoadStep,
+    },
+    #[doc(hidden)]
+    PipeStep {
+        name: String,
+        id: crate::pipes::PipeId,
+        step: crate::pipes::PipeStep,
+    },
     /// Adds to the ledger of a job's table.
     ChangeLedger {
         /// A COPY that is still loading.
@@ -487,7 +498,8 @@ impl Command {
             Self::SweepLedger { .. } => "sweep_ledger",
             Self::TrimJobs { .. } => "trim_jobs",
             Self::ForgetJobs { .. } => "forget_jobs",
-            Self::ChangeLedger { .. } => "change_ledger",
+            Self::ChangeLedger { .. } | Self::LoadStep { .. } => "change_ledger",
+            Self::PipeStep { .. } => "change_pipe",
             Self::CreateLoadJob { .. } => "create_job",
             Self::RemoveLoads { .. } => "remove_loads",
             Self::Pipe(command) => command.name(),

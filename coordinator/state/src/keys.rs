@@ -492,6 +492,20 @@ pub(crate) fn load_details(table: TableId, generation: u64, job: JobId) -> Key {
     ledger_annex(table, generation).u8(b'j').job(job)
 }
 
+pub(crate) fn job_facts(table: TableId, generation: u64, job: JobId) -> Key {
+    ledger_annex(table, generation).u8(b'f').job(job)
+}
+/// Files that were not read in full, by job and file index.
+pub(crate) fn unread_files(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'g')
+}
+pub(crate) fn first_query_job(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'q')
+}
+/// Exists while all rows of the table are from the locations of pipes.
+pub(crate) fn filled_by_pipes(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'p')
+}
 /// The checksums of a job's files, in pages.
 pub(crate) fn checksums(table: TableId, generation: u64, job: JobId) -> Key {
     ledger_annex(table, generation).u8(b'c').job(job)

@@ -19,7 +19,8 @@ use crate::external_catalogs::{self, Link};
 use crate::jobs::{self, trim};
 use crate::ledger::aliases::Aliases;
 use crate::ledger::{
-    Checksums, LoadDetails, LoadId, LoadOutcome, LoadedBy, PastLoad, Rejection, Removal, TableLedger,
+    Checksums, JobFacts, LoadDetails, LoadId, LoadOutcome, LoadedBy, PastLoad, Rejection, Removal,
+    TableLedger, Unread,
 };
 use crate::pipes::{self, Pipe};
 use crate::streams::{self, Stream, StreamMove};
@@ -411,6 +412,30 @@ pub fn put_aliases(
         let ledger = TableLedger::of(&require(writes.view(), table)?);
         let store = jobs::create::intern_store(writes, store)?;
         aliases.put(writes, ledger, store)
+    })
+}
+
+#[doc(hidden)]
+pub fn put_facts(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    job: JobId,
+    facts: &JobFacts,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| Ok(TableLedger::of(&require(view, table)?).put_facts(writes, job, facts)?))
+}
+
+#[doc(hidden)]
+pub fn put_unread(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    load: LoadId,
+    unread: Unread,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        Ok(TableLedger::of(&require(view, table)?).put_unread(writes, load.job, &[(load.file, unread)])?)
     })
 }
 

@@ -17,6 +17,7 @@ impl Code {
     pub const FILE_ERROR: Self = Self::new("file_error");
     pub const CONTAINER_ERROR: Self = Self::new("container_error");
     pub const UNREADABLE_FILE: Self = Self::new("unreadable_file");
+    pub const STORE_UNAVAILABLE: Self = Self::new("store_unavailable");
     pub const INCOMPLETE_FILE: Self = Self::new("incomplete_file");
     pub const CHANGED_FILE: Self = Self::new("changed_file");
     pub const TOO_MANY_COLUMNS: Self = Self::new("too_many_columns");
@@ -55,6 +56,11 @@ impl Code {
     pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
     pub const PURGE_REFUSED: Self = Self::new("purge_refused");
     pub const REJECTS_LIMIT: Self = Self::new("rejects_limit");
+    pub const RELOADED_FILE: Self = Self::new("reloaded_file");
+    pub const REUSED_NAME: Self = Self::new("reused_name");
+    pub const OVERWRITTEN_FILE: Self = Self::new("overwritten_file");
+    pub const ABANDONED_FILE: Self = Self::new("abandoned_file");
+    pub const TEMPORARY_NAME: Self = Self::new("temporary_name");
     pub const UNREAD_PARTS: Self = Self::new("unread_parts");
     pub const UNMATCHED_FIELDS: Self = Self::new("unmatched_fields");
     pub const FILE_CONTENT: Self = Self::new("file_content");

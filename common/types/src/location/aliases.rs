@@ -70,6 +70,12 @@ fn provider_service(kind: &str, host: &str) -> Option<String> {
     Some(service.to_owned())
 }
 
+/// Whether two stores differ at most in their endpoint, or in the revision of a repository.
+#[doc(hidden)]
+pub fn is_same_bucket(a: &StoreIdentity, b: &StoreIdentity) -> bool {
+    a.container.split('@').next() == b.container.split('@').next()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

@@ -25,6 +25,7 @@ use crate::transactions::{JobPreparation, TransactionCommand};
 /// The level of features that level 0 members lack.
 const NEW_IN_1: u32 = 1;
 const NEW_IN_2: u32 = 2;
+const NEW_IN_3: u32 = 3;
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
@@ -87,6 +88,7 @@ impl Command {
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
             }
+            Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
                 highest(columns.iter().map(of_column))

@@ -13,7 +13,10 @@ use crate::changes::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
-use crate::ledger::{Claim, KnownJobs, LedgerEntry, OtherNames, StoreLedger, TableLedger, VersionStatus};
+use crate::ledger::{
+    Claim, FileLoad, KnownJobs, LedgerEntry, OtherNames, StoreLedger, TableLedger, Verdict, Verdicts,
+    VersionStatus, latest_live,
+};
 use crate::result::{ClaimOutcome, CommandResult};
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -32,7 +35,7 @@ pub(crate) fn claim(
     };
     forget_skipped(writes, &mut job, chunk)?;
     let spec = require_spec(writes, id)?;
-    let mut known = KnownJobs::default();
+    let (mut known, level) = (KnownJobs::default(), writes.level()?);
     let ledger = TableLedger { table, generation: job.ledger_generation };
     let (has_marks, on_change) =
         (ledger.has_marks(writes.view())?, jobs::load_options(writes.view(), id)?.on_change);
@@ -54,11 +57,15 @@ pub(crate) fn claim(
         let rule = ClaimRule { force: spec.force, max_files: spec.max_files };
         let mut under_all_names = other_names.entry(writes.view(), &file.path)?;
         under_all_names.merge(entry.clone());
-        let status = match has_marks && rule.needs_status(on_change) {
-            true => VersionStatus::of(&other_names.loads(writes.view(), &file.path)?, &file.version),
-            false => VersionStatus::after(under_all_names.loaded_by.as_ref(), &file.version),
-        };
-        let decide = || rule.decide(on_change, status, &under_all_names.claims, &file.version, job.files);
+        let marks = (has_marks && rule.needs_status(on_change)).then_some(ledger);
+        let loads = || other_names.loads(writes.view(), &file.path);
+        let mut verdict = Verdict::of(writes.view(), marks, under_all_names, &file.version, loads)?;
+        if level < 3 {
+            let loads = if marks.is_some() { loads()? } else { verdict.loads };
+            verdict.status = status_below_level_3(loads, &file.version);
+        }
+        let decide =
+            || rule.decide(on_change, verdict.status, &verdict.entry.claims, &file.version, job.files);
         let outcome = match own.map_or_else(decide, ClaimOutcome::Claimed) {
             // The job has claimed the same file under another path.
             ClaimOutcome::ClaimedBy(by) if by == id => ClaimOutcome::AlreadyLoaded,
@@ -97,6 +104,14 @@ pub(crate) fn claim(
     job.chunks = job.chunks.max(chunk + 1);
     put(writes, &job)?;
     Ok(CommandResult::Claims(outcomes))
+}
+
+/// Those levels recognize a purged file only if its version is equal in every field.
+fn status_below_level_3(mut loads: Vec<FileLoad>, version: &FileVersion) -> VersionStatus {
+    if latest_live(&loads).is_some_and(|load| load.by.purged && load.by.version != *version) {
+        loads.retain(FileLoad::is_excluded);
+    }
+    VersionStatus::of(&loads, version)
 }
 
 /// Returns the job, provided that the chunk is the next one or a repeat.
@@ -220,8 +235,8 @@ pub fn preview_claim(
     taken: u32,
 ) -> Result<ClaimOutcome> {
     let ledger = StoreLedger::open(view, table, std::slice::from_ref(store))?;
-    let status = VersionStatus::of(&ledger.loads(view, &file.path)?, &file.version);
-    Ok(rule.decide(None, status, &ledger.entry(view, &file.path)?.claims, &file.version, taken))
+    let verdict = Verdicts::open(view, ledger)?.of(view, &file.path, &file.version)?;
+    Ok(rule.decide(None, verdict.status, &verdict.entry.claims, &file.version, taken))
 }
 
 /// Updates a file to the version from a newer listing, unless a slice has already been planned for it.

@@ -16,7 +16,7 @@ use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort, leave_loading};
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec};
 use crate::keys;
-use crate::ledger::TableLedger;
+use crate::ledger::{JobFacts, TableLedger};
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{streams, transactions};
@@ -238,6 +238,12 @@ pub(crate) fn finish(
         }
         if let Some(removal) = jobs::job_removal(writes.view(), job.id)? {
             writes.put(keys::committed_removal(ledger.table, ledger.generation, job.id), &removal.round)?;
+        }
+        if writes.level()? >= 3 {
+            if spec.purge {
+                ledger.put_facts(writes, job.id, &JobFacts { purges: true, adoption: None })?;
+            }
+            crate::pipes::after_commit(writes, job, spec, ledger)?;
         }
     }
     let phase = if spec.purge && job.files > 0 { JobPhase::Purging } else { JobPhase::Committed };

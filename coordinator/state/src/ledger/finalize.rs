@@ -3,7 +3,7 @@
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use crate::jobs::create::{require, wrong_phase};
-use crate::ledger::{KnownJobs, LedgerEntry, TableLedger};
+use crate::ledger::{KnownJobs, LedgerEntry, LoadId, TableLedger, Unread};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{catalog, jobs, keys};
@@ -20,6 +20,8 @@ pub(crate) fn finalize_entries(writes: &mut WriteSet<'_>, id: JobId, limit: u32)
     }
     let mut known = KnownJobs::default();
     let drops_checksums = !job.phase.is_committed() && writes.level()? >= 2;
+    let has_unread =
+        TableLedger::of_job(&job).map_or(Ok(false), |ledger| ledger.has_unread(writes.view()))?;
     let end = job.settled_files.saturating_add(limit.clamp(1, MAX_LIMIT)).min(job.files);
     for index in job.settled_files..end {
         let Some(file) = jobs::job_file(writes.view(), id, FileIndex(index))? else { continue };
@@ -35,6 +37,13 @@ pub(crate) fn finalize_entries(writes: &mut WriteSet<'_>, id: JobId, limit: u32)
             writes.delete(key);
         } else {
             writes.put(key, &entry)?;
+        }
+        let load = LoadId { job: id, file: FileIndex(index) };
+        if has_unread
+            && let Some(unread) = ledger.unread(writes.view(), load)?
+            && (unread == Unread::All || !job.phase.is_committed())
+        {
+            writes.delete(ledger.unread_key(load));
         }
     }
     job.settled_files = end;

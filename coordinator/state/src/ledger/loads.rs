@@ -66,6 +66,11 @@ impl FileLoad {
         self.outcome == LoadOutcome::Loaded && self.is_reverted
     }
 
+    #[doc(hidden)]
+    pub fn is_attempt_at(&self, version: &FileVersion, outcome: LoadOutcome) -> bool {
+        self.outcome == outcome && self.by.version.same_content(version)
+    }
+
     /// Whether it read the content of `version`; `None` if only a checksum can tell.
     pub fn has_content_of(&self, version: &FileVersion) -> Option<bool> {
         match &self.compared {

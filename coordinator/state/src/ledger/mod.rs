@@ -9,9 +9,11 @@
 //! Never loses a `loaded_by`, except through TRUNCATE, which starts a new generation. REVERT and ON_CHANGE = REPLACE leave entries
 //! as they are, and mark the loads instead ([`TableLedger`]).
 
+mod adoption;
 #[doc(hidden)]
 pub mod aliases;
 pub(crate) mod command;
+pub(crate) mod facts;
 mod file_links;
 pub(crate) mod finalize;
 mod loads;
@@ -20,10 +22,15 @@ mod read;
 mod search;
 mod store_ledger;
 mod table_ledger;
+mod verdict;
 
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use adoption::{AdoptedFile, Adoption, LoadHistory};
 pub use command::LedgerChange;
+#[doc(hidden)]
+pub use facts::{JobFacts, LoadStep, Unread};
 pub use loads::{Comparison, FileLoad, LoadId, LoadOutcome, Removal, VersionStatus, latest_live};
 pub(crate) use past_loads::PastLoad;
 pub use read::*;
@@ -37,6 +44,8 @@ pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
 pub use store_ledger::{Rejection, StoreLedger, known_stores, store_identities};
 pub use table_ledger::{Checksums, FileNaming, LoadDetails, TableLedger};
+#[doc(hidden)]
+pub use verdict::{Verdict, Verdicts};
 
 use crate::jobs::{self, FileStatusKind, Job};
 use crate::view::ReadView;
@@ -100,13 +109,21 @@ impl LoadedBy {
     /// version, with the same modification time, and that does not count as a new file.
     pub fn verdict(&self, found: &FileVersion) -> LoadVerdict {
         if self.purged {
-            if self.version == *found { LoadVerdict::Same } else { LoadVerdict::New }
+            if is_same_delivery(&self.version, found) { LoadVerdict::Same } else { LoadVerdict::New }
         } else if self.version.same_content(found) {
             LoadVerdict::Same
         } else {
             LoadVerdict::Changed
         }
     }
+}
+
+/// Whether two reports of a store describe one upload. Only a request for the file returns its version id, and only a listing
+/// returns fractions of a second.
+fn is_same_delivery(a: &FileVersion, b: &FileVersion) -> bool {
+    let is_rounded =
+        |a: &FileVersion, b: &FileVersion| a.last_modified_ms == b.last_modified_ms / 1_000 * 1_000;
+    a.same_content(b) && (a.last_modified_ms == b.last_modified_ms || is_rounded(a, b) || is_rounded(b, a))
 }
 
 /// The result of [`LoadedBy::verdict`].
@@ -175,7 +192,10 @@ fn result_of(view: &dyn ReadView, job: &Job, file: FileIndex) -> Result<Option<P
         FileStatusKind::Failed => LoadOutcome::Failed,
         _ if !job.phase.is_committed() => return Ok(None),
         FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => LoadOutcome::Loaded,
-        FileStatusKind::Empty => LoadOutcome::Empty,
+        FileStatusKind::Empty => match TableLedger::of_job(job) {
+            Some(ledger) if ledger.unread(view, LoadId { job: job.id, file })?.is_some() => return Ok(None),
+            _ => LoadOutcome::Empty,
+        },
         FileStatusKind::Pending => return Ok(None),
     };
     let failed_on_ms = job.ended_on_ms.filter(|_| outcome == LoadOutcome::Failed).unwrap_or(0);

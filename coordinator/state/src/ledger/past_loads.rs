@@ -123,6 +123,38 @@ impl TableLedger {
         loads.filter_map(|(by, outcome)| self.file_load(view, by, outcome).transpose()).collect()
     }
 
+    /// Like [`Self::loads_at`], but omits the unmarked past loads if the latest load is live: they cannot affect a verdict.
+    /// Past loads and marks are both sorted by job, so the cost depends on the shorter list.
+    pub(super) fn deciding_loads_at(
+        self,
+        view: &dyn ReadView,
+        store: u32,
+        path: &str,
+    ) -> Result<Vec<FileLoad>> {
+        let stored = keys::read(view, &self.entry_key(store, path))?.unwrap_or_default();
+        let (entry, mut past) = resolve_with_past(view, stored, &mut |job| crate::jobs::job(view, job))?;
+        let Some(latest) = entry.loaded_by else { return Ok(Vec::new()) };
+        if self.removal(view, latest.id())?.is_some() {
+            return self.loads_at(view, store, path);
+        }
+        let (loads, marks) =
+            (self.past_key(store, path).end(), keys::load_marks(self.table, self.generation));
+        let next_job = |all: &Key, after: JobId| -> Result<Option<JobId>> {
+            let next = view.scan(all, Some(&all.clone().job(after)), 1)?.pop();
+            Ok(next.and_then(|(key, _)| Some(JobId(Uuid::from_bytes(*key[all.len()..].first_chunk()?)))))
+        };
+        // The key of a mark continues after its job, so the search for one includes the job itself.
+        let mut job = JobId(Uuid::nil());
+        while let Some(loaded) = next_job(&loads, job)?
+            && let Some(marked) = next_job(&marks, loaded)?
+        {
+            past.extend(keys::read::<PastLoad>(view, &loads.clone().job(marked))?);
+            job = marked;
+        }
+        past.push(PastLoad { by: latest, outcome: LoadOutcome::Loaded });
+        past.into_iter().filter_map(|load| self.file_load(view, load.by, load.outcome).transpose()).collect()
+    }
+
     /// The stores in which the table has loaded or attempted files.
     pub fn store_numbers(self, view: &dyn ReadView) -> Result<BTreeSet<u32>> {
         let mut stores = BTreeSet::new();

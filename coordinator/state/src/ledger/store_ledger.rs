@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
-use stevedore_types::ids::TableId;
+use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 
 use super::file_links::FileLinks;
-use super::{FileLoad, LedgerEntry, TableLedger, resolve, store_number};
+use super::{FileLoad, KnownJobs, LedgerEntry, LoadId, PastLoad, TableLedger, resolve, store_number};
 use crate::catalog::Table;
 use crate::changes::ListedFile;
 use crate::jobs::Job;
 use crate::level::feature_level;
 use crate::view::ReadView;
+use crate::write_set::WriteSet;
 use crate::{jobs, keys};
 
 /// A version of a file whose rows were all rejected. The file does not count as loaded.
@@ -45,6 +46,12 @@ impl StoreLedger {
             }
         }
         Ok(ledger)
+    }
+
+    pub(super) fn of_number(view: &dyn ReadView, ledger: TableLedger, store: u32) -> Result<Self> {
+        let TableLedger { table, generation } = ledger;
+        let stores = linked_stores(view, table, generation, store)?.into_iter().chain([store]).collect();
+        Ok(Self { table, generation, stores })
     }
 
     /// Opens the ledger for the stages of all users who have uploaded local files for the table.
@@ -123,12 +130,48 @@ impl StoreLedger {
     /// All loads of a path and of the paths that are linked with it, in no order. A load may appear more than once.
     pub fn loads(&self, view: &dyn ReadView, path: &str) -> Result<Vec<FileLoad>> {
         let mut loads = Vec::new();
-        for links in self.file_links() {
-            for path in links.other_paths(view, path)?.iter().map(String::as_str).chain([path]) {
-                loads.extend(self.table().loads_at(view, links.store, path)?);
-            }
+        for (store, path) in self.names(view, path)? {
+            loads.extend(self.table().loads_at(view, store, &path)?);
         }
         Ok(loads)
+    }
+
+    /// Those of [`StoreLedger::loads`] that can affect a verdict.
+    pub(crate) fn deciding_loads(&self, view: &dyn ReadView, path: &str) -> Result<Vec<FileLoad>> {
+        let mut loads = Vec::new();
+        for (store, path) in self.names(view, path)? {
+            loads.extend(self.table().deciding_loads_at(view, store, &path)?);
+        }
+        Ok(loads)
+    }
+
+    /// The stores and paths under which a file may be recorded.
+    fn names(&self, view: &dyn ReadView, path: &str) -> Result<Vec<(u32, String)>> {
+        let mut names = Vec::new();
+        for links in self.file_links() {
+            let paths = links.other_paths(view, path)?.into_iter().chain([path.to_owned()]);
+            names.extend(paths.map(|path| (links.store, path)));
+        }
+        Ok(names)
+    }
+
+    /// See [`LoadStep::Supersede`](super::LoadStep::Supersede).
+    pub(super) fn supersede(&self, writes: &mut WriteSet<'_>, path: &str, load: LoadId) -> Result<()> {
+        for (store, path) in self.names(writes.view(), path)? {
+            let Some(stored) = writes.read(&self.key(store, &path))? else { continue };
+            let mut entry = self.table().settle(writes, (store, &path), stored, &mut KnownJobs::default())?;
+            if let Some(latest) = &mut entry.loaded_by {
+                latest.purged |= latest.id() == load;
+            }
+            writes.put(self.key(store, &path), &entry)?;
+            // It is a past load if a later one was reverted.
+            let key = self.table().past_key(store, &path).end().job(load.job);
+            if let Some(mut past) = writes.read::<PastLoad>(&key)? {
+                past.by.purged = true;
+                writes.put(key, &past)?;
+            }
+        }
+        Ok(())
     }
 
     /// Like [`StoreLedger::loads`], for all paths with a prefix.
@@ -146,6 +189,38 @@ impl StoreLedger {
         visit: &mut dyn FnMut(&str) -> Result<()>,
     ) -> Result<()> {
         self.stores.iter().try_for_each(|store| self.table().visit_paths(view, *store, prefix, visit))
+    }
+
+    /// The first loaded or claimed paths with a prefix that follow `after`, in order.
+    #[doc(hidden)]
+    pub fn paths(
+        &self,
+        view: &dyn ReadView,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<String>> {
+        let mut paths = BTreeSet::new();
+        for store in &self.stores {
+            let (start, after) = (self.key(*store, "").len(), after.map(|path| self.key(*store, path)));
+            let page = view.scan(&self.key(*store, prefix), after.as_deref(), limit)?;
+            paths.extend(page.iter().map(|(key, _)| String::from_utf8_lossy(&key[start..]).into_owned()));
+        }
+        Ok(paths.into_iter().take(limit).collect())
+    }
+
+    /// Whether a job has loaded the file at this path itself, and not a copy such as an upload.
+    #[doc(hidden)]
+    pub fn has_read(&self, view: &dyn ReadView, path: &str, job: JobId) -> Result<bool> {
+        for (store, path) in self.names(view, path)? {
+            let entry = Self { stores: [store].into(), ..*self }.entry(view, &path)?;
+            let is_recorded = entry.loaded_by.is_some_and(|latest| latest.job == job)
+                || view.get(&self.table().past_key(store, &path).end().job(job))?.is_some();
+            if is_recorded && !self.table().is_adopted(view, store, &path, job)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Takes paths with their current link targets, and returns those for which the ledger has a different target.
@@ -258,12 +333,12 @@ impl OtherNames {
         Ok(merged)
     }
 
-    /// Returns the loads of a file under these names and its own.
+    /// Returns the loads that can affect the verdict on a file, under these names and its own.
     pub(crate) fn loads(&self, view: &dyn ReadView, path: &str) -> Result<Vec<FileLoad>> {
         let uploads = self.uploads.as_ref().filter(|_| path.starts_with(UPLOAD_FOLDER));
         let mut loads = Vec::new();
         for ledger in [&self.own, &self.stores].into_iter().chain(uploads) {
-            loads.extend(ledger.loads(view, path)?);
+            loads.extend(ledger.deciding_loads(view, path)?);
         }
         Ok(loads)
     }

@@ -38,6 +38,11 @@ pub fn baseline_hashes(view: &dyn ReadView, pipe: PipeId) -> Result<Vec<u64>> {
     Ok(hashes)
 }
 
+/// The number of pages that [`baseline_hashes`] reads.
+pub fn baseline_pages(view: &dyn ReadView, pipe: PipeId) -> Result<u32> {
+    Ok(scan_all(view, &keys::baseline(pipe))?.len() as u32)
+}
+
 impl Changes<'_, '_> {
     pub(super) fn record_baseline(
         &mut self,

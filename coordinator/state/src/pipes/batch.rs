@@ -75,6 +75,7 @@ impl Changes<'_, '_> {
         let options = LoadOptions { pipe: Some(self.pipe.id), ..options.clone() };
         jobs::load_options::create_load(self.writes, job, spec, &options)?;
         self.progress.batch = Some(job);
+        super::reload::before_batch(self.writes, spec)?;
         Ok(())
     }
 

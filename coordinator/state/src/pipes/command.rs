@@ -145,7 +145,10 @@ impl Changes<'_, '_> {
             PipeChange::EndBatch { job, totals } => self.end_batch(*job, totals)?,
             PipeChange::SetScope { version, scope } => {
                 define::check_version(&self.pipe, *version)?;
-                self.pipe.scope = scope.clone();
+                let earlier = std::mem::replace(&mut self.pipe.scope, scope.clone());
+                if earlier != *scope {
+                    self.leave_scope(&earlier)?;
+                }
                 self.progress.listing_requests += 1;
                 define::put(self.writes, &self.pipe)?;
             }

@@ -67,7 +67,8 @@ pub(super) fn create(
     (if_not_exists, or_replace): (bool, bool),
 ) -> Outcome<CommandResult> {
     check_name("pipe", name)?;
-    let (id, version) = match pipe(writes.view(), name)? {
+    let earlier = pipe(writes.view(), name)?;
+    let (id, version) = match &earlier {
         Some(existing) if if_not_exists => {
             return Ok(CommandResult::Created { id: existing.id.0, created: false });
         }
@@ -95,7 +96,10 @@ pub(super) fn create(
     let mut changes = Changes::begin(writes, pipe)?;
     changes.progress.listing_requests += 1;
     changes.progress.listing = None;
-    changes.progress.stall = None;
+    changes.set_stall(None)?;
+    if let Some(earlier) = earlier.filter(|earlier| earlier.scope != *scope) {
+        changes.leave_scope(&earlier.scope)?;
+    }
     changes.progress.is_idle_reported = false;
     if !definition.only_new_files {
         changes.discard_baseline()?;
@@ -128,6 +132,7 @@ pub(super) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
             refuse(missing_pipe(name))
         };
     };
+    Changes::begin(writes, pipe.clone())?.leave_scope(&pipe.scope)?;
     writes.delete(keys::pipe(name));
     writes.put(keys::dropped().u64(pipe.id.0), &pipe.id)?;
     writes.event(Event::CatalogChanged);

@@ -15,6 +15,8 @@ use crate::write_set::{Outcome, refuse};
 pub const MAX_BACKLOG: u64 = 100_000;
 /// The limit for files in any state.
 const MAX_RECORDS: u64 = 1_000_000;
+/// A file that is retried indefinitely raises an alert after this many failures.
+const ALERT_AT_ATTEMPT: u32 = 5;
 /// The files of each waiting state that [`oldest_wait`] reads.
 const WAIT_SAMPLE: usize = 200;
 
@@ -234,7 +236,7 @@ impl Changes<'_, '_> {
     }
 
     pub(super) fn update_files(&mut self, updates: &[FileUpdate]) -> Result<()> {
-        let mut failed = Vec::new();
+        let (mut failed, level) = (Vec::new(), self.writes.level()?);
         for update in updates {
             let (FileUpdate::Put(PipeFile { path, revision, .. }) | FileUpdate::Remove(path, revision)) =
                 update;
@@ -242,8 +244,15 @@ impl Changes<'_, '_> {
             let Some(known) = known.filter(|known| known.revision == *revision) else { continue };
             self.remove(&known);
             let FileUpdate::Put(new) = update else { continue };
-            let has_failed = new.state == FileState::Failed
-                && (known.state != FileState::Failed || known.version() != new.version());
+            let is_news = known.state != new.state || known.version() != new.version();
+            let has_failed = match new.state {
+                FileState::Failed => is_news,
+                FileState::Skipped => is_news && level >= 3,
+                FileState::Retrying => {
+                    known.attempts < ALERT_AT_ATTEMPT && new.attempts == ALERT_AT_ATTEMPT && level >= 3
+                }
+                _ => false,
+            };
             let name = self.pipe.scope.name_of(path);
             if has_failed || new.attempts > known.attempts {
                 self.progress.last_error =

@@ -18,6 +18,9 @@ pub(super) fn pipe(name: &str) -> Key {
     pipes().text(name)
 }
 
+pub(super) fn earlier_targets(name: &str) -> Key {
+    Key::new(b"Ie").text(name)
+}
 /// Dropped pipes whose details are still being deleted.
 pub(super) fn dropped() -> Key {
     Key::new(b"Ix")
@@ -53,6 +56,12 @@ pub(super) fn jobs(pipe: PipeId) -> Key {
     details(pipe).u8(b'j')
 }
 
+pub(super) fn empty_file(pipe: PipeId, path: &str) -> Key {
+    details(pipe).u8(b'n').text(path)
+}
+pub(super) fn warnings(pipe: PipeId) -> Key {
+    details(pipe).u8(b'w')
+}
 pub(super) fn progress(pipe: PipeId) -> Key {
     details(pipe).u8(b'p')
 }

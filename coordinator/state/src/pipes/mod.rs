@@ -11,7 +11,9 @@ mod define;
 mod files;
 mod keys;
 mod progress;
+mod reload;
 pub(crate) mod restore;
+mod step;
 
 use std::collections::BTreeMap;
 
@@ -23,6 +25,8 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 pub use self::alerts::{Alert, AlertKind, alerts};
+#[doc(hidden)]
+pub use self::baseline::baseline_pages;
 pub use self::baseline::{Baseline, baseline_hashes};
 pub use self::batch::{BatchFile, BatchTotals, batch_files};
 pub(crate) use self::command::run;
@@ -33,6 +37,14 @@ pub use self::files::{
 };
 pub(crate) use self::progress::list_all_again;
 pub use self::progress::{Listing, Progress, Stall, StallCause, progress};
+pub(crate) use self::reload::after_commit;
+#[doc(hidden)]
+pub use self::reload::{
+    EarlierTarget, earlier_targets, first_query, is_empty_table, is_filled_by_pipes, replaced_tables,
+};
+pub(crate) use self::step::run_step;
+#[doc(hidden)]
+pub use self::step::{PipeStep, warnings, was_empty};
 use crate::catalog::objects::missing;
 use crate::keys::{read, read_all};
 use crate::view::ReadView;

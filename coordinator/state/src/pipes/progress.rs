@@ -47,6 +47,14 @@ pub struct Progress {
     /// The ended jobs that have not expired, and their files.
     pub(super) kept_jobs: u32,
     pub(super) kept_files: u32,
+    /// The stall is that of `PipeStep::Stop`.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub would_reload: bool,
+    /// See `PipeStep::AllowReload`.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_reload: bool,
 }
 
 /// Why a pipe loads nothing. It continues automatically when the cause is gone.
@@ -163,6 +171,7 @@ impl<'w, 'a> Changes<'w, 'a> {
     }
 
     pub(super) fn set_stall(&mut self, stall: Option<&Stall>) -> Result<()> {
+        self.progress.would_reload = false;
         let earlier = std::mem::replace(&mut self.progress.stall, stall.cloned());
         match stall {
             Some(stall) => self.report_stall(&stall.error, earlier.is_none()),

@@ -1,0 +1,127 @@
+//! Adoptions: COPY jobs that mark files as loaded without reading them. Feature level 3.
+//!
+//! Such a job claims its files and commits like any other, so it is atomic and a restore replays it. Its only slice is accepted
+//! without a worker.
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::ids::{Attempt, FileIndex, SliceIndex, SliceKey, TableId};
+use stevedore_types::location::aliases::is_same_bucket;
+use stevedore_types::{Error, Result};
+
+use super::{Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts};
+use crate::jobs::create::{put, wrong_phase};
+use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, SliceState, lease, plan};
+use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
+use crate::{catalog, keys};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adoption {
+    /// The histories whose loads are adopted, newest first. If there are none, the listed files are.
+    pub from: Vec<LoadHistory>,
+    /// Only loads, or files, from before this time.
+    pub before_ms: UnixMillis,
+    /// The user has not chosen that time, so a later load is an error.
+    pub is_strict: bool,
+    /// Purged files matter only to ON_CHANGE = REPLACE.
+    pub includes_purged: bool,
+}
+
+/// What a table has loaded from a directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadHistory {
+    pub table: TableId,
+    pub generation: u64,
+    pub store: StoreIdentity,
+    pub folder: String,
+}
+
+impl LoadHistory {
+    /// Returns `None` if TRUNCATE has cleared it.
+    pub fn open(&self, view: &dyn ReadView) -> Result<Option<Verdicts>> {
+        let table = catalog::table_by_id(view, self.table)?;
+        let Some(table) = table.filter(|table| table.ledger_generation == self.generation) else {
+            return Ok(None);
+        };
+        Verdicts::open(view, StoreLedger::open(view, &table, std::slice::from_ref(&self.store))?).map(Some)
+    }
+
+    /// Whether the files have the same bucket and paths there, whatever the endpoint.
+    pub fn has_location(&self, store: &StoreIdentity, folder: &str) -> bool {
+        is_same_bucket(&self.store, store) && self.folder == folder
+    }
+
+    /// The path in this history of a file whose name is relative to `folder`.
+    pub fn path_of(&self, folder: &str, path: &str) -> String {
+        format!("{}{}", self.folder, path.strip_prefix(folder).unwrap_or(path))
+    }
+}
+
+/// What is known of the earlier load of a file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdoptedFile {
+    pub rows: u64,
+    pub errors: u64,
+    pub checksum: Option<u64>,
+    pub unread: Option<Unread>,
+    pub is_reverted: bool,
+}
+
+pub(super) fn accept(
+    writes: &mut WriteSet<'_>,
+    ledger: TableLedger,
+    mut job: Job,
+    first: FileIndex,
+    files: &[AdoptedFile],
+) -> Outcome<()> {
+    if job.phase != JobPhase::Claiming {
+        return refuse(wrong_phase(&job, "it adopts no more files"));
+    }
+    let end = first.0.saturating_add(u32::try_from(files.len()).unwrap_or(u32::MAX));
+    if first.0 != job.planned_files || end > job.files {
+        let error = format!("job {} has adopted {} of {} files", job.id, job.planned_files, job.files);
+        return refuse(Error::conflict(error).retryable(true));
+    }
+    let key = SliceKey { job: job.id, slice: SliceIndex(0) };
+    if job.slices == 0 {
+        plan::add_slice(writes, &mut job, &[], 0)?;
+        let mut slice = lease::require_slice(writes, key)?;
+        slice.state = SliceState::Accepted;
+        job.count_accepted(&slice);
+        plan::put_slice(writes, key, &slice)?;
+    }
+    let mut checksums = Checksums::new();
+    for (file, adopted) in (first.0..).map(FileIndex).zip(files) {
+        let report = FileReport {
+            file,
+            part: 0,
+            outcome: FileOutcome::Loaded,
+            rows: adopted.rows,
+            errors: adopted.errors,
+            first_error: String::new(),
+            first_error_line: 0,
+            lines: 0,
+            note: String::new(),
+        };
+        let part = FilePart {
+            slice: key.slice,
+            parts: 1,
+            attempt: Attempt(0),
+            report: Some(report),
+            diagnostic: None,
+        };
+        writes.put(keys::file_part(job.id, file, 0), &part)?;
+        checksums.extend(adopted.checksum.map(|checksum| (file.0, checksum)));
+        ledger.put_unread(writes, job.id, adopted.unread.map(|unread| (file, unread)).as_slice())?;
+        if adopted.is_reverted {
+            ledger.mark(writes, LoadId { job: job.id, file }, |marks| {
+                marks.removal = Some(Removal::Reverted)
+            })?;
+        }
+    }
+    ledger.put_checksums(writes, job.id, &checksums)?;
+    (job.planned_files, job.accepted_parts) = (end, end);
+    put(writes, &job)
+}

@@ -1,0 +1,104 @@
+//! The steps in the work of a pipe that need feature level 3.
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::diagnostic::Note;
+use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::{Error, Result};
+
+use super::progress::Changes;
+use super::{Pipe, PipeId, Scope, Stall, StallCause, define, keys};
+use crate::command::Command;
+use crate::keys::read;
+use crate::result::CommandResult;
+use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
+use stevedore_types::clock::UnixMillis;
+
+/// A pipe keeps the last warning of this many codes.
+const MAX_WARNINGS: usize = 16;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PipeStep {
+    Warn(Vec<Note>),
+    /// These files have no records for the statement with this digest.
+    RecordEmpty {
+        digest: String,
+        files: Vec<FileEntry>,
+    },
+    /// Stalls the pipe, because it would load files again.
+    Stop {
+        reason: String,
+    },
+    /// The pipe may load all files that its ledger lacks, as long as it has this scope.
+    AllowReload(Box<Scope>),
+}
+
+#[doc(hidden)]
+impl Pipe {
+    pub fn step(&self, step: PipeStep) -> Command {
+        Command::PipeStep { name: self.name.clone(), id: self.id, step }
+    }
+}
+
+/// Oldest first.
+pub fn warnings(view: &dyn ReadView, pipe: PipeId) -> Result<Vec<(UnixMillis, Note)>> {
+    Ok(read(view, &keys::warnings(pipe))?.unwrap_or_default())
+}
+
+/// See [`PipeStep::RecordEmpty`].
+pub fn was_empty(
+    view: &dyn ReadView,
+    pipe: PipeId,
+    digest: &str,
+    path: &str,
+    version: &FileVersion,
+) -> Result<bool> {
+    let known: Option<(String, FileVersion)> = read(view, &keys::empty_file(pipe, path))?;
+    Ok(known.is_some_and(|known| known.0 == digest && known.1.same_content(version)))
+}
+
+pub(crate) fn run_step(
+    writes: &mut WriteSet<'_>,
+    name: &str,
+    id: PipeId,
+    step: &PipeStep,
+) -> Outcome<CommandResult> {
+    let pipe = define::require(writes, name, id)?;
+    let mut changes = Changes::begin(writes, pipe)?;
+    match step {
+        PipeStep::Warn(notes) => {
+            let mut kept = warnings(changes.writes.view(), id)?;
+            kept.retain(|(_, old)| notes.iter().all(|new| new.diagnostic.code != old.diagnostic.code));
+            kept.extend(notes.iter().map(|note| (changes.writes.now_ms, note.clone())));
+            kept.drain(..kept.len().saturating_sub(MAX_WARNINGS));
+            changes.writes.put(keys::warnings(id), &kept)?;
+        }
+        PipeStep::RecordEmpty { digest, files } => {
+            for file in files {
+                changes.writes.put(keys::empty_file(id, &file.path), &(digest, &file.version))?;
+            }
+        }
+        PipeStep::Stop { .. } if changes.progress.may_reload => {}
+        PipeStep::Stop { reason } => {
+            // Only a user can end this stall, so it raises an alert even if it follows another one.
+            changes.progress.stall.take_if(|_| !changes.progress.would_reload);
+            changes.set_stall(Some(&Stall { cause: StallCause::Execution, error: reason.clone() }))?;
+            changes.progress.would_reload = true;
+        }
+        PipeStep::AllowReload(scope) => {
+            if **scope != changes.pipe.scope {
+                let error =
+                    Error::conflict(format!("the table or stage of pipe '{name}' was changed concurrently"));
+                return refuse(error.retryable(true).hint("run the statement again"));
+            }
+            if changes.progress.would_reload {
+                changes.set_stall(None)?;
+            }
+            changes.progress.may_reload = true;
+            changes.writes.delete(keys::earlier_targets(name));
+        }
+    }
+    changes.finish()?;
+    Ok(CommandResult::Done)
+}
