@@ -1,13 +1,12 @@
-//! Lists the data files of a location. Skips marker and hidden files ([`is_hidden`]) and files whose names cannot be used in a
-//! request, and produces notes that tell the user which files were selected or skipped.
+//! Lists the files of a location that its [`FileSelector`] selects, and produces notes about those that it skips.
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::Result;
 use stevedore_types::file_identity::FileEntry;
-use stevedore_types::location::{Location, can_be_named, is_hidden, refuse_table_directory};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::file_selector::{Exclusion, FileSelector};
+use stevedore_types::location::{Location, is_temporary};
 
 use super::manifests::Manifests;
 use super::{FileTally, ListOptions, Store};
@@ -23,12 +22,12 @@ pub struct DataFiles {
 /// Decides which listed files are selected.
 #[derive(Debug)]
 struct Rule {
-    storage_type: StorageType,
-    prefix: String,
+    selector: FileSelector,
     /// Every file was named explicitly.
     explicit: bool,
-    /// A PATTERN was given, so the user knows that the path is a prefix.
-    has_pattern: bool,
+    /// Files with temporary names that were skipped, and that were selected.
+    temporary: FileTally,
+    taken_temporary: FileTally,
     hidden: FileTally,
     /// Files whose names cannot be used in a request.
     unnameable: FileTally,
@@ -39,12 +38,12 @@ struct Rule {
 }
 
 impl Rule {
-    fn new(storage_type: StorageType, prefix: &str) -> Self {
+    fn new(selector: FileSelector) -> Self {
         Self {
-            storage_type,
-            prefix: prefix.to_owned(),
+            selector,
             explicit: false,
-            has_pattern: false,
+            temporary: FileTally::default(),
+            taken_temporary: FileTally::default(),
             hidden: FileTally::default(),
             unnameable: FileTally::default(),
             is_file: false,
@@ -56,8 +55,8 @@ impl Rule {
     fn is_manifest(&self, path: &str) -> bool {
         let name = path.rsplit('/').next().unwrap_or(path);
         self.explicit
-            || self.has_pattern
-            || path == self.prefix
+            || self.selector.has_pattern()
+            || path == self.selector.prefix()
             || name.to_ascii_lowercase().contains("manifest")
     }
 
@@ -65,15 +64,19 @@ impl Rule {
         if self.explicit {
             return true;
         }
-        if !can_be_named(self.storage_type, path) {
-            self.unnameable.add(path);
+        if let Some(exclusion) = self.selector.exclusion_of_match(path) {
+            match exclusion {
+                Exclusion::Unnameable => self.unnameable.add(path),
+                Exclusion::Hidden => self.hidden.add(path),
+                Exclusion::Temporary => self.temporary.add(path),
+                Exclusion::Unmatched => {}
+            }
             return false;
         }
-        if is_hidden(&self.prefix, path) {
-            self.hidden.add(path);
-            return false;
+        if is_temporary(path) {
+            self.taken_temporary.add(path);
         }
-        if path == self.prefix {
+        if path == self.selector.prefix() {
             self.is_file = true;
         } else {
             self.others.add(path);
@@ -83,8 +86,8 @@ impl Rule {
 
     fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         let mut notes = Vec::new();
-        if self.is_file && self.others.count() > 0 && !self.has_pattern {
-            let name = self.prefix.rsplit('/').next().unwrap_or_default();
+        if self.is_file && self.others.count() > 0 && !self.selector.has_pattern() {
+            let name = self.selector.prefix().rsplit('/').next().unwrap_or_default();
             let others = self.others.examples(&name_of);
             let more = self.others.count();
             notes.push(Note::new(self.others.diagnostic(Code::PREFIX_MATCH, &name_of), format!(
@@ -117,6 +120,11 @@ impl Rule {
                 ),
             ));
         }
+        let skipped = "skipped because the name is temporary (FILES or PATTERN can select it)";
+        let taken = "selected although the name seems temporary (if it is renamed, it loads again)";
+        for (files, what) in [(&self.temporary, skipped), (&self.taken_temporary, taken)] {
+            notes.extend(files.noted(Code::TEMPORARY_NAME, what, &name_of));
+        }
         notes
     }
 }
@@ -139,8 +147,8 @@ impl DataFiles {
             }
         }
         while let Some(file) = self.listing.next().await.transpose()? {
-            if !self.rule.explicit && !self.rule.has_pattern {
-                refuse_table_directory(&self.rule.prefix, &file.path)?;
+            if !self.rule.explicit {
+                self.rule.selector.refuse_table_directory(&file.path)?;
             }
             if self.rule.takes(&file.path) {
                 return Ok(Some(file));
@@ -168,8 +176,7 @@ impl Store {
         let rule = Rule {
             // Globs in a URL also count as explicit names.
             explicit: options.files.is_some() || storage_type.is_http(),
-            has_pattern: options.pattern.is_some(),
-            ..Rule::new(storage_type, prefix)
+            ..Rule::new(FileSelector::new(storage_type, prefix, options.pattern.clone()))
         };
         DataFiles { listing: self.list(prefix, options), rule, manifests: None }
     }
@@ -190,6 +197,9 @@ impl Store {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use stevedore_types::file_selector::StagePattern;
+    use stevedore_types::storage_type::StorageType;
+
     use super::*;
 
     fn taken(mut rule: Rule, paths: &[&str]) -> (Vec<String>, Vec<String>) {
@@ -198,7 +208,7 @@ mod tests {
     }
 
     fn prefix(prefix: &str) -> Rule {
-        Rule::new(StorageType::S3, prefix)
+        Rule::new(FileSelector::new(StorageType::S3, prefix, None))
     }
 
     #[test]
@@ -233,7 +243,14 @@ mod tests {
         );
         assert!(taken(prefix("in/o.csv"), &paths[..1]).1.is_empty());
         assert!(taken(prefix("in/o"), &paths).1.is_empty());
-        assert!(taken(Rule { has_pattern: true, ..prefix("in/o.csv") }, &paths).1.is_empty());
+        assert!(
+            taken(
+                Rule::new(FileSelector::new(StorageType::S3, "in/o.csv", StagePattern::new(".*").ok())),
+                &paths
+            )
+            .1
+            .is_empty()
+        );
     }
 
     #[test]
