@@ -280,7 +280,14 @@ impl Coordinator {
         });
         let binder = Arc::new(PipeBinder::new(engine.clone()));
         tasks.spawn(
-            stevedore_pipes::driver::run(replica.clone(), binder, stores.clone(), shutdown.clone()).map(Ok),
+            stevedore_pipes::driver::run(
+                replica.clone(),
+                binder,
+                driver.clone(),
+                stores.clone(),
+                shutdown.clone(),
+            )
+            .map(Ok),
         );
         let scheduled = cron.run(shutdown.clone());
         tasks.spawn(async move {

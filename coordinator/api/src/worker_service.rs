@@ -17,6 +17,7 @@ use stevedore_cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use stevedore_jobs::progress::ProgressBoard;
 use stevedore_jobs::scheduler::job_driver::Driver;
 use stevedore_jobs::scheduler::removal;
+use stevedore_jobs::scheduler::unread_files;
 use stevedore_proto::v1;
 use stevedore_proto::v1::worker_service_server::WorkerService;
 use stevedore_proto::v1::{coordinator_message, worker_message};
@@ -262,6 +263,7 @@ impl WorkerSessions {
             self.replica.propose(Command::FailSlice { attempt, error, permanent: true, file: None }).await?;
             return Err(refusal);
         }
+        unread_files::record(&self.replica, job, &chunk.files).await?;
         let files = chunk.files.iter().map(file_report).collect::<Result<_>>()?;
         chunk.data_files.iter().try_for_each(|file| check_data_file(file))?;
         let totals = chunk.totals.as_ref().map(|totals| SliceTotals {

@@ -4,7 +4,7 @@
 
 use stevedore_parser::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
 
-use crate::columns::pipes::{FILES_QUEUED, PIPES};
+use crate::columns::pipes::{FILES_ADOPTED, FILES_QUEUED, PIPES};
 use crate::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
     INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REVERT, ROLES, SETTINGS,
@@ -109,8 +109,12 @@ impl<'a> Class<'a> {
             Statement::CopyIntoTable(_) => job(ResultKind::RowsAndChanges(COPY_INTO), Joins::WithTables),
             Statement::ExplainCopy { .. } => listing(EXPLAIN_COPY),
             Statement::Verify { .. } => listing(VERIFY),
-            Statement::Revert(revert) if revert.dry_run => listing(REVERT),
-            Statement::Revert(_) => job(ResultKind::RowsAndChanges(REVERT), Joins::Never),
+            Statement::Revert(revert) | Statement::RevertDeliveries(revert, _) if revert.dry_run => {
+                listing(REVERT)
+            }
+            Statement::Revert(_) | Statement::RevertDeliveries(..) => {
+                job(ResultKind::RowsAndChanges(REVERT), Joins::Never)
+            }
             Statement::Insert(_) => job(ResultKind::Counts(INSERT), Joins::WithTables),
             Statement::Mutation(mutation) => {
                 job(ResultKind::Counts(mutation_columns(mutation)), Joins::WithTables)
@@ -146,6 +150,7 @@ impl<'a> Class<'a> {
                 | CatalogStatement::ResolveTable { .. }
                 | CatalogStatement::ClearLoadHistory { .. } => command(ResultKind::Nothing),
             },
+            Statement::AdoptFiles(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
             Statement::Pipe(statement) => match statement {
                 PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),
                 PipeStatement::Queue { .. } => command(ResultKind::RowsAndChanges(FILES_QUEUED)),

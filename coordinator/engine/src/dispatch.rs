@@ -30,7 +30,10 @@ impl Engine {
             Statement::Unload(unload) => self.copy_into_location(handle, &unload).await,
             Statement::Insert(insert) => self.insert(handle, &insert).await,
             Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
-            Statement::Revert(revert) => self.revert(handle, &revert).await,
+            Statement::Revert(revert) => self.revert(handle, &revert, None).await,
+            Statement::RevertDeliveries(revert, deliveries) => {
+                self.revert(handle, &revert, Some(deliveries)).await
+            }
             Statement::Verify { table, files } => self.verify(handle, &table, &files).await,
             Statement::Transaction(control) => self.control_transaction(handle, control).await,
 
@@ -184,6 +187,7 @@ impl Engine {
             Statement::ShowTasks { like } => self.listings.show_tasks(handle, like.as_deref()).await,
             Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
             Statement::DescTask { name } => self.listings.desc_task(&name).await,
+            Statement::AdoptFiles(adopt) => self.adopt_files(handle, &adopt).await,
             Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
             Statement::CreateNotification { options, mode } => {
                 self.create_notification(handle, &options, mode).await

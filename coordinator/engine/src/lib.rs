@@ -145,7 +145,8 @@ impl Engine {
             Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
             _ => self.note_of_task(statement).await?,
         };
-        Ok(tuned.into_iter().chain(own).chain(formats::option_warnings(statement)).collect())
+        let of_pipes = statements::pipe_notes::notes(self, handle, statement).boxed().await;
+        Ok(tuned.into_iter().chain(own).chain(of_pipes).chain(formats::option_warnings(statement)).collect())
     }
 
     async fn describe_statement(

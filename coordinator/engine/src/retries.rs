@@ -83,6 +83,7 @@ impl Engine {
             (Statement::Remove(_), _) => self.repeated_remove(handle).await?.ok_or_else(expired),
             (Statement::OptimizeTable { .. }, _) => self.repeated_optimize(handle).await?.ok_or_else(expired),
             (Statement::Pipe(PipeStatement::Queue { .. }), _) => self.queued_files(handle).await,
+            (Statement::AdoptFiles(_), _) => crate::statements::adopt::result(0),
             (Statement::CreateToken(create), first) => repeated_token(create, &first),
             // The first run may have been interrupted before it deleted the files.
             (_, CommandResult::StageDropped { stage: Some(stage), internal: true }) => {

@@ -99,7 +99,10 @@ impl Engine {
                     load_options = Some(options);
                     spec
                 }
-                Statement::Revert(revert) => self.bind_revert(handle, revert).await?,
+                Statement::Revert(revert) => self.bind_revert(handle, revert, None).await?,
+                Statement::RevertDeliveries(revert, deliveries) => {
+                    self.bind_revert(handle, revert, Some(*deliveries)).await?
+                }
                 Statement::Insert(insert) => self.bind_insert(handle, insert).await?,
                 Statement::Mutation(mutation) => {
                     self.bind_mutation(handle, JobId(handle.id), mutation).await?

@@ -11,6 +11,7 @@ use stevedore_storage::ListOptions;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::FileVersion;
+use stevedore_types::location::aliases::is_same_bucket;
 
 use crate::bound::BoundPipe;
 
@@ -24,21 +25,36 @@ fn hash(path: &str, version: &FileVersion) -> u64 {
     digest.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
+/// A pipe whose location changes keeps its starting point for the files that it has selected before.
 pub(crate) async fn record(replica: &Replica, pipe: &Pipe, bound: &BoundPipe) -> Result<()> {
     let (store, prefix) = (bound.scope.store.clone(), bound.scope.prefix.clone());
+    let (view, id) = (replica.local(), pipe.id);
+    let earlier =
+        pipes::progress(&*view, id)?.baseline.filter(|earlier| is_same_bucket(&earlier.store, &store));
+    let pages = blocking(move || pipes::baseline_pages(&*view, id)).await??;
+    let has_new_endpoint = earlier.as_ref().is_some_and(|earlier| earlier.store != store);
     let mut files = bound.source.store.list(&prefix, ListOptions::default());
-    let (mut page, mut hashes) = (0, Vec::new());
+    let (mut page, mut hashes) = (if earlier.is_some() { pages } else { 0 }, Vec::new());
     while let Some(file) = files.try_next().await? {
-        if file.version.last_modified_ms <= replica.clock().to_real_ms(pipe.created_on_ms) {
+        let is_covered = earlier.as_ref().is_some_and(|earlier| file.path.starts_with(&earlier.prefix));
+        if !is_covered && file.version.last_modified_ms <= replica.clock().to_real_ms(pipe.created_on_ms) {
             hashes.push(hash(&file.path, &file.version));
         }
         if hashes.len() == PAGE {
             let hashes = std::mem::take(&mut hashes);
-            replica.propose(pipe.change(PipeChange::RecordBaseline { page, hashes, last: None })).await?;
+            replica
+                .propose(pipe.change(PipeChange::RecordBaseline { page, hashes, last: earlier.clone() }))
+                .await?;
             page += 1;
         }
     }
-    let last = Some(Baseline { store, prefix, until_ms: pipe.created_on_ms });
+    // Files that were copied to another store have new times.
+    let until_ms = if has_new_endpoint { replica.now_ms() } else { pipe.created_on_ms };
+    let last = Some(Baseline {
+        store,
+        prefix,
+        until_ms: until_ms.max(earlier.map_or(0, |earlier| earlier.until_ms)),
+    });
     replica.propose(pipe.change(PipeChange::RecordBaseline { page, hashes, last })).await.map(drop)
 }
 

@@ -6,6 +6,8 @@ use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_state::pipes::{self, BatchFile, BatchTotals, FileUpdate, Origin, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_identity::FileEntry;
 use stevedore_types::{Error, Result};
 
 use crate::bound::BoundPipe;
@@ -16,9 +18,11 @@ use crate::transitions::Transition;
 pub(crate) struct BatchResult {
     /// The number of files in the batch.
     pub(crate) size: usize,
-    /// The job had one file, and failed with an error that names it.
+    /// The job failed because of one file, which is now set aside.
     pub(crate) is_fault_of_file: bool,
     pub(crate) updates: Vec<FileUpdate>,
+    /// The files that had no records.
+    pub(crate) empty: Vec<FileEntry>,
     pub(crate) totals: BatchTotals,
     /// When the first of the loaded files was received.
     pub(crate) first_received_ms: Option<UnixMillis>,
@@ -59,24 +63,35 @@ impl BatchResult {
                 result.count(loaded, record.as_ref());
             }
             let Some(file) = record.filter(|record| record.revision == revision) else { continue };
-            let transition = Transition { file, now_ms }.observe(&entry.version);
+            let transition = Transition { file, now_ms }.observe(&entry.version).attempted();
             let update = match (status, bound.zip(ledger.as_ref())) {
                 _ if loaded.is_some() => transition.done(),
                 _ if !is_current => continue,
                 (Some(file), _) if file.status == FileStatusKind::Failed => {
-                    transition.failed(&error_of(file))
+                    result.is_fault_of_file = true;
+                    let diagnostic = jobs::file_diagnostic(view, job.id, file.file)?;
+                    let is_transient = diagnostic.is_some_and(|known| known.code == Code::STORE_UNAVAILABLE);
+                    transition.failed(&error_of(file).retryable(is_transient))
                 }
                 _ if !job.phase.is_committed() => match &job.error {
-                    Some(error) if result.size == 1 => {
-                        result.is_fault_of_file =
-                            error.to_string().contains(&format!("{}'", pipe.scope.name_of(&entry.path)));
-                        transition.failed(&error.clone().retryable(!result.is_fault_of_file))
+                    Some(error) if error.file() == Some(pipe.scope.name_of(&entry.path)) => {
+                        result.is_fault_of_file = true;
+                        transition.failed(error)
                     }
+                    Some(error) if result.size == 1 => transition.failed(&error.clone().retryable(true)),
                     _ => continue,
                 },
-                (Some(_empty), _) => transition.done(),
+                (Some(_), _) => {
+                    result.empty.push(entry);
+                    transition.done()
+                }
                 (None, Some((bound, ledger))) => {
-                    transition.not_claimed(ledger.status(&entry.path, &entry.version)?, bound.on_change)
+                    let FileEntry { path, version } = &entry;
+                    transition.not_claimed(
+                        ledger.status(path, version)?,
+                        ledger.has_failed(path, version)?,
+                        bound.on_change,
+                    )
                 }
                 (None, None) => continue,
             };

@@ -32,6 +32,10 @@ pub struct BoundPipe {
     pub purges: bool,
     pub settle_time_ms: u64,
     pub on_change: Option<OnChange>,
+    /// The SELECT of the COPY, if it has one.
+    pub transform: Option<String>,
+    /// Of everything, other than a file's content, that determines whether it has records.
+    pub digest: String,
 }
 
 impl BoundPipe {

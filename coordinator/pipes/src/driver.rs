@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::{panic_as_error, propagate_panic};
+use stevedore_jobs::scheduler::job_driver::Driver as Scheduler;
 use stevedore_state::pipes::{self, FileState, Pipe, PipeChange, PipeCommand, PipeId};
 use stevedore_state::{Command, Event};
 use stevedore_tables::stores::Stores;
@@ -30,13 +31,22 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub fn run(
     replica: Replica,
     binder: Arc<dyn Binder>,
+    scheduler: Arc<Scheduler>,
     stores: Arc<Stores>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         while_leading(replica.status(), shutdown, |term| {
             let (replica, binder, stores) = (replica.clone(), binder.clone(), stores.clone());
-            Driver { replica, binder, stores, running: HashMap::new(), tasks: JoinSet::new() }.lead(term)
+            Driver {
+                replica,
+                binder,
+                scheduler: scheduler.clone(),
+                stores,
+                running: HashMap::new(),
+                tasks: JoinSet::new(),
+            }
+            .lead(term)
         })
         .await;
     })
@@ -45,6 +55,7 @@ pub fn run(
 struct Driver {
     replica: Replica,
     binder: Arc<dyn Binder>,
+    scheduler: Arc<Scheduler>,
     stores: Arc<Stores>,
     running: HashMap<PipeId, RunningPipe>,
     tasks: JoinSet<()>,
@@ -68,7 +79,7 @@ impl Driver {
         let mut events = replica.events();
         let mut polls = tokio::time::interval(POLL_INTERVAL);
         self.tasks.spawn(events::receive(replica.clone(), self.stores.clone()));
-        self.tasks.spawn(maintain(replica));
+        self.tasks.spawn(maintain(replica, self.scheduler.clone()));
         loop {
             tokio::select! {
                 () = term.cancelled() => break,
@@ -116,7 +127,8 @@ impl Driver {
                 }
             }));
         }
-        let mut loader = Loader::new(self.replica.clone(), self.binder.clone(), pipe.clone());
+        let mut loader =
+            Loader::new(self.replica.clone(), self.binder.clone(), self.scheduler.clone(), pipe.clone());
         tasks.push(self.tasks.spawn(async move {
             loop {
                 pacer.run(loader.step()).await;
@@ -151,28 +163,31 @@ impl Pacer {
 }
 
 /// Updates gauges, reports idle pipes, and deletes the records of dropped ones.
-async fn maintain(replica: Replica) {
+async fn maintain(replica: Replica, scheduler: Arc<Scheduler>) {
     loop {
-        if let Err(error) = maintain_once(&replica).await {
+        if let Err(error) = maintain_once(&replica, &scheduler).await {
             tracing::debug!(%error, "the maintenance of pipes was postponed");
         }
         replica.timer().sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn maintain_once(replica: &Replica) -> Result<()> {
+async fn maintain_once(replica: &Replica, scheduler: &Scheduler) -> Result<()> {
     let (all, dropped) = (pipes::pipes(&*replica.local())?, pipes::dropped_pipes(&*replica.local())?);
     for pipe in all {
         let (progress, now_ms) = (pipes::progress(&*replica.local(), pipe.id)?, replica.now_ms());
         let oldest = pipes::oldest_wait(&*replica.local(), pipe.id)?;
         let is_idle = progress.is_idle(&pipe, now_ms);
+        let lacks_workers = !pipe.definition.is_paused && !scheduler.has_workers(&pipe.definition.warehouse);
         let labels = [("pipe", pipe.name.clone())];
         metrics::gauge!("stevedore_pipe_pending_files", &labels).set(progress.pending_files() as f64);
         metrics::gauge!("stevedore_pipe_failed_files", &labels).set(progress.count(FileState::Failed) as f64);
+        metrics::gauge!("stevedore_pipe_skipped_files", &labels)
+            .set(progress.count(FileState::Skipped) as f64);
         metrics::gauge!("stevedore_pipe_oldest_wait_seconds", &labels)
             .set(oldest.map_or(0, |file| now_ms - file.received_on_ms) as f64 / 1000.0);
         metrics::gauge!("stevedore_pipe_stalled", &labels)
-            .set(f64::from(progress.stall.is_some() || progress.listing_error().is_some()));
+            .set(f64::from(progress.stall.is_some() || progress.listing_error().is_some() || lacks_workers));
         metrics::gauge!("stevedore_pipe_paused", &labels).set(f64::from(pipe.definition.is_paused));
         metrics::gauge!("stevedore_pipe_idle", &labels).set(f64::from(is_idle));
         if is_idle && !progress.is_idle_reported {

@@ -3,19 +3,23 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::pipes::{BatchFile, FileState, FileUpdate, Pipe, PipeChange, PipeFile};
+use stevedore_state::pipes::{self, BatchFile, FileState, FileUpdate, Origin, Pipe, PipeChange, PipeFile};
 use stevedore_state::view::ReadView;
-use stevedore_storage::ListOptions;
+use stevedore_storage::{FileTally, ListOptions};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::file_selector::FileSelector;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::baseline::ExistingFiles;
 use crate::bound::BoundPipe;
 use crate::intake::{change_files, propose_all};
-use crate::ledger_status::PipeLedger;
+use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::Selection;
+use crate::table_directories::TableDirectories;
 use crate::transitions::Transition;
+use crate::warnings::warn;
 
 const HEAD_CONCURRENCY: usize = 64;
 /// How long the version from a listing is used without asking the store again.
@@ -27,6 +31,8 @@ const MAX_BATCH_BYTES: u64 = 64 << 30;
 struct Found {
     version: FileVersion,
     has_marker: bool,
+    /// Set if it belongs to a table.
+    refusal: Option<Error>,
 }
 
 fn is_store_error(error: &Error) -> bool {
@@ -46,23 +52,30 @@ impl Inspection {
     ///
     /// # Errors
     /// The location as a whole cannot be accessed, which counts against no file.
-    pub(crate) async fn run(&self, replica: &Replica, due: Vec<PipeFile>) -> Result<Vec<BatchFile>> {
+    pub(crate) async fn run(
+        &self,
+        replica: &Replica,
+        tables: &mut TableDirectories,
+        due: Vec<PipeFile>,
+    ) -> Result<Vec<BatchFile>> {
         let selection = Selection::of(&self.bound.scope)?;
         let (files, others): (Vec<_>, Vec<_>) =
             due.into_iter().partition(|file| selection.is_data_file(&file.path));
-        let found = self.inspect_in_store(files, replica.now_ms()).await;
+        let mut found = self.inspect_in_store(files, replica.now_ms()).await;
         if found.iter().any(|(_, found)| found.as_ref().is_err_and(is_store_error))
             && found.iter().all(|(_, found)| found.is_err())
         {
             self.bound.source.store.list(&self.bound.scope.prefix, ListOptions::default()).try_next().await?;
         }
 
+        self.refuse_tables(replica, &selection.selector, tables, &mut found).await?;
         let (inspection, view, now_ms) = (self.clone(), replica.local(), replica.now_ms());
-        let (batch, updates) = blocking(move || inspection.decide(&*view, found, now_ms)).await??;
+        let (batch, updates, overwritten) =
+            blocking(move || inspection.decide(&*view, found, now_ms)).await??;
         propose_all(replica, &self.pipe, updates, PipeChange::UpdateFiles).await?;
 
         // These are marker files, or files that the statement no longer selects.
-        let mut removals = Vec::new();
+        let (mut removals, mut abandoned) = (Vec::new(), FileTally::default());
         for other in others {
             if let Some(directory) = selection.marked_directory(&other.path) {
                 let wake = |file: PipeFile| {
@@ -70,11 +83,53 @@ impl Inspection {
                         .then_some(FileUpdate::Put(PipeFile { due_ms: now_ms, ..file }))
                 };
                 change_files(replica, &self.pipe, directory, wake, PipeChange::UpdateFiles).await?;
+            } else {
+                abandoned.add(&other.path);
             }
             removals.push(FileUpdate::Remove(other.path, other.revision));
         }
+        let name_of = |path: &str| self.bound.scope.name_of(path).to_owned();
+        let notes = [
+            overwritten.noted(
+                Code::OVERWRITTEN_FILE,
+                "overwritten by another delivery before it was loaded",
+                name_of,
+            ),
+            abandoned.noted(
+                Code::ABANDONED_FILE,
+                "not loaded, and no longer selected by the pipe's location and PATTERN",
+                name_of,
+            ),
+        ];
+        warn(replica, &self.pipe, notes.into_iter().flatten()).await?;
         propose_all(replica, &self.pipe, removals, PipeChange::UpdateFiles).await?;
         Ok(batch)
+    }
+
+    /// A listing that has ended has checked the files that it found.
+    async fn refuse_tables(
+        &self,
+        replica: &Replica,
+        selector: &FileSelector,
+        tables: &mut TableDirectories,
+        files: &mut [(PipeFile, Result<Found>)],
+    ) -> Result<()> {
+        let listing = pipes::progress(&*replica.local(), self.pipe.id)?
+            .listing
+            .filter(|listing| listing.error.is_none());
+        let is_checked = |file: &PipeFile| {
+            file.origin <= Origin::Listing
+                && listing.as_ref().is_some_and(|listing| listing.ended_on_ms > file.received_on_ms)
+        };
+        let unchecked = files.iter().filter(|(file, found)| found.is_ok() && !is_checked(file));
+        let paths: Vec<&str> = unchecked.map(|(file, _)| file.path.as_str()).collect();
+        tables.examine(&self.bound.source.store, selector, &paths, replica.now_ms()).await?;
+        for (file, found) in files {
+            if let Ok(found) = found {
+                found.refusal = tables.refusal(selector, &file.path);
+            }
+        }
+        Ok(())
     }
 
     /// Stops early if the store appears to be down. The remaining files stay due.
@@ -97,9 +152,14 @@ impl Inspection {
             }
         }
         let ask = |(file, has_marker): (PipeFile, Result<bool>)| async move {
-            let found =
-                async { Ok(Found { has_marker: has_marker?, version: self.version(&file, now_ms).await? }) }
-                    .await;
+            let found = async {
+                Ok(Found {
+                    has_marker: has_marker?,
+                    refusal: None,
+                    version: self.version(&file, now_ms).await?,
+                })
+            }
+            .await;
             (file, found)
         };
         let mut responses = stream::iter(marked).map(ask).buffered(HEAD_CONCURRENCY);
@@ -131,14 +191,16 @@ impl Inspection {
         Ok(found)
     }
 
+    /// Also returns the files of which a delivery is lost, because another one has taken its name.
     fn decide(
         &self,
         view: &dyn ReadView,
         files: Vec<(PipeFile, Result<Found>)>,
         now_ms: UnixMillis,
-    ) -> Result<(Vec<BatchFile>, Vec<FileUpdate>)> {
+    ) -> Result<(Vec<BatchFile>, Vec<FileUpdate>, FileTally)> {
         let ledger = PipeLedger::open(view, &self.pipe, &self.bound)?;
         let (mut batch, mut updates, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut overwritten = FileTally::default();
         for (file, found) in files {
             let (path, revision) = (file.path.clone(), file.revision);
             let transition = Transition { file, now_ms };
@@ -150,7 +212,18 @@ impl Inspection {
                 Ok(found) if self.existing.excludes(&transition.file, &found.version) => {
                     updates.push(transition.done())
                 }
-                Ok(Found { version, has_marker }) => {
+                Ok(Found { version, refusal: Some(error), .. }) => {
+                    updates.push(transition.observe(&version).failed(&error));
+                }
+                Ok(Found { version, has_marker, refusal: None }) => {
+                    if self.bound.purges
+                        && (self.bound.settle_time_ms == 0 || transition.file.attempts > 0)
+                        && let Some(earlier) =
+                            transition.file.version().filter(|known| !known.same_content(&version))
+                        && ledger.status(&path, earlier)? == LedgerStatus::New
+                    {
+                        overwritten.add(&path);
+                    }
                     let status = ledger.status(&path, &version)?;
                     let missing_marker = self.bound.scope.marker_file.as_deref().filter(|_| !has_marker);
                     match transition.observe(&version).obstacle(
@@ -169,6 +242,6 @@ impl Inspection {
             }
         }
         batch.sort_by(|a, b| a.entry.path.cmp(&b.entry.path));
-        Ok((batch, updates))
+        Ok((batch, updates, overwritten))
     }
 }

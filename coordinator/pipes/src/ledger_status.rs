@@ -1,23 +1,26 @@
-//! What the ledger alone says about a version of a pipe's file.
+//! What the ledger's verdict on a version of a file means for a pipe.
 //!
 //! This only saves jobs. A job screens its files again, may compare their content, and records what it finds in the ledger.
 
-use stevedore_state::ledger::{FileLoad, LoadOutcome, StoreLedger, VersionStatus};
-use stevedore_state::pipes::Pipe;
+use stevedore_jobs::planner::source_ledger::SourceLedger;
+use stevedore_state::ledger::{LoadOutcome, Verdict, Verdicts, VersionStatus};
+use stevedore_state::level::feature_level;
+use stevedore_state::pipes::{self, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
-use stevedore_types::clock::UnixMillis;
-use stevedore_types::file_identity::FileVersion;
+use stevedore_types::file_identity::{FileVersion, OnChange};
 use stevedore_types::ids::JobId;
 
 use crate::bound::BoundPipe;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LedgerStatus {
+    /// The statement loads this version.
     New,
-    /// An attempt to load this version has failed.
-    Attempted,
+    /// The table has another version, and ON_CHANGE does not load this one.
     Changed,
+    /// It would replace another version, but has no records.
+    Emptied,
     ClaimedBy(JobId),
     /// It is loaded or reverted, or has no records.
     Done,
@@ -25,59 +28,63 @@ pub(crate) enum LedgerStatus {
 
 pub(crate) struct PipeLedger<'a> {
     view: &'a dyn ReadView,
-    ledger: StoreLedger,
-    has_marks: bool,
-    created_on_ms: UnixMillis,
+    pipe: &'a Pipe,
+    bound: &'a BoundPipe,
+    verdicts: Verdicts,
+    level: u32,
 }
 
 impl<'a> PipeLedger<'a> {
-    pub(crate) fn open(view: &'a dyn ReadView, pipe: &Pipe, bound: &BoundPipe) -> Result<Self> {
-        let ledger = StoreLedger::open(view, &bound.table, std::slice::from_ref(&bound.scope.store))?;
-        Ok(Self {
-            view,
-            has_marks: ledger.table().has_marks(view)?,
-            ledger,
-            created_on_ms: pipe.created_on_ms,
-        })
+    pub(crate) fn open(view: &'a dyn ReadView, pipe: &'a Pipe, bound: &'a BoundPipe) -> Result<Self> {
+        let verdicts = SourceLedger::open(view, &bound.table, &bound.source)?.verdicts;
+        Ok(Self { view, pipe, bound, verdicts, level: feature_level(view)? })
     }
 
     pub(crate) fn status(&self, path: &str, version: &FileVersion) -> Result<LedgerStatus> {
-        if version.size == 0 {
-            return Ok(LedgerStatus::Done);
+        self.interpret(&self.verdicts.of(self.view, path, version)?, path, version)
+    }
+
+    /// A listing cannot tell a purged file from an identical one that was delivered in the same second.
+    pub(crate) fn status_of_listed(&self, path: &str, version: &FileVersion) -> Result<LedgerStatus> {
+        let verdict = self.verdicts.of(self.view, path, version)?;
+        let may_be_new = self.bound.purges
+            && verdict.status == VersionStatus::Loaded
+            && verdict.current().is_some_and(|load| load.by.purged && load.by.version.version.is_some());
+        if may_be_new { Ok(LedgerStatus::New) } else { self.interpret(&verdict, path, version) }
+    }
+
+    fn interpret(&self, verdict: &Verdict, path: &str, version: &FileVersion) -> Result<LedgerStatus> {
+        let (on_change, is_changed) = (self.bound.on_change, verdict.status == VersionStatus::Changed);
+        Ok(if matches!(verdict.status, VersionStatus::Loaded | VersionStatus::Reverted) {
+            LedgerStatus::Done
+        } else if version.size == 0 || self.was_empty(path, version)? {
+            let keeps_old_rows = is_changed && on_change == Some(OnChange::Replace);
+            if keeps_old_rows { LedgerStatus::Emptied } else { LedgerStatus::Done }
+        } else if let Some(claim) = verdict.entry.claims.first() {
+            LedgerStatus::ClaimedBy(claim.job)
+        } else if is_changed && !on_change.is_some_and(OnChange::loads) {
+            LedgerStatus::Changed
+        } else {
+            LedgerStatus::New
+        })
+    }
+
+    /// With the format and WHERE of another statement, a file may have been empty that is not empty for this one. Below feature
+    /// level 3 the statement is not recorded, so such a file waits for the end of the upgrade.
+    fn was_empty(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        if self.level >= 3 {
+            return pipes::was_empty(self.view, self.pipe.id, &self.bound.digest, path, version);
         }
-        let latest = self.ledger.entry(self.view, path)?.loaded_by;
-        if let Some(latest) =
-            latest.filter(|latest| VersionStatus::after(Some(latest), version) == VersionStatus::Loaded)
-            && (!self.has_marks
-                || self.ledger.table().file_load(self.view, latest, LoadOutcome::Loaded)?.is_some())
-        {
-            return Ok(LedgerStatus::Done);
-        }
-        let loads = self.ledger.loads(self.view, path)?;
-        let ended =
-            |load: &FileLoad, outcome| load.outcome == outcome && load.by.version.same_content(version);
-        // With the format and WHERE of another statement, a file may have been empty that is not empty for this one.
-        let is_empty =
-            |load: &FileLoad| ended(load, LoadOutcome::Empty) && load.by.loaded_on_ms >= self.created_on_ms;
-        let status = VersionStatus::of(&loads, version);
-        Ok(
-            if matches!(status, VersionStatus::Loaded | VersionStatus::Reverted) || loads.iter().any(is_empty)
-            {
-                LedgerStatus::Done
-            } else if let Some(claim) = self.ledger.entry_with_links(self.view, path)?.claims.first() {
-                LedgerStatus::ClaimedBy(claim.job)
-            } else if loads.iter().any(|load| ended(load, LoadOutcome::Failed)) {
-                LedgerStatus::Attempted
-            } else if status == VersionStatus::Changed {
-                LedgerStatus::Changed
-            } else {
-                LedgerStatus::New
-            },
-        )
+        let attempts = self.verdicts.attempts(self.view, path, version, LoadOutcome::Empty)?;
+        Ok(attempts.iter().any(|attempt| attempt.by.loaded_on_ms >= self.pipe.created_on_ms))
+    }
+
+    pub(crate) fn has_failed(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        Ok(!self.verdicts.attempts(self.view, path, version, LoadOutcome::Failed)?.is_empty())
     }
 
     /// Whether any version of a file was loaded.
     pub(crate) fn has_load(&self, path: &str) -> Result<bool> {
-        Ok(self.ledger.entry(self.view, path)?.loaded_by.is_some())
+        Ok(self.verdicts.ledger().entry(self.view, path)?.loaded_by.is_some())
     }
 }

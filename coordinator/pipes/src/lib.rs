@@ -6,6 +6,7 @@
 
 #![doc(hidden)]
 
+pub mod adoption;
 mod alerts;
 mod baseline;
 mod batch_result;
@@ -19,5 +20,8 @@ mod ledger_status;
 mod lister;
 pub mod listing;
 mod loader;
+mod reload;
 mod selection;
+mod table_directories;
 mod transitions;
+mod warnings;

@@ -11,6 +11,7 @@ use stevedore_state::view::ReadView;
 use stevedore_storage::{DataFiles, ListOptions, StagePattern};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 
 use crate::baseline::ExistingFiles;
@@ -18,6 +19,8 @@ use crate::bound::BoundPipe;
 use crate::intake::chunks;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::Selection;
+use crate::transitions::is_given_up;
+use crate::warnings::warn;
 
 /// Files that are looked up at a time.
 const PAGE: usize = 1_000;
@@ -91,6 +94,11 @@ impl FileSearch {
                 }
             }
             if is_last {
+                if listed.queued > 0 {
+                    let mut notes = files.typed_notes(|path| search.bound.scope.name_of(path).to_owned());
+                    notes.retain(|note| note.diagnostic.code == Code::PREFIX_MATCH);
+                    warn(replica, &search.pipe, notes).await?;
+                }
                 return Ok(listed);
             }
         }
@@ -118,16 +126,16 @@ impl FileSearch {
             {
                 continue;
             }
-            let is_done = || ledger.status(&path, &version).map(|status| status == LedgerStatus::Done);
+            let status = || ledger.status_of_listed(&path, &version);
             let record = if has_records { pipes::file(view, self.pipe.id, &path)? } else { None };
             let list = match record {
-                None if !is_done()? => &mut new,
+                None if status()? != LedgerStatus::Done => &mut new,
                 Some(known) if known.state == FileState::Waiting => &mut waiting,
                 // A file that another statement has loaded is enqueued to remove its record.
                 Some(known)
                     if known.state.is_final()
                         && (!known.version().is_some_and(|known| known.same_content(&version))
-                            || is_done()?) =>
+                            || !is_given_up(&known, status()?)) =>
                 {
                     &mut new
                 }

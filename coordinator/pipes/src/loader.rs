@@ -1,14 +1,20 @@
 //! Loads the files of one pipe, a batch at a time, and records why it cannot.
 
+mod reloading;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
+use stevedore_jobs::scheduler::job_driver::Driver as Scheduler;
 use stevedore_state::jobs;
-use stevedore_state::pipes::{self, BatchFile, BatchTotals, FileState, Pipe, PipeChange, Stall, StallCause};
+use stevedore_state::pipes::{
+    self, BatchFile, BatchTotals, FileState, Pipe, PipeChange, PipeStep, Stall, StallCause,
+};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
@@ -18,8 +24,10 @@ use crate::batch_result::BatchResult;
 use crate::batching::Batching;
 use crate::bound::{Binder, BoundPipe};
 use crate::inspection::Inspection;
-use crate::intake::propose_all;
+use crate::intake::{chunks, propose_all};
+use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
+use crate::warnings::warn;
 
 /// How often the statement of an idle pipe is bound, to notice a dropped table or a changed stage. For an external table,
 /// that is a request to its catalog.
@@ -27,8 +35,11 @@ const CHECK_INTERVAL_MS: i64 = 3_000;
 const EXTERNAL_CHECK_INTERVAL_MS: i64 = 60_000;
 /// The pause before a stalled pipe tries again.
 const STALL_PAUSE: Duration = Duration::from_secs(2);
+/// A pipe that has stopped before a reload asks the store about its files again after this time.
+const STOPPED_INSPECTION_MS: i64 = 600_000;
 
 pub(crate) struct Loader {
+    scheduler: Arc<Scheduler>,
     binder: Arc<dyn Binder>,
     replica: Replica,
     pipe: Pipe,
@@ -37,6 +48,11 @@ pub(crate) struct Loader {
     /// Cleared when a job fails, since listed files may have changed or been deleted.
     trusts_listing: bool,
     next_check_ms: UnixMillis,
+    tables: TableDirectories,
+    /// The last job that this loader has started, and its [digest](BoundPipe::digest).
+    started: Option<(JobId, String)>,
+    /// The file that has stopped the pipe, and when.
+    stopped_by: Option<(FileEntry, UnixMillis)>,
 }
 
 fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
@@ -51,11 +67,28 @@ fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
 }
 
 impl Loader {
-    pub(crate) fn new(replica: Replica, binder: Arc<dyn Binder>, pipe: Pipe) -> Self {
+    pub(crate) fn new(
+        replica: Replica,
+        binder: Arc<dyn Binder>,
+        scheduler: Arc<Scheduler>,
+        pipe: Pipe,
+    ) -> Self {
         // Registers the counters, so that their first increase is visible.
         measure(&pipe, &BatchResult::default(), 0, 0);
         let batching = Batching::of(&pipe);
-        Self { binder, replica, pipe, existing: None, batching, trusts_listing: true, next_check_ms: 0 }
+        Self {
+            binder,
+            replica,
+            pipe,
+            existing: None,
+            batching,
+            trusts_listing: true,
+            next_check_ms: 0,
+            scheduler,
+            tables: TableDirectories::default(),
+            started: None,
+            stopped_by: None,
+        }
     }
 
     /// Does what is due. Returns when to call it again, unless the pipe changes first.
@@ -69,7 +102,10 @@ impl Loader {
             self.trusts_listing = true;
             self.batching.reset();
         }
-        let may_load = !self.pipe.definition.is_paused && !progress.needs_baseline(&self.pipe);
+        self.stopped_by.take_if(|_| !progress.would_reload);
+        let may_load = !self.pipe.definition.is_paused
+            && !progress.needs_baseline(&self.pipe)
+            && self.stopped_by.is_none();
         let next = self.batching.next(&*self.replica.local(), &progress)?.filter(|_| may_load);
         let (now_ms, next_ms) =
             (self.replica.now_ms(), next.map_or(UnixMillis::MAX, |(at_ms, _)| at_ms).min(self.next_check_ms));
@@ -92,17 +128,31 @@ impl Loader {
             }
         };
         if bound.scope != self.pipe.scope {
+            let missing = self.missing_purged_rows(&bound, &progress)?;
+            warn(&self.replica, &self.pipe, missing).await?;
             // The driver restarts the loader with the new scope.
             self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
             return std::future::pending().await;
         }
         self.next_check_ms =
             now_ms + if bound.is_external { EXTERNAL_CHECK_INTERVAL_MS } else { CHECK_INTERVAL_MS };
-        let has_work = progress.backlog() + progress.count(FileState::Retrying) > 0;
-        if progress.stall.is_some_and(|stall| stall.cause != StallCause::Execution || !has_work) {
+        if let Some((file, since_ms)) = self.stopped_by.take() {
+            let reload = self.find_reload(&bound, vec![file.clone()]).await?;
+            if now_ms - since_ms < STOPPED_INSPECTION_MS && reload.is_some_and(|reload| !reload.is_safe) {
+                self.stopped_by = Some((file, since_ms));
+            }
+            return Ok(0);
+        }
+        let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
+        let has_work = progress.backlog() + progress.count(FileState::Retrying) > 0
+            || (progress.would_reload && due.is_some());
+        if progress.stall.as_ref().is_some_and(|stall| stall.cause != StallCause::Execution || !has_work) {
             self.set_stall(None).await?;
         }
-        if let Some((_, state)) = next.filter(|(at_ms, _)| *at_ms <= now_ms) {
+        if self.has_reloaded_all(&bound, &progress)? {
+            self.allow_reload().await?;
+        }
+        if let Some((_, state)) = due {
             match self.load_due_files(bound, state, now_ms).await {
                 Err(error) if !error.is_lost_race() => self.stall(StallCause::Execution, &error).await?,
                 result => result?,
@@ -121,12 +171,16 @@ impl Loader {
         let due = blocking(move || batching.due_files(&*view, now_ms)).await??;
         let inspection =
             Inspection { pipe: self.pipe.clone(), bound, existing, trusts_listing: self.trusts_listing };
-        let batch = inspection.run(&self.replica, due).await?;
-        if batch.is_empty() { Ok(()) } else { self.start_batch(batch).await }
+        let batch = inspection.run(&self.replica, &mut self.tables, due).await?;
+        if self.stops_before(&inspection.bound, &batch).await? || batch.is_empty() {
+            return Ok(());
+        }
+        let job = JobId(Uuid::now_v7());
+        self.started = Some((job, inspection.bound.digest));
+        self.start_batch(job, batch).await
     }
 
-    async fn start_batch(&self, files: Vec<BatchFile>) -> Result<()> {
-        let job = JobId(Uuid::now_v7());
+    async fn start_batch(&self, job: JobId, files: Vec<BatchFile>) -> Result<()> {
         let (spec, options) = self.binder.bind_job(&self.pipe, job).await?;
         let mut chunk = 0;
         let stage = |files| {
@@ -143,7 +197,10 @@ impl Loader {
         if jobs::job(&*self.replica.local(), id)?.is_none() {
             return self.propose(PipeChange::EndBatch { job: id, totals: BatchTotals::default() }).await;
         }
-        let job = self.replica.wait_for_job(id).await?;
+        let Ok(job) = tokio::time::timeout(STALL_PAUSE, self.replica.wait_for_job(id)).await else {
+            return self.report_wait(id).await;
+        };
+        let job = job?;
         if let Some(doubt) = job.doubt() {
             return self.stall(StallCause::Execution, doubt).await;
         }
@@ -153,6 +210,11 @@ impl Loader {
             (self.replica.local(), self.pipe.clone(), job.clone(), self.replica.now_ms());
         let mut result =
             blocking(move || BatchResult::of(&*view, &pipe, bound.as_ref(), &ended, now_ms)).await??;
+        self.record_empty(id, std::mem::take(&mut result.empty)).await?;
+        if job.phase.is_committed() {
+            let notes = jobs::job_notes(&*self.replica.local(), &job)?;
+            warn(&self.replica, &self.pipe, notes).await?;
+        }
         propose_all(&self.replica, &self.pipe, std::mem::take(&mut result.updates), PipeChange::UpdateFiles)
             .await?;
         self.propose(PipeChange::EndBatch { job: id, totals: result.totals.clone() }).await?;
@@ -163,9 +225,37 @@ impl Loader {
             return self.set_stall(None).await;
         };
         self.trusts_listing = false;
+        if result.is_fault_of_file {
+            return Ok(());
+        }
         self.batching.failed(result.size);
-        if !result.is_fault_of_file && (result.size == 1 || error.is_transient()) {
+        if result.size == 1 || error.is_transient() {
             self.stall(StallCause::Execution, error).await?;
+        }
+        Ok(())
+    }
+
+    /// Stalls the pipe if its job waits for something that is broken.
+    async fn report_wait(&self, job: JobId) -> Result<()> {
+        let is_reported = pipes::progress(&*self.replica.local(), self.pipe.id)?.stall.is_some();
+        match self.scheduler.obstacle(job)?.filter(|_| !is_reported) {
+            Some(error) => {
+                self.set_stall(Some(Stall { cause: StallCause::Execution, error: clipped(error) })).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// If another loader has started the job, its empty files are read once more.
+    async fn record_empty(&self, job: JobId, files: Vec<FileEntry>) -> Result<()> {
+        if let Some((_, digest)) = self.started.as_ref().filter(|(started, _)| *started == job)
+            && self.replica.level()? >= 3
+        {
+            for files in chunks(files) {
+                self.replica
+                    .propose(self.pipe.step(PipeStep::RecordEmpty { digest: digest.clone(), files }))
+                    .await?;
+            }
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Decides from a path alone whether a file belongs to a pipe.
 
 use stevedore_state::pipes::Scope;
-use stevedore_storage::StagePattern;
 use stevedore_types::Result;
-use stevedore_types::location::{can_be_named, check_store_path, is_hidden, is_temporary};
+use stevedore_types::file_selector::{FileSelector, StagePattern};
+use stevedore_types::location::{can_be_named, check_store_path};
 use stevedore_types::storage_type::StorageType;
 
 /// No store has longer paths.
@@ -12,26 +12,23 @@ const MAX_PATH_BYTES: usize = 4_096;
 pub(crate) struct Selection<'a> {
     scope: &'a Scope,
     storage_type: StorageType,
-    pattern: Option<StagePattern>,
+    pub(crate) selector: FileSelector,
 }
 
 impl<'a> Selection<'a> {
     pub(crate) fn of(scope: &'a Scope) -> Result<Self> {
+        // Internal stages have no storage type of their own.
+        let storage_type = StorageType::parse(&scope.store.kind).unwrap_or(StorageType::Fs);
+        let pattern = scope.pattern.as_deref().map(StagePattern::new).transpose()?;
         Ok(Self {
             scope,
-            // Internal stages have no storage type of their own.
-            storage_type: StorageType::parse(&scope.store.kind).unwrap_or(StorageType::Fs),
-            pattern: scope.pattern.as_deref().map(StagePattern::new).transpose()?,
+            storage_type,
+            selector: FileSelector::new(storage_type, &scope.prefix, pattern).continuous(),
         })
     }
 
     pub(crate) fn is_data_file(&self, path: &str) -> bool {
-        let Some(rest) = path.strip_prefix(&self.scope.prefix) else { return false };
-        self.is_valid(path)
-            && !is_hidden(&self.scope.prefix, path)
-            && !is_temporary(path)
-            && self.marked_directory(path).is_none()
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(rest))
+        path.len() <= MAX_PATH_BYTES && self.selector.selects(path) && self.marked_directory(path).is_none()
     }
 
     /// The directory of a path that is one of the pipe's marker files.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use stevedore_jobs::planner::screening::NOW_EMPTY;
 use stevedore_state::pipes::{FileState, FileUpdate, Origin, PipeFile};
 use stevedore_types::Error;
 use stevedore_types::backoff::Backoff;
@@ -18,6 +19,13 @@ const MAX_REASON_CHARS: usize = 1_000;
 /// Shortens a message for the state.
 pub(crate) fn clipped(message: impl ToString) -> String {
     message.to_string().chars().take(MAX_REASON_CHARS).collect()
+}
+
+/// Whether a file stays failed or skipped. One that was never attempted was only held back by the ledger, which may have changed.
+pub(crate) fn is_given_up(file: &PipeFile, status: LedgerStatus) -> bool {
+    file.state.is_final()
+        && status != LedgerStatus::Done
+        && (file.attempts > 0 || status != LedgerStatus::New)
 }
 
 /// A file that is being examined.
@@ -40,6 +48,12 @@ impl Transition {
         self
     }
 
+    /// The file was in a batch, whatever its record says.
+    pub(crate) fn attempted(mut self) -> Self {
+        self.file.state = FileState::Pending;
+        self
+    }
+
     /// Returns `None` if the observed version is to be loaded now.
     pub(crate) fn obstacle(
         &self,
@@ -51,13 +65,14 @@ impl Transition {
         let settled_ms = observed_ms.saturating_add_unsigned(settle_time_ms);
         match status {
             LedgerStatus::Done => Some(self.done()),
-            _ if self.file.state.is_final() => Some(self.give_up(self.file.state, &self.file.reason)),
+            _ if is_given_up(&self.file, status) => Some(self.give_up(self.file.state, &self.file.reason)),
             LedgerStatus::ClaimedBy(job) => Some(self.wait(&format!("job {job} is loading the file"))),
             _ if settle_time_ms > 0 && settled_ms > self.now_ms => Some(self.put(
                 FileState::Settling,
                 settled_ms,
                 "the file must stay unchanged for SETTLE_TIME",
             )),
+            LedgerStatus::Emptied => Some(self.give_up(FileState::Skipped, NOW_EMPTY)),
             _ => {
                 missing_marker.map(|name| self.wait(&format!("the marker file '{name}' does not exist yet")))
             }
@@ -96,25 +111,32 @@ impl Transition {
     }
 
     /// A job that has committed did not claim the file.
-    pub(crate) fn not_claimed(self, status: LedgerStatus, on_change: Option<OnChange>) -> FileUpdate {
+    pub(crate) fn not_claimed(
+        mut self,
+        status: LedgerStatus,
+        has_failed: bool,
+        on_change: Option<OnChange>,
+    ) -> FileUpdate {
         let changed = "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";
         match status {
             LedgerStatus::Done => self.done(),
-            LedgerStatus::Changed if on_change == Some(OnChange::Error) => {
-                self.give_up(FileState::Failed, changed)
+            LedgerStatus::Changed => {
+                self.file.attempts = 0;
+                self.give_up(
+                    if on_change == Some(OnChange::Error) { FileState::Failed } else { FileState::Skipped },
+                    changed,
+                )
             }
-            LedgerStatus::Changed if !on_change.is_some_and(OnChange::loads) => {
-                self.give_up(FileState::Skipped, changed)
-            }
+            LedgerStatus::Emptied => self.give_up(FileState::Skipped, NOW_EMPTY),
             LedgerStatus::ClaimedBy(job) => self.wait(&format!("job {job} is loading the file")),
             // The job did not read it again, because the result would be the same.
-            LedgerStatus::Attempted => {
+            LedgerStatus::New if has_failed => {
                 let earlier = Some(self.file.reason.clone()).filter(|_| self.file.attempts > 0);
                 self.failed(&Error::bad_data(earlier.unwrap_or_else(|| {
                     "an earlier load rejected the file, and the file, statement and table are unchanged (copy_history shows the error)".to_owned()
                 })))
             }
-            LedgerStatus::Changed | LedgerStatus::New => self.wait("another job had claimed the file"),
+            LedgerStatus::New => self.wait("another job had claimed the file"),
         }
     }
 
@@ -180,9 +202,19 @@ mod tests {
         assert_eq!((retrying.file.state, retrying.now_ms), (FileState::Retrying, 10_000));
 
         let same = after_failures(3, &error).observe(&version(1));
-        let failed = when_due(same.obstacle(LedgerStatus::Attempted, 0, None).unwrap());
+        let failed = when_due(same.obstacle(LedgerStatus::New, 0, None).unwrap());
         assert_eq!((failed.file.state, failed.file.reason.as_str()), (FileState::Failed, "not a number"));
         assert_eq!(failed.observe(&version(2)).obstacle(LedgerStatus::New, 0, None), None);
+    }
+
+    #[test]
+    fn a_changed_file_loads_once_the_ledger_allows_it() {
+        for on_change in [None, Some(OnChange::Error)] {
+            let held =
+                when_due(announced(Origin::Event).not_claimed(LedgerStatus::Changed, false, on_change));
+            assert!(when_due(held.obstacle(LedgerStatus::Changed, 0, None).unwrap()).file.state.is_final());
+            assert_eq!(held.obstacle(LedgerStatus::New, 0, None), None);
+        }
     }
 
     #[test]

@@ -3,10 +3,10 @@
 //! They are under one path, except for local files: each version that `stevedore load` uploads has its own path, and the server
 //! may have read other versions in place.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use stevedore_state::catalog::Table;
-use stevedore_state::ledger::{FileLoad, StoreLedger};
+use stevedore_state::ledger::{FileLoad, LoadId, StoreLedger};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::file_identity::StoreIdentity;
@@ -28,6 +28,7 @@ pub struct FileVersions<'a> {
     in_place: StoreLedger,
     /// `None` if nothing was uploaded.
     uploads: Option<StoreLedger>,
+    uploaded: HashSet<LoadId>,
     /// The paths of `in_place` by the prefix that their uploads would have. Built on first use.
     by_prefix: Option<HashMap<String, String>>,
 }
@@ -36,25 +37,32 @@ impl<'a> FileVersions<'a> {
     pub fn open(view: &'a dyn ReadView, table: &Table) -> Result<Self> {
         let in_place = StoreLedger::open(view, table, &[local_store()?])?;
         let uploads = Some(StoreLedger::of_uploads(view, table)?).filter(StoreLedger::has_stores);
-        Ok(Self { view, in_place, uploads, by_prefix: None })
+        Ok(Self { view, in_place, uploads, by_prefix: None, uploaded: HashSet::new() })
+    }
+
+    /// Whether a load that [`Self::loads`] has returned is that of an upload.
+    pub fn is_upload(&self, load: LoadId) -> bool {
+        self.uploaded.contains(&load)
     }
 
     /// The loads of the file at a path of `ledger`, each once. `is_local`: it is the ledger of the [`local_store`].
     pub fn loads(&mut self, ledger: &StoreLedger, is_local: bool, path: &str) -> Result<Vec<FileLoad>> {
         let view = self.view;
-        let mut loads = ledger.loads(view, path)?;
+        let (mut loads, mut uploaded) = (ledger.loads(view, path)?, Vec::new());
         match (&self.uploads, split_upload_path(path)) {
             (Some(uploads), Some((prefix, _))) => {
-                loads.extend(uploads.loads_under(view, prefix)?);
+                uploaded.extend(uploads.loads_under(view, prefix)?);
                 if let Some(path) = self.path_in_place(prefix)? {
                     loads.extend(self.in_place.loads(view, &path)?);
                 }
             }
             (Some(uploads), None) if is_local => {
-                loads.extend(uploads.loads_under(view, &prefix_of_uploads(path))?);
+                uploaded.extend(uploads.loads_under(view, &prefix_of_uploads(path))?);
             }
             _ => {}
         }
+        self.uploaded.extend(uploaded.iter().map(|load| load.by.id()));
+        loads.extend(uploaded);
         loads.sort_by_key(|load| load.by.id());
         loads.dedup_by_key(|load| load.by.id());
         Ok(loads)

@@ -2,7 +2,7 @@
 
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobKind, JobSpec};
 use stevedore_state::ledger::aliases::Aliases;
-use stevedore_state::ledger::{self, TableLedger};
+use stevedore_state::ledger::{self, JobFacts, LoadId, TableLedger};
 use stevedore_state::level::feature_level;
 use stevedore_state::restore::LedgerUpdate;
 use stevedore_state::view::ReadView;
@@ -38,16 +38,26 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
         lines.add(&Line::Ledger(update))?;
     }
     let records_failures = feature_level(view)? >= 2;
-    let records_aliases = feature_level(view)? >= 3;
-    if records_aliases && let Some(aliases) = Aliases::of_store(view, job)? {
+    let is_level_3 = feature_level(view)? >= 3;
+    if is_level_3 && let Some(aliases) = Aliases::of_store(view, job)? {
         lines.add(&Line::Aliases(aliases))?;
+    }
+    // The ledger, if any of the job's files may have a mark in it.
+    let mut marks = None;
+    if let Some(ledger) = TableLedger::of_job(job).filter(|_| is_level_3) {
+        let mut facts = ledger.facts(view, job.id)?;
+        facts.purges |= spec.purge;
+        marks = (facts.adoption.is_some() || ledger.has_unread(view)?).then_some(ledger);
+        if facts != JobFacts::default() {
+            lines.add(&Line::Facts(facts))?;
+        }
     }
     let (mut after, mut has_more) = (None, job.files > 0);
     while has_more {
         let page = jobs::file_statuses(view, job, after, PAGE)?;
         after = page.last().map(|file| file.file);
         has_more = page.len() == PAGE;
-        if records_aliases
+        if is_level_3
             && let Some(aliases) = Aliases::of_files(view, job, page.iter().map(|file| file.path.as_str()))?
         {
             lines.add(&Line::Aliases(aliases))?;
@@ -62,7 +72,12 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
                 purged: spec.purge && file.status == FileStatusKind::Loaded,
             };
             match file.status {
-                FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => lines.add(&Line::File(entry))?,
+                FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {
+                    lines.add(&Line::File(entry))?;
+                    if let Some(ledger) = marks {
+                        add_marks(view, ledger, LoadId { job: job.id, file: file.file }, &mut lines)?;
+                    }
+                }
                 FileStatusKind::Failed if records_failures => {
                     let rejection = ledger::rejection(view, job, &entry.path)?;
                     lines.add(&Line::Ledger(LedgerUpdate::Failed(entry.into(), rejection)))?;
@@ -72,6 +87,17 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
         }
     }
     lines.finish().map(Loads::Of)
+}
+
+fn add_marks(view: &dyn ReadView, ledger: TableLedger, load: LoadId, lines: &mut LineWriter) -> Result<()> {
+    if let Some(unread) = ledger.unread(view, load)? {
+        lines.add(&Line::Unread(load.file, unread))?;
+    }
+    // An adoption also takes over reverted loads.
+    if let Some(removal) = ledger.removal(view, load)? {
+        lines.add(&Line::Ledger(LedgerUpdate::Removed(removal, vec![load])))?;
+    }
+    Ok(())
 }
 
 fn ledger_updates(view: &dyn ReadView, job: &Job) -> Result<Vec<LedgerUpdate>> {

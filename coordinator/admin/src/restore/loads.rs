@@ -170,6 +170,22 @@ pub(super) fn replay(
                         seed.write(&restore::put_aliases(&seed.view(), now_ms, table, store, &aliases)?)?;
                     }
                 }
+                Line::Facts(facts) => {
+                    if let Some((id, ..)) = &job {
+                        seed.write(&restore::put_facts(&seed.view(), now_ms, table, *id, &facts)?)?;
+                    }
+                }
+                Line::Unread(file, unread) => {
+                    if let Some((id, ..)) = &job {
+                        seed.write(&restore::put_unread(
+                            &seed.view(),
+                            now_ms,
+                            table,
+                            LoadId { job: *id, file },
+                            unread,
+                        )?)?;
+                    }
+                }
                 Line::Stream(moved) => moves.push(moved),
                 Line::File(mut file) => {
                     if let Some((id, ..)) = job.as_ref().filter(|_| file.purged) {

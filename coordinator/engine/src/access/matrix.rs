@@ -124,6 +124,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER PIPE p UNSET WAREHOUSE",
     "ALTER PIPE p REFRESH",
     "ALTER PIPE p RETRY",
+    "ALTER PIPE p ADOPT FILES",
     "DESC PIPE p",
     "DROP PIPE p",
     "DROP WAREHOUSE w",
@@ -287,11 +288,11 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterConnection(_) => 93,
         Statement::RegisterTable { .. } => 94,
         Statement::Catalog(_) => 95,
-        Statement::Revert(_) => 96,
+        Statement::Revert(_) | Statement::RevertDeliveries(..) => 96,
         Statement::Verify { .. } => 97,
         Statement::CreateEventSource { .. } => 98,
         Statement::AlterEventSource { .. } => 99,
-        Statement::Pipe(_) => 100,
+        Statement::Pipe(_) | Statement::AdoptFiles(_) => 100,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }

@@ -72,6 +72,7 @@ fn runs_on_workers(statement: &Statement) -> bool {
             Statement::SetVariables { .. }
                 | Statement::ExplainCopy { .. }
                 | Statement::Revert(_)
+                | Statement::RevertDeliveries(..)
                 | Statement::Verify { .. }
                 | Statement::CreateView(_)
         )

@@ -85,7 +85,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.mutation(mutation);
         }
         Statement::CopyIntoTable(copy) | Statement::ExplainCopy { copy, problems: _ } => needs.copy(copy),
-        Statement::Revert(revert) => needs.relation(P::Delete, &revert.table),
+        Statement::Revert(revert) | Statement::RevertDeliveries(revert, _) => {
+            needs.relation(P::Delete, &revert.table)
+        }
         Statement::Verify { table, files } => {
             needs.relation(P::Select, table);
             needs.files(&files.location, P::Read);
@@ -264,6 +266,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.0.push(Need::Sight(On::Task(name.clone())))
         }
 
+        Statement::AdoptFiles(adopt) => {
+            needs.existing(P::Ownership, On::Pipe(adopt.pipe.clone()), adopt.if_exists)
+        }
         Statement::Pipe(statement) => needs.pipe(statement),
         Statement::Set { global, settings } => {
             needs.global(*global);

@@ -43,6 +43,8 @@ pub(crate) const PIPES: Columns = &[
     ("created_on", Timestamp),
     ("comment", Text),
     ("definition", Text),
+    ("last_warning", Text),
+    ("last_warning_on", Timestamp),
 ];
 
 pub(crate) const PIPE_FILES: Columns = &[
@@ -59,5 +61,7 @@ pub(crate) const PIPE_FILES: Columns = &[
 ];
 
 pub(crate) const PIPE_STATUS: Columns = &[("status", Text)];
+pub(crate) const FILES_ADOPTED: Columns = &[("files_marked", UnsignedBigInt)];
+
 /// The columns of REFRESH and RETRY.
 pub(crate) const FILES_QUEUED: Columns = &[("files_queued", UnsignedBigInt)];

@@ -7,14 +7,18 @@ use serde::{Serialize, Serializer};
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::event_sources::{self, MessageOutcome};
 use stevedore_state::jobs;
+use stevedore_state::jobs::JobPhase;
 use stevedore_state::pipes::{self, FileState, Pipe, Progress, StallCause};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
 
+/// The status shows what a batch is doing once it has run this long.
+const SLOW_BATCH_MS: i64 = 10_000;
 const WITHHELD: &str = "withheld: the error may quote a value, and needs MONITOR on the pipe";
 
 /// If several states apply, the first is reported.
@@ -23,6 +27,7 @@ pub(crate) enum PipeState {
     Paused,
     MissingTable,
     StageDropped,
+    WouldReload,
     CompilationError,
     CommitInDoubt,
     NoWorkers,
@@ -39,6 +44,7 @@ impl PipeState {
             Self::Paused => "PAUSED",
             Self::MissingTable => "STOPPED_MISSING_TABLE",
             Self::StageDropped => "STOPPED_STAGE_DROPPED",
+            Self::WouldReload => "STOPPED_WOULD_RELOAD",
             Self::CompilationError => "STALLED_COMPILATION_ERROR",
             Self::CommitInDoubt => "STALLED_COMMIT_IN_DOUBT",
             Self::NoWorkers => "STALLED_NO_WORKERS",
@@ -110,6 +116,65 @@ pub(crate) struct PipeStatus {
     pub last_pipe_error: Option<String>,
     /// The job of the current batch.
     pub job_id: Option<JobId>,
+    /// What a running pipe is waiting for.
+    pub waiting_for: Option<String>,
+    /// The last warning of each code, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Warning {
+    pub timestamp: Timestamp,
+    pub code: Code,
+    pub file: Option<String>,
+    pub message: String,
+}
+
+/// What a pipe waits for, other than MAX_DELAY.
+fn wait_of(
+    view: &dyn ReadView,
+    pipe: &Pipe,
+    progress: &Progress,
+    now_ms: UnixMillis,
+    redact: impl Fn(&str) -> String,
+) -> Result<Option<String>> {
+    if progress.needs_baseline(pipe) {
+        let what = "not ready: listing the files that START_WITH = NEW skips; until then, a new file with an old modification time is skipped too";
+        return Ok(Some(what.to_owned()));
+    }
+    let batch = progress.batch.map(|id| jobs::job(view, id)).transpose()?.flatten();
+    if let Some(job) =
+        batch.filter(|job| now_ms - job.created_on_ms >= SLOW_BATCH_MS && !job.phase.is_ended())
+    {
+        let running = jobs::leased_slices(view, job.id, None, 1)?.pop();
+        let what = match (job.phase, running.map(|(_, slice)| slice.last_error)) {
+            (JobPhase::Claiming, _) => "examining its files".to_owned(),
+            (JobPhase::Purging, _) => "deleting its files".to_owned(),
+            _ if job.all_accepted() => {
+                "committing, which waits for the warehouse and for other changes to the table".to_owned()
+            }
+            (_, None) => "waiting for a free worker".to_owned(),
+            (_, Some(None)) => "reading its files and writing to the warehouse".to_owned(),
+            (_, Some(Some(error))) => format!("retrying: {}", redact(&error.to_string())),
+        };
+        return Ok(Some(format!(
+            "job {} began {} s ago and is {what}",
+            job.id,
+            (now_ms - job.created_on_ms) / 1_000
+        )));
+    }
+    for state in [FileState::Retrying, FileState::Waiting, FileState::Settling] {
+        if let Some(file) = pipes::files_in_state(view, pipe.id, state, UnixMillis::MAX, 1)?.pop() {
+            let reason = if state == FileState::Retrying { redact(&file.reason) } else { file.reason };
+            return Ok(Some(format!(
+                "file '{}' is {}: {reason}",
+                pipe.scope.name_of(&file.path),
+                state.as_str()
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Everything that keeps a pipe from running. `redact` is applied to stored errors.
@@ -129,6 +194,7 @@ fn blockers(
             StallCause::MissingTable => PipeState::MissingTable,
             StallCause::MissingStage => PipeState::StageDropped,
             StallCause::Statement => PipeState::CompilationError,
+            StallCause::Execution if progress.would_reload => PipeState::WouldReload,
             StallCause::Execution => PipeState::ExecutionError,
         };
         found.push((state, redact(&stall.error)));
@@ -183,7 +249,15 @@ impl PipeStatus {
         let source = integration.map(|name| event_sources::status(view, name)).transpose()?;
         let (files_per_minute, rows_per_minute) = progress.last_minute(now_ms);
         let time_of = |last: &Option<(UnixMillis, String)>| last.as_ref().map(|(ms, _)| Timestamp(*ms));
+        let warning = |(on_ms, Note { diagnostic, text })| Warning {
+            timestamp: Timestamp(on_ms),
+            code: diagnostic.code,
+            file: diagnostic.file,
+            message: redact(&text),
+        };
         Ok(Self {
+            waiting_for: if state.is_none() { wait_of(view, pipe, &progress, now_ms, redact)? } else { None },
+            warnings: pipes::warnings(view, pipe.id)?.into_iter().map(warning).collect(),
             execution_state: state.unwrap_or(PipeState::Running),
             error,
             pending_file_count: progress.pending_files(),

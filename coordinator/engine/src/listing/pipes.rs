@@ -25,10 +25,13 @@ fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value
     let definition = pipe.definition;
     let settings: Vec<String> =
         definition.settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
+    let warned_ms = status.warnings.last().map(|warning| warning.timestamp.0);
+    let latest = status.warnings.iter().filter(|warning| Some(warning.timestamp.0) == warned_ms);
+    let warnings: Vec<&str> = latest.map(|warning| warning.message.as_str()).collect();
     Ok(vec![
         pipe.name.into(),
         status.execution_state.as_str().into(),
-        status.error.into(),
+        status.error.or(status.waiting_for).into(),
         status.pending_file_count.into(),
         status.failed_file_count.into(),
         status.skipped_file_count.into(),
@@ -64,6 +67,8 @@ fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value
         pipe.created_on_ms.into(),
         definition.comment.into(),
         definition.statement.into(),
+        warned_ms.map(|_| warnings.join("\n")).into(),
+        warned_ms.map(Timestamp).into(),
     ])
 }
 

@@ -189,7 +189,7 @@ fn is_all_removed(
 ) -> Result<bool> {
     if let Some(remover) = remover
         && let Some(spec) = jobs::job_spec(view, remover)?
-        && let Some(JobPlan::Revert(plan)) = JobPlan::inline(&spec.plan)
+        && let Some(JobPlan::Revert(plan) | JobPlan::RevertDeliveries(plan, _)) = JobPlan::inline(&spec.plan)
         && plan.loads == LoadsToRevert::Job(job.id)
     {
         return Ok(true);

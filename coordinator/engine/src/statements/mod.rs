@@ -1,6 +1,7 @@
 //! The implementation of each statement, one file per kind. A statement is bound to the objects that it names, and becomes a
 //! job or a command.
 
+pub(crate) mod adopt;
 pub(crate) mod alter_table;
 mod catalog;
 mod connections;
@@ -16,6 +17,7 @@ mod modify_columns;
 mod mutate;
 pub(crate) mod notifications;
 mod optimize;
+pub(crate) mod pipe_notes;
 mod pipes;
 mod processes;
 mod remove;

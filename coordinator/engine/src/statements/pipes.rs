@@ -25,7 +25,7 @@ use crate::session::handle::{NO_SESSION, StatementHandle};
 /// The session settings that a pipe keeps, because they affect the values that it loads.
 const KEPT_SETTINGS: [&str; 2] = ["numeric_cast_option", "timezone"];
 
-fn find_pipe(view: &dyn ReadView, name: &str, if_exists: bool) -> Result<Option<Pipe>> {
+pub(super) fn find_pipe(view: &dyn ReadView, name: &str, if_exists: bool) -> Result<Option<Pipe>> {
     if if_exists { pipes::pipe(view, name) } else { require_pipe(view, name).map(Some) }
 }
 

@@ -6,7 +6,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::removal_plan::Targets;
 use stevedore_jobs::planner::plan::{FileToRevert, JobPlan, LoadsToRevert, RevertPlan};
-use stevedore_parser::ast::{Revert, RevertTarget};
+use stevedore_parser::ast::{Deliveries, Revert, RevertTarget};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, JobKind, JobSpec, RemovedLoad};
 use stevedore_tables::file_versions::local_store;
@@ -24,11 +24,16 @@ use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
 impl Engine {
-    pub(crate) async fn revert(&self, handle: &StatementHandle, revert: &Revert) -> Result<Execution> {
+    pub(crate) async fn revert(
+        &self,
+        handle: &StatementHandle,
+        revert: &Revert,
+        deliveries: Option<Deliveries>,
+    ) -> Result<Execution> {
         if revert.dry_run {
             let (table, loads) = self.loads_to_revert(handle, revert).await?;
             let targets = Targets::select(self.replica.read().await?, table.id, move |selection| {
-                selection.reverted(&loads)
+                selection.reverted(&loads, deliveries.or(Some(Deliveries::All)))
             })
             .await?;
             let plan = targets
@@ -38,7 +43,7 @@ impl Engine {
         }
         let id = JobId(handle.id);
         if !self.job_exists(handle).await? {
-            self.create_job(id, self.bind_revert(handle, revert).await?).await?;
+            self.create_job(id, self.bind_revert(handle, revert, deliveries).await?).await?;
         }
         self.job_result(id).await?;
         let view = self.replica.local();
@@ -47,14 +52,23 @@ impl Engine {
         Ok(result_of(loads).with_affected(deleted.cast_signed()))
     }
 
-    pub(crate) async fn bind_revert(&self, handle: &StatementHandle, revert: &Revert) -> Result<JobSpec> {
+    pub(crate) async fn bind_revert(
+        &self,
+        handle: &StatementHandle,
+        revert: &Revert,
+        deliveries: Option<Deliveries>,
+    ) -> Result<JobSpec> {
         if revert.dry_run {
             return Err(Error::invalid("REVERT with DRY RUN changes nothing, so it does not run as a job")
                 .hint("run it through Flight SQL"));
         }
         let (table, loads) = self.loads_to_revert(handle, revert).await?;
         let plan = RevertPlan { loads, options: revert.options, settings: handle.settings.clone() };
-        let plan = self.store_plan(JobId(handle.id), JobPlan::Revert(Box::new(plan))).await?;
+        let plan = match deliveries {
+            Some(deliveries) => JobPlan::RevertDeliveries(Box::new(plan), deliveries),
+            None => JobPlan::Revert(Box::new(plan)),
+        };
+        let plan = self.store_plan(JobId(handle.id), plan).await?;
         let (database, name) = qualified(handle, &revert.table);
         Ok(JobSpec {
             table: Some(table.id),

@@ -3,7 +3,7 @@
 //! The location is listed first. The ledger and the table are then read at one point of the log, so a concurrent commit is seen
 //! in both or in neither.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::row_counts::{RowCounter, RowCounts};
@@ -19,7 +19,7 @@ use stevedore_storage::StagePattern;
 use stevedore_tables::file_versions::{FileVersions, local_store};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::file_identity::{FileVersion, OnChange, StoreIdentity};
-use stevedore_types::location::is_hidden;
+use stevedore_types::file_selector::FileSelector;
 use stevedore_types::{Error, Result};
 
 use crate::columns::statements::VERIFY;
@@ -35,6 +35,8 @@ struct File {
     /// `None` if only the ledger has the file.
     listed: Option<FileVersion>,
     loads: Vec<FileLoad>,
+    /// One of its live loads has read only a part of the file.
+    is_incomplete: bool,
 }
 
 struct Listing {
@@ -43,6 +45,8 @@ struct Listing {
     stores: Vec<StoreIdentity>,
     /// The loads that have the content of the listed file, although their versions differ.
     identical: BTreeMap<LoadId, Comparison>,
+    /// The loads whose files PURGE had left, and a new delivery has overwritten.
+    superseded: BTreeSet<LoadId>,
     started_ms: i64,
 }
 
@@ -65,9 +69,9 @@ impl Engine {
         // An external table has no record before its first load.
         let table = catalog::table_by_id(&*view, table.id)?.unwrap_or(table);
         let pattern = at.pattern.as_deref().map(StagePattern::new).transpose()?;
-        let (record, prefix) = (table.clone(), source.prefix.clone());
-        let files =
-            blocking(move || listing.with_loads(&*view, &record, &prefix, pattern.as_ref())).await??;
+        let (record, selector) =
+            (table.clone(), FileSelector::new(source.store.root().storage_type(), &source.prefix, pattern));
+        let files = blocking(move || listing.with_loads(&*view, &record, &selector)).await??;
 
         let (context, group) = (self.context(), handle.group()?);
         let mut counter = RowCounter::new(&context, &group, &table);
@@ -95,11 +99,13 @@ impl Engine {
             files: BTreeMap::new(),
             stores,
             identical: BTreeMap::new(),
+            superseded: BTreeSet::new(),
             started_ms: self.replica.now_ms(),
         };
         let mut files = source.data_files()?;
         while let Some(file) = files.next().await? {
-            let Screened { earlier_load, comparisons, .. } = screening.screen(&file, 0).await?;
+            let Screened { earlier_load, comparisons, superseded, .. } = screening.screen(&file, 0).await?;
+            listing.superseded.extend(superseded);
             let of_upload = |load: LoadedBy| {
                 (load.id(), Comparison { is_same: load.version == file.version, version: load.version })
             };
@@ -117,7 +123,7 @@ impl Engine {
 
 impl Listing {
     fn add(&mut self, path: String, listed: Option<FileVersion>) -> Result<()> {
-        self.files.entry(path).or_insert(File { listed, loads: Vec::new() });
+        self.files.entry(path).or_insert(File { listed, loads: Vec::new(), is_incomplete: false });
         if self.files.len() <= MAX_FILES {
             return Ok(());
         }
@@ -130,14 +136,11 @@ impl Listing {
         mut self,
         view: &dyn ReadView,
         table: &Table,
-        prefix: &str,
-        pattern: Option<&StagePattern>,
+        selector: &FileSelector,
     ) -> Result<BTreeMap<String, File>> {
         let ledger = StoreLedger::open(view, table, &self.stores)?;
-        ledger.visit_paths(view, prefix, &mut |path| {
-            let is_selected = !is_hidden(prefix, path)
-                && pattern.is_none_or(|pattern| pattern.matches(&path[prefix.len()..]));
-            if is_selected { self.add(path.to_owned(), None) } else { Ok(()) }
+        ledger.visit_paths(view, selector.prefix(), &mut |path| {
+            if selector.selects(path) { self.add(path.to_owned(), None) } else { Ok(()) }
         })?;
         let (mut versions, is_local) =
             (FileVersions::open(view, table)?, self.stores.contains(&local_store()?));
@@ -145,6 +148,8 @@ impl Listing {
             file.loads = versions.loads(&ledger, is_local, path)?;
             file.loads.shrink_to_fit();
             for load in &mut file.loads {
+                load.by.purged |= self.superseded.contains(&load.by.id());
+                file.is_incomplete |= load.is_live() && ledger.table().unread_of(view, &load.by)?.is_some();
                 if let Some(compared) = self.identical.get(&load.by.id()) {
                     // An upload was purged, but the local file was not.
                     (load.compared, load.by.purged) = (Some(compared.clone()), false);
@@ -166,13 +171,19 @@ impl File {
         let (found, unknown): (u64, u64) =
             (counted().map(|counts| counts.rows).sum(), counted().map(|counts| counts.unknown).sum());
         let attempt = |outcome| {
-            let is_listed = |load: &FileLoad| {
-                self.listed.as_ref().is_some_and(|version| load.by.version.same_content(version))
-            };
-            self.loads.iter().rfind(|load| load.outcome == outcome && is_listed(load))
+            let version = self.listed.as_ref()?;
+            self.loads.iter().rfind(|load| load.is_attempt_at(version, outcome))
         };
         let mut rejected: u64 = live().map(|load| load.by.errors).sum();
-        let by_rows = if found + unknown == loaded { "ok" } else { "rows_differ" };
+        let by_rows = if !(found..=found + unknown).contains(&loaded) {
+            "rows_differ"
+        } else if self.is_incomplete {
+            "incomplete"
+        } else if unknown > 0 {
+            "uncounted"
+        } else {
+            "ok"
+        };
         // Updated rows may have been kept. Others return if another engine rolls the table back.
         let has_returned = |load: &FileLoad| {
             load.is_reverted && counts.get(&load.by.id()).is_some_and(|counts| counts.rows > counts.updated)

@@ -32,6 +32,9 @@ pub struct Targets {
     pub(crate) loads: Selected,
     /// The rejects tables of those loads, each with its loads.
     rejects: Vec<(Table, BTreeSet<LoadId>)>,
+    /// The names of the loads that had PURGE, and of those whose jobs replaced other loads.
+    purged: FileTally,
+    replacements: FileTally,
 }
 
 pub struct RemovalPlan {
@@ -51,7 +54,17 @@ impl Targets {
             let view = &*view;
             let table = catalog::table_by_id(view, table)?
                 .ok_or_else(|| Error::not_found("the table no longer exists"))?;
-            let loads = select(&mut Selection::open(view, &table)?)?;
+            let mut selection = Selection::open(view, &table)?;
+            let loads = select(&mut selection)?;
+            let (mut purged, mut replacements) = (FileTally::default(), FileTally::default());
+            for (id, (name, load)) in loads.iter().filter(|(_, (_, load))| load.is_live()) {
+                if selection.is_delivery(load)? {
+                    purged.add(name);
+                }
+                if TableLedger::of(&table).has_removed_loads(view, id.job)? {
+                    replacements.add(display_name(name));
+                }
+            }
             let mut by_uuid: BTreeMap<_, BTreeSet<LoadId>> = BTreeMap::new();
             for (id, _) in loads.iter().filter(|(_, (_, load))| load.by.errors > 0) {
                 if let Some(uuid) = TableLedger::of(&table).details(view, id.job)?.and_then(|job| job.rejects)
@@ -63,7 +76,7 @@ impl Targets {
             for (uuid, loads) in by_uuid {
                 rejects.extend(catalog::table_by_uuid(view, uuid)?.map(|table| (table, loads)));
             }
-            Ok(Self { table, loads, rejects })
+            Ok(Self { table, loads, rejects, purged, replacements })
         })
         .await?
     }
@@ -146,24 +159,37 @@ impl RemovalPlan {
     fn check_sources(&self, verb: &str, remedy: &str) -> Result<()> {
         let Some(rows) = self.describe(|load| load.unknown) else { return Ok(()) };
         Err(Error::invalid(format!(
-            "cannot {verb} up to {rows}: the source is unknown for rows written by an older release, another engine or INSERT OVERWRITE"
+            "cannot {verb} up to {rows}: the source is unknown for rows written by an older release, another engine or INSERT OVERWRITE, and for adopted files"
         ))
+        .with_file(self.loads.iter().find(|load| load.unknown > 0).map_or("", |load| &load.name))
         .hint(format!("nothing was changed; remove those rows with DELETE, then {remedy}")))
     }
 
-    pub(crate) fn check_revert(&self, options: RevertOptions) -> Result<()> {
+    pub(crate) fn check_revert(&mut self, targets: &Targets, options: RevertOptions) -> Result<()> {
         if options.on_updated == OnUpdated::Error
             && let Some(rows) = self.describe(|load| load.updated)
         {
             return Err(Error::invalid(format!("cannot revert {rows}: updated since the load"))
                 .hint("nothing was changed; add ON_UPDATED = DELETE to remove updated rows too, or ON_UPDATED = KEEP"));
         }
+        if options.on_updated == OnUpdated::Keep
+            && let Some(rows) = self.describe(|load| load.updated)
+        {
+            let text = format!(
+                "kept {rows}, updated since the load: a later load of the file adds to them, even with ON_CHANGE = REPLACE"
+            );
+            self.notes.push(Note::new(Code::POSSIBLE_DUPLICATE, text));
+        }
+        let what = "loaded by a job that replaced earlier rows, which REVERT does not restore";
+        self.notes.extend(targets.replacements.noted(Code::REPLACED_ROWS, what, str::to_owned));
         if options.keep_unknown { Ok(()) } else { self.check_sources("revert", "add ON_UNKNOWN = KEEP") }
     }
 
     /// Also adds the notes of the COPY.
-    pub(crate) fn check_replace(&mut self) -> Result<()> {
+    pub(crate) fn check_replace(&mut self, targets: &Targets) -> Result<()> {
         self.check_sources("replace", "run REVERT FILE … FORGET ON_UNKNOWN = KEEP and load the file again")?;
+        let what = "replaced, although loaded with PURGE (if unrelated deliveries share a name, do not use ON_CHANGE = REPLACE)";
+        self.notes.extend(targets.purged.noted(Code::REUSED_NAME, what, str::to_owned));
         let replaced = self.describe(|load| load.deleted).map(|rows| format!("replaced {rows}"));
         let updated =
             self.describe(|load| load.updated).map(|rows| format!("discarded later updates to {rows}"));

@@ -85,23 +85,29 @@ impl<'a> RowCounter<'a> {
     /// without a source that could be it.
     pub async fn with_unknown(&self, loads: &[&FileLoad]) -> Result<BTreeMap<LoadId, RowCounts>> {
         let mut counts = self.by_source(&loads.iter().map(|load| load.by.id()).collect()).await?;
-        let mut candidates = BTreeMap::new();
+        let (ledger, mut candidates) = (TableLedger::of(self.table), BTreeMap::new());
         for load in loads.iter().filter(|load| load.is_live()) {
             let counts = counts.entry(load.by.id()).or_default();
-            if counts.rows >= load.by.rows {
+            let is_adopted = counts.rows == 0
+                && ledger.facts(&*self.context.replica.local(), load.by.job)?.adoption.is_some();
+            if counts.rows >= load.by.rows && !is_adopted {
                 continue;
             }
-            let condition =
-                match TableLedger::of(self.table).has_sources(&*self.context.replica.local(), &load.by)? {
-                    true => "\"source$foreign\"",
-                    false => "\"source$file_index\" IS NULL",
-                };
+            let condition = match ledger.has_sources(&*self.context.replica.local(), &load.by)? {
+                _ if is_adopted => "TRUE",
+                true => "\"source$foreign\"",
+                false => "\"source$file_index\" IS NULL",
+            };
             let available = match candidates.get(condition) {
                 Some(count) => *count,
                 None => self.count_where(condition).await?,
             };
             candidates.insert(condition, available);
-            counts.unknown = (load.by.rows - counts.rows).min(available);
+            counts.unknown = match load.by.rows {
+                // The file was adopted without ever being read.
+                0 => available.max(1),
+                rows => (rows - counts.rows).min(available),
+            };
         }
         Ok(counts)
     }

@@ -1,7 +1,9 @@
 //! Selects the loads that a statement removes from a table. Reads the ledger, and blocks.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use stevedore_parser::ast::Deliveries;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, FileStatusKind, Job};
 use stevedore_state::ledger::{FileLoad, LoadId, LoadOutcome, StoreLedger, TableLedger, VersionStatus};
@@ -19,6 +21,8 @@ use crate::planner::plan::{FileToRevert, LoadsToRevert};
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;
+/// The deliveries that an error names.
+const LISTED_JOBS: usize = 5;
 
 /// Loads, each with the name of its file.
 pub(crate) type Selected = BTreeMap<LoadId, (String, FileLoad)>;
@@ -92,11 +96,11 @@ impl<'a> Selection<'a> {
     }
 
     /// # Errors
-    /// Not found if a file or the job has no load; invalid input if a name matches several files.
-    pub fn reverted(&mut self, loads: &LoadsToRevert) -> Result<Selected> {
+    /// Not found if a file or the job has no load; invalid input if a name matches several files or deliveries.
+    pub fn reverted(&mut self, loads: &LoadsToRevert, deliveries: Option<Deliveries>) -> Result<Selected> {
         match loads {
             LoadsToRevert::Job(job) => self.of_job(*job),
-            LoadsToRevert::Files(files) => self.of_files(files),
+            LoadsToRevert::Files(files) => self.of_files(files, deliveries),
         }
     }
 
@@ -130,7 +134,7 @@ impl<'a> Selection<'a> {
         Ok(selected)
     }
 
-    fn of_files(&mut self, files: &[FileToRevert]) -> Result<Selected> {
+    fn of_files(&mut self, files: &[FileToRevert], deliveries: Option<Deliveries>) -> Result<Selected> {
         let ledgers = StoreLedger::all(self.view, self.table)?;
         let candidates = self.candidates(&ledgers, files)?;
         let mut selected = Selected::new();
@@ -147,9 +151,52 @@ impl<'a> Selection<'a> {
                 )).diagnosed(Code::MISSING_TABLE)
                 .hint("use the name that source$file or copy_history shows, '@stage/path', or the absolute path of a local file"));
             }
+            let loads = self.of_deliveries(name, loads, deliveries)?;
             selected.extend(loads.into_iter().map(|load| (load.by.id(), (name.clone(), load))));
         }
         Ok(selected)
+    }
+
+    /// Whether PURGE was to delete the only copy of the file that a load has read.
+    pub(super) fn is_delivery(&self, load: &FileLoad) -> Result<bool> {
+        let ledger = TableLedger::of(self.table);
+        Ok(load.is_live()
+            && !self.versions.is_upload(load.by.id())
+            && ledger.had_purge(self.view, &load.by)?)
+    }
+
+    fn of_deliveries(
+        &self,
+        name: &str,
+        mut loads: Vec<FileLoad>,
+        wanted: Option<Deliveries>,
+    ) -> Result<Vec<FileLoad>> {
+        loads.sort_by_key(|load| Reverse(load.by.commit_number));
+        let live: Vec<&FileLoad> = loads.iter().filter(|load| load.is_live()).collect();
+        let problem = match wanted {
+            Some(Deliveries::OfJob(job)) if loads.iter().any(|load| load.by.job == job) => {
+                loads.retain(|load| load.by.job == job);
+                return Ok(loads);
+            }
+            Some(Deliveries::OfJob(job)) => format!("job {job} has not loaded '{name}'"),
+            None if live
+                .iter()
+                .skip(1)
+                .try_fold(false, |any, load| self.is_delivery(load).map(|is| any || is))? =>
+            {
+                format!(
+                    "'{name}' was delivered {} times with PURGE, and the earlier files cannot be loaded again",
+                    live.len()
+                )
+            }
+            None | Some(Deliveries::All) => return Ok(loads),
+        };
+        let jobs: Vec<String> =
+            live.iter().take(LISTED_JOBS).map(|load| format!("'{}'", load.by.job)).collect();
+        Err(Error::invalid(problem).diagnosed(Code::REUSED_NAME).with_file(name).hint(format!(
+            "nothing was changed; add ALL DELIVERIES, or OF JOB with the source$job of one (the latest first: {})",
+            jobs.join(", ")
+        )))
     }
 
     /// The paths whose last segment is that of a given name, by that segment. Reads only keys.
@@ -184,11 +231,12 @@ impl<'a> Selection<'a> {
         let Some(&(best, ledger, path, _)) = matches.iter().min_by_key(|(how, ..)| *how) else {
             return Ok(Vec::new());
         };
+        let mut loads = self.versions.loads(ledger, ledger.covers(self.view, &self.local)?, path)?;
         // The full name of an upload identifies one version.
         if best == Match::Exact && split_upload_path(path).is_some() {
-            return Ok(matches.into_iter().map(|(.., load)| load).collect());
+            loads.retain(|load| matches.iter().any(|(.., matched)| matched.by.id() == load.by.id()));
+            return Ok(loads);
         }
-        let loads = self.versions.loads(ledger, ledger.covers(self.view, &self.local)?, path)?;
         let ids: BTreeSet<LoadId> = loads.iter().map(|load| load.by.id()).collect();
         if matches.iter().any(|(how, .., load)| *how == best && !ids.contains(&load.by.id())) {
             return Err(Error::invalid(format!(

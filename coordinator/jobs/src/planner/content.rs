@@ -3,7 +3,7 @@
 use futures::TryStreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::ledger::{Comparison, FileLoad, LoadId, TableLedger};
+use stevedore_state::ledger::{Comparison, FileLoad, LoadId, LoadedBy, TableLedger, Unread};
 use stevedore_storage::{ReadAhead, Store};
 use stevedore_types::Result;
 use stevedore_types::checksum::Checksum;
@@ -38,6 +38,27 @@ pub(super) async fn compare(
         comparisons.push((load.by.id(), load.compared.insert(compared).clone()));
     }
     Ok(comparisons)
+}
+
+/// Whether a file begins with the content that a load has read. Without a checksum, that is assumed if the load ended early.
+pub(super) async fn may_continue(
+    replica: &Replica,
+    ledger: TableLedger,
+    (store, file): (&Store, &FileEntry),
+    load: &LoadedBy,
+) -> Result<bool> {
+    if file.version.size < load.version.size {
+        return Ok(false);
+    }
+    let Some(loaded) = ledger.checksum(&*replica.local(), load.id())? else {
+        return Ok(ledger.unread_of(&*replica.local(), load)? == Some(Unread::Rest));
+    };
+    let update = |(checksum, left): &mut (Checksum, u64), bytes: &[u8]| {
+        let taken = (*left).min(bytes.len() as u64);
+        checksum.update(&bytes[..taken as usize]);
+        *left -= taken;
+    };
+    Ok(hash(store, file, (Checksum::default(), load.version.size), update).await?.0.value() == loaded)
 }
 
 /// Feeds a file's bytes to a hash.

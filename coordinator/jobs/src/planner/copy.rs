@@ -18,7 +18,7 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
-use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadedBy, StoreLedger};
+use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger};
 use stevedore_state::pipes::{BatchFile, batch_files};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
@@ -150,22 +150,38 @@ impl Unsent {
 
 /// What the screening has found out, to be recorded in the ledger so that each file is examined only once.
 #[derive(Default)]
-struct Findings {
+pub(super) struct Findings {
     /// Earlier loads under other names, by listed path.
     loads: Vec<(String, LoadedBy)>,
     comparisons: Vec<(LoadId, Comparison)>,
+    superseded: Vec<(String, LoadId)>,
     bytes: usize,
 }
 
 impl Findings {
-    fn add(&mut self, path: &str, earlier_load: Option<LoadedBy>, comparisons: Vec<(LoadId, Comparison)>) {
-        self.bytes += earlier_load.as_ref().map_or(0, |_| path.len() + 400) + comparisons.len() * 400;
-        self.loads.extend(earlier_load.map(|loaded| (path.to_owned(), loaded)));
+    fn add(&mut self, path: &str, Screened { earlier_load, comparisons, superseded, .. }: Screened) {
+        if let Some(load) = earlier_load {
+            self.add_load(path, load);
+        }
+        self.bytes += superseded.map_or(0, |_| path.len() + 100) + comparisons.len() * 400;
+        self.superseded.extend(superseded.map(|load| (path.to_owned(), load)));
         self.comparisons.extend(comparisons);
     }
 
-    async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
-        let Self { loads, comparisons, .. } = std::mem::take(self);
+    pub(super) fn add_load(&mut self, path: &str, load: LoadedBy) {
+        self.bytes += path.len() + 400;
+        self.loads.push((path.to_owned(), load));
+    }
+
+    pub(super) async fn propose_if_full(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+        if self.bytes >= CHUNK_BYTES { self.propose(replica, job).await } else { Ok(()) }
+    }
+
+    pub(super) async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+        let Self { loads, comparisons, superseded, .. } = std::mem::take(self);
+        if !superseded.is_empty() {
+            replica.propose(Command::LoadStep { job, step: LoadStep::Supersede(superseded) }).await?;
+        }
         if !loads.is_empty() {
             change_ledger(replica, job, LedgerChange::AdoptLoads(loads)).await?;
         }
@@ -249,11 +265,10 @@ async fn claim(
             if screening.holds_back(&file).await? {
                 continue;
             }
-            let Screened { skip, earlier_load, comparisons, .. } = screening.screen(&file, taken).await?;
-            findings.add(&file.path, earlier_load, comparisons);
-            if findings.bytes >= CHUNK_BYTES {
-                findings.propose(replica, job).await?;
-            }
+            let screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
+            let skip = screened.skip;
+            findings.add(&file.path, screened);
+            findings.propose_if_full(replica, job).await?;
             match skip {
                 Some(SkipReason::Changed) if options.on_change == Some(OnChange::Error) => {
                     findings.propose(replica, job).await?;

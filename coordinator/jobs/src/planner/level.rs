@@ -24,6 +24,7 @@ fn of_options(plan: &JobPlan) -> u32 {
         }
         JobPlan::Ingest(_) => 0,
         JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => 2,
+        JobPlan::RevertDeliveries(..) => 3,
     }
 }
 
@@ -59,7 +60,10 @@ pub fn downgrade_to_level_0(plan: &mut JobPlan) {
         JobPlan::Query(plan) => plan,
         JobPlan::Unload(plan) => &mut plan.query,
         JobPlan::Mutation(plan) => &mut plan.query,
-        JobPlan::Ingest(_) | JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => return,
+        JobPlan::Ingest(_)
+        | JobPlan::Revert(_)
+        | JobPlan::RevertDeliveries(..)
+        | JobPlan::ColumnRewrite(_) => return,
     };
     for relation in &mut query.relations {
         if let RelationTarget::Stage { source, format } | RelationTarget::Schema { source, format, .. } =

@@ -3,6 +3,7 @@
 //! Takes bound statements. Produces plans for job records, claims and slices for the state, and specs for workers. The
 //! planner lists files and reads table metadata, but never decodes rows.
 
+pub(crate) mod adoption;
 mod content;
 pub mod copy;
 mod copy_files;
@@ -22,6 +23,8 @@ pub mod screening;
 pub mod slice_commands;
 pub mod slices;
 pub mod slots;
+#[doc(hidden)]
+pub mod source_ledger;
 pub mod spec;
 pub mod splitting;
 #[doc(hidden)]

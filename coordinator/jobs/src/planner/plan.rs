@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use stevedore_parser::ast::RevertOptions;
+use stevedore_parser::ast::{Deliveries, RevertOptions};
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
 use stevedore_state::view::ReadView;
@@ -362,6 +362,8 @@ pub enum JobPlan {
     Ingest(Box<IngestPlan>),
     /// Feature level 2.
     Revert(Box<RevertPlan>),
+    #[doc(hidden)]
+    RevertDeliveries(Box<RevertPlan>, Deliveries),
     /// Feature level 2.
     ColumnRewrite(Box<ColumnRewritePlan>),
 }
@@ -384,7 +386,11 @@ impl JobPlan {
             Self::Query(plan) => plan,
             Self::Unload(plan) => &plan.query,
             Self::Mutation(plan) => &plan.query,
-            Self::Copy(_) | Self::Ingest(_) | Self::Revert(_) | Self::ColumnRewrite(_) => return Vec::new(),
+            Self::Copy(_)
+            | Self::Ingest(_)
+            | Self::Revert(_)
+            | Self::RevertDeliveries(..)
+            | Self::ColumnRewrite(_) => return Vec::new(),
         };
         let of_relation = |relation: &RelationPlan| match &relation.target {
             RelationTarget::ExternalTable { name, uuid, .. } => Some((name.clone(), *uuid)),
@@ -443,7 +449,9 @@ impl JobPlan {
             Self::Query(plan) => plan.sources().collect(),
             Self::Unload(plan) => plan.query.sources().chain([&plan.target]).collect(),
             Self::Mutation(plan) => plan.query.sources().collect(),
-            Self::Ingest(_) | Self::Revert(_) | Self::ColumnRewrite(_) => Vec::new(),
+            Self::Ingest(_) | Self::Revert(_) | Self::RevertDeliveries(..) | Self::ColumnRewrite(_) => {
+                Vec::new()
+            }
         }
     }
 
@@ -455,7 +463,7 @@ impl JobPlan {
             Self::Unload(plan) => &plan.query.settings,
             Self::Mutation(plan) => &plan.query.settings,
             Self::Ingest(plan) => &plan.settings,
-            Self::Revert(plan) => &plan.settings,
+            Self::Revert(plan) | Self::RevertDeliveries(plan, _) => &plan.settings,
             Self::ColumnRewrite(plan) => &plan.settings,
         }
     }
@@ -469,6 +477,7 @@ impl JobPlan {
             | Self::Unload(_)
             | Self::Mutation(_)
             | Self::Revert(_)
+            | Self::RevertDeliveries(..)
             | Self::ColumnRewrite(_) => None,
         }
     }

@@ -3,34 +3,36 @@
 //! Shared by the load, EXPLAIN and VALIDATION_MODE. Writes nothing: a file that appears new here must still be claimed in the
 //! replicated state, which is authoritative.
 
+mod tallies;
+
 use sha2::{Digest, Sha256};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::{
-    Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, StoreLedger, TableLedger,
-    VersionStatus, known_stores, latest_live,
+    Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, TableLedger, Unread, Verdict, Verdicts,
+    VersionStatus,
 };
 use stevedore_state::result::ClaimOutcome;
-use stevedore_state::view::ReadView;
-use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+use stevedore_storage::FileTally;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
-use stevedore_types::location::aliases::{is_same_store, kinds_like};
 use stevedore_types::location::signatures;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{Error, Result};
 
+use self::tallies::Tallies;
 use super::content;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
 use super::readiness::Readiness;
+use super::source_ledger::SourceLedger;
 
 /// The note for files whose new version has no records under ON_CHANGE = REPLACE.
-pub(crate) const NOW_EMPTY: &str =
+pub const NOW_EMPTY: &str =
     "not replaced because the new version is empty (REVERT FILE removes the old rows)";
 
 /// A digest of everything, other than a file's content, that determines whether its rows are rejected.
@@ -54,9 +56,23 @@ pub fn fingerprint(plan: &CopyPlan, schema: &TableSchema) -> Result<String> {
     } = plan;
     let options =
         (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);
-    let all = (env!("CARGO_PKG_VERSION"), format, transform, field_ids, options, settings, schema);
+    digest(&(env!("CARGO_PKG_VERSION"), format, transform, field_ids, options, settings, schema))
+}
+
+/// A digest of everything, other than a file's content, that determines whether a load finds records in it.
+pub fn selection_digest(plan: &CopyPlan, source: &ResolvedSource) -> Result<String> {
+    digest(&(
+        &plan.format,
+        &plan.transform,
+        plan.settings.get("timezone"),
+        &source.identity,
+        source.folders_from,
+    ))
+}
+
+fn digest(all: &impl serde::Serialize) -> Result<String> {
     let json =
-        serde_json::to_vec(&all).map_err(|e| Error::internal(format!("a plan cannot be encoded: {e}")))?;
+        serde_json::to_vec(all).map_err(|e| Error::internal(format!("a plan cannot be encoded: {e}")))?;
     Ok(hex::encode(&Sha256::digest(json)[..16]))
 }
 
@@ -83,6 +99,8 @@ pub struct Screened {
     pub status: VersionStatus,
     /// Comparisons that the ledger does not record yet.
     pub comparisons: Vec<(LoadId, Comparison)>,
+    /// The load whose file PURGE had left, and this one has overwritten. The ledger does not record that yet.
+    pub superseded: Option<LoadId>,
 }
 
 /// Screens the files of one listing.
@@ -92,29 +110,22 @@ pub struct Screening<'a> {
     rule: ClaimRule,
     options: &'a LoadOptions,
     table: TableLedger,
-    has_marks: bool,
+    verdicts: Verdicts,
+    has_unread: bool,
     /// Other names of the store, known or declared.
     aliases: Vec<StoreIdentity>,
-    /// `None` if nothing is recorded, so a first load reads no entries.
-    ledger: Option<StoreLedger>,
-    /// The fingerprint of this load, and the ledger that records rejections; `None` if there are none.
-    rejections: Option<(String, StoreLedger)>,
+    /// That of this load; `None` if the ledger records no rejections.
+    fingerprint: Option<String>,
     uploads: Option<EarlierUploads>,
     readiness: Option<Readiness>,
     /// Buckets of the same name at other endpoints, from which the table has loaded files.
     namesakes: Vec<Namesake>,
-    partial: FileTally,
-    changed: FileTally,
-    rejected: FileTally,
-    reverted: FileTally,
-    emptied: FileTally,
-    /// New URLs whose file was loaded with a different query string.
-    signed_again: FileTally,
+    tallies: Tallies,
 }
 
 struct Namesake {
-    endpoint: String,
-    ledger: StoreLedger,
+    store: StoreIdentity,
+    verdicts: Verdicts,
     /// New files that were also loaded from this bucket, with the same size and ETag.
     matches: FileTally,
 }
@@ -132,54 +143,36 @@ impl<'a> Screening<'a> {
     ) -> Result<Self> {
         let state = replica.local();
         let view = &*state;
-        let (mut aliases, others) = stores_of_the_same_bucket(view, source)?;
-        aliases.push(source.identity.clone());
-        let ledger = StoreLedger::open(view, table, &aliases)?;
-        aliases.pop();
+        let SourceLedger { verdicts, aliases, namesakes: others } = SourceLedger::open(view, table, source)?;
         let (mut namesakes, mut uploads) = (Vec::new(), None);
         if rule.needs_status(options.on_change) {
-            for store in others {
-                let theirs = StoreLedger::open(view, table, std::slice::from_ref(&store))?;
-                let mut is_covered = ledger.covers(view, &store)?;
-                for Namesake { ledger, .. } in &namesakes {
-                    is_covered |= ledger.covers(view, &store)?;
-                }
-                if !is_covered && !theirs.is_empty(view)? {
-                    namesakes.push(Namesake {
-                        endpoint: store.endpoint,
-                        ledger: theirs,
-                        matches: FileTally::default(),
-                    });
-                }
-            }
+            namesakes.extend(others.into_iter().map(|(store, verdicts)| Namesake {
+                store,
+                verdicts,
+                matches: FileTally::default(),
+            }));
             if source.identity.kind == StorageType::Fs.as_str() {
                 uploads = EarlierUploads::open(view, table)?;
             }
         }
-        let (is_empty, has_rejections) = (ledger.is_empty(view)?, ledger.has_rejections(view)?);
-        let has_marks = ledger.table().has_marks(view)?;
+        let (has_rejections, has_unread) =
+            (verdicts.ledger().has_rejections(view)?, TableLedger::of(table).has_unread(view)?);
         drop(state);
         let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
-        let rejections = fingerprint.map(|fingerprint| (with_rejects(fingerprint, options), ledger.clone()));
         Ok(Self {
             replica,
             source,
             rule,
             options,
-            table: ledger.table(),
-            has_marks,
+            table: TableLedger::of(table),
+            verdicts,
+            has_unread,
             aliases,
-            ledger: (!is_empty).then_some(ledger),
-            rejections,
+            fingerprint: fingerprint.map(|fingerprint| with_rejects(fingerprint, options)),
             uploads,
             readiness: Readiness::of(source, options, replica.clock()),
             namesakes,
-            partial: FileTally::default(),
-            changed: FileTally::default(),
-            rejected: FileTally::default(),
-            reverted: FileTally::default(),
-            emptied: FileTally::default(),
-            signed_again: FileTally::default(),
+            tallies: Tallies::default(),
         })
     }
 
@@ -192,9 +185,9 @@ impl<'a> Screening<'a> {
     pub async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
         let Some(readiness) = &mut self.readiness else { return Ok(false) };
         // A loaded file waits for nothing, and its directory needs no request.
-        if let Some(ledger) = self.ledger.as_ref().filter(|_| !self.rule.force)
-            && let Some(loaded) = ledger.entry(&*self.replica.local(), &file.path)?.loaded_by
-            && VersionStatus::after(Some(&loaded), &file.version) == VersionStatus::Loaded
+        if !self.rule.force
+            && self.verdicts.of_own_path(&*self.replica.local(), &file.path, &file.version)?.status
+                == VersionStatus::Loaded
         {
             return Ok(false);
         }
@@ -206,13 +199,10 @@ impl<'a> Screening<'a> {
     /// # Errors
     /// Storage; a retryable conflict while a job is loading the file under another name.
     pub async fn screen(&mut self, file: &FileEntry, taken: u32) -> Result<Screened> {
-        let mut entry = match &self.ledger {
-            Some(ledger) => ledger.entry(&*self.replica.local(), &file.path)?,
-            None => LedgerEntry::default(),
-        };
-        let mut comparisons = Vec::new();
-        let mut status = self.status(file, entry.loaded_by.as_ref(), &mut comparisons).await?;
-        let is_unknown = matches!(status, VersionStatus::New | VersionStatus::Changed);
+        let mut verdict = self.verdicts.of_own_path(&*self.replica.local(), &file.path, &file.version)?;
+        let mut comparisons = self.compare(file, &mut verdict).await?;
+        let entry = &verdict.entry;
+        let is_unknown = matches!(verdict.status, VersionStatus::New | VersionStatus::Changed);
         let earlier_load = match &mut self.uploads {
             _ if !is_unknown || !entry.claims.is_empty() || file.version.size == 0 => None,
             Some(uploads) => {
@@ -222,86 +212,102 @@ impl<'a> Screening<'a> {
             None => None,
         };
         if earlier_load.is_some() {
-            entry.loaded_by.clone_from(&earlier_load);
-            status = self.status(file, earlier_load.as_ref(), &mut comparisons).await?;
+            let entry = LedgerEntry { loaded_by: earlier_load.clone(), ..verdict.entry };
+            verdict = self.verdicts.of_entry(&*self.replica.local(), &file.path, &file.version, entry)?;
+            comparisons.extend(self.compare(file, &mut verdict).await?);
         }
-        let outcome = self.rule.decide(self.options.on_change, status, &entry.claims, &file.version, taken);
+        let superseded = self.superseded(file, &verdict).await?;
+        let status = if superseded.is_some() { VersionStatus::New } else { verdict.status };
+        let outcome =
+            self.rule.decide(self.options.on_change, status, &verdict.entry.claims, &file.version, taken);
         let skip = match outcome {
             ClaimOutcome::Claimed(_) => self.screen_new(file)?,
             ClaimOutcome::AlreadyLoaded => Some(SkipReason::AlreadyLoaded),
             ClaimOutcome::Changed => Some(SkipReason::Changed),
             ClaimOutcome::ClaimedBy(_) => Some(SkipReason::Claimed),
-            ClaimOutcome::Reverted => {
-                self.reverted.add(&file.path);
-                Some(SkipReason::Reverted)
-            }
+            ClaimOutcome::Reverted => Some(SkipReason::Reverted),
             ClaimOutcome::Empty => Some(SkipReason::Empty),
             ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
         };
-        if outcome == ClaimOutcome::Empty
-            && status == VersionStatus::Changed
-            && self.options.on_change == Some(OnChange::Replace)
-        {
-            self.emptied.add(&file.path);
-        }
-        let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
-        if was_loaded && entry.loaded_by.is_some_and(|loaded| loaded.errors > 0) {
-            self.partial.add(&file.path);
-        }
-        // An upload's path includes a hash of its content: only the time of the upload has changed.
-        if outcome == ClaimOutcome::Changed && !file.path.starts_with(UPLOAD_FOLDER) {
-            self.changed.add(&file.path);
-        }
-        Ok(Screened { outcome, skip, earlier_load, status, comparisons })
+        let screened = Screened { outcome, skip, earlier_load, status, comparisons, superseded };
+        self.tally(&file.path, &screened, verdict.current())?;
+        Ok(screened)
     }
 
-    /// Reads a file's other loads only if its latest one does not decide. Reads the file itself only to recognize a reverted
-    /// version, or if the statement has ON_CHANGE.
-    async fn status(
-        &self,
-        file: &FileEntry,
-        latest: Option<&LoadedBy>,
-        comparisons: &mut Vec<(LoadId, Comparison)>,
-    ) -> Result<VersionStatus> {
-        let (status, on_change) = (VersionStatus::after(latest, &file.version), self.options.on_change);
-        let may_differ = self.has_marks || (status == VersionStatus::Changed && on_change.is_some());
-        let Some(latest) = latest.filter(|_| may_differ && self.rule.needs_status(on_change)) else {
-            return Ok(status);
-        };
-        let mut loads = Vec::from_iter(self.table.file_load(
-            &*self.replica.local(),
-            latest.clone(),
-            LoadOutcome::Loaded,
-        )?);
-        if VersionStatus::of(&loads, &file.version) == VersionStatus::Loaded {
-            return Ok(VersionStatus::Loaded);
+    /// Reads a file only to recognize a reverted version, or if the statement has ON_CHANGE.
+    async fn compare(&self, file: &FileEntry, verdict: &mut Verdict) -> Result<Vec<(LoadId, Comparison)>> {
+        let on_change = self.options.on_change;
+        if verdict.status == VersionStatus::Loaded || !self.rule.needs_status(on_change) {
+            return Ok(Vec::new());
         }
-        if let Some(ledger) = &self.ledger {
-            loads.extend(
-                ledger
-                    .loads(&*self.replica.local(), &file.path)?
-                    .into_iter()
-                    .filter(|load| load.by.id() != latest.id()),
-            );
-        }
-        let current = latest_live(&loads)
+        let current = verdict
+            .current()
             .filter(|load| on_change.is_some() && !load.by.purged && !self.rule.force)
             .map(|load| load.by.id());
-        let compared =
-            loads.iter_mut().filter(|load| load.is_excluded() || Some(load.by.id()) == current).collect();
-        comparisons
-            .extend(content::compare(self.replica, self.table, (&self.source.store, file), compared).await?);
-        Ok(VersionStatus::of(&loads, &file.version))
+        let compared = verdict
+            .loads
+            .iter_mut()
+            .filter(|load| load.is_excluded() || Some(load.by.id()) == current)
+            .collect();
+        let comparisons =
+            content::compare(self.replica, self.table, (&self.source.store, file), compared).await?;
+        verdict.status = VersionStatus::of(&verdict.loads, &file.version);
+        Ok(comparisons)
+    }
+
+    /// Under PURGE, another version is another delivery even if the earlier file was not deleted. The exception is a file that
+    /// continues the earlier one, because its first rows are in the table.
+    async fn superseded(&self, file: &FileEntry, verdict: &Verdict) -> Result<Option<LoadId>> {
+        let Some(load) = verdict.current().filter(|_| verdict.status == VersionStatus::Changed) else {
+            return Ok(None);
+        };
+        let is_new = !self.rule.force
+            && file.version.size > 0
+            && !file.path.starts_with(UPLOAD_FOLDER)
+            && !self.options.on_change.is_some_and(OnChange::loads)
+            && self.replica.level()? >= 3
+            && self.was_left_by_purge(&file.path, &load.by)?
+            && !content::may_continue(self.replica, self.table, (&self.source.store, file), &load.by).await?;
+        Ok(is_new.then(|| load.by.id()))
+    }
+
+    /// The PURGE of an upload concerns only the uploaded copy.
+    fn was_left_by_purge(&self, path: &str, load: &LoadedBy) -> Result<bool> {
+        let view = &*self.replica.local();
+        Ok(self.table.had_purge(view, load)? && self.verdicts.ledger().has_read(view, path, load.job)?)
+    }
+
+    fn tally(&mut self, path: &str, screened: &Screened, current: Option<&FileLoad>) -> Result<()> {
+        let (tallies, replaces) = (&mut self.tallies, self.options.on_change == Some(OnChange::Replace));
+        match (screened.skip, screened.status) {
+            (None, _) if screened.superseded.is_some() => tallies.delivered_again.add(path),
+            (None, VersionStatus::Loaded) if !replaces => tallies.forced.add(path),
+            (Some(SkipReason::Rejected), _) => tallies.rejected.add(path),
+            (Some(SkipReason::Reverted), _) => tallies.reverted.add(path),
+            (Some(SkipReason::Empty), VersionStatus::Changed) if replaces => tallies.emptied.add(path),
+            // An upload's path includes a hash of its content: only the time of the upload has changed.
+            (Some(SkipReason::Changed), _) if !path.starts_with(UPLOAD_FOLDER) => tallies.changed.add(path),
+            _ => {}
+        }
+        if let (Some(SkipReason::AlreadyLoaded | SkipReason::Changed), Some(load)) = (screened.skip, current)
+        {
+            if load.by.errors > 0 {
+                tallies.partial.add(path);
+            }
+            if self.has_unread
+                && self.table.unread(&*self.replica.local(), load.by.id())? == Some(Unread::Parts)
+            {
+                tallies.unread_parts.add(path);
+            }
+        }
+        Ok(())
     }
 
     /// Whether the rejects table, if there is one, has received the rows of this version of a file that failed.
-    fn has_its_rejects(&self, ledger: &StoreLedger, file: &FileEntry) -> Result<bool> {
+    fn has_its_rejects(&self, file: &FileEntry) -> Result<bool> {
         let Some(rejects) = &self.options.rejects else { return Ok(true) };
         let view = &*self.replica.local();
-        let is_attempt = |load: &FileLoad| {
-            load.outcome == LoadOutcome::Failed && load.by.version.same_content(&file.version)
-        };
-        for attempt in ledger.loads(view, &file.path)?.into_iter().filter(is_attempt) {
+        for attempt in self.verdicts.attempts(view, &file.path, &file.version, LoadOutcome::Failed)? {
             if self.table.details(view, attempt.by.job)?.is_some_and(|job| job.rejects == Some(rejects.uuid))
             {
                 return Ok(true);
@@ -312,9 +318,11 @@ impl<'a> Screening<'a> {
 
     /// Below feature level 2, the ledger recorded a file's URL including its signature.
     fn load_of_signed_url(&self, file: &FileEntry) -> Result<Option<LoadedBy>> {
-        let Some(ledger) = self.ledger.as_ref().filter(|_| file.path.contains('?')) else { return Ok(None) };
+        if !file.path.contains('?') {
+            return Ok(None);
+        }
         let signed = signatures::restore(&file.path, &self.source.spec.secrets);
-        let entry = ledger.entry(&*self.replica.local(), &signed)?;
+        let entry = self.verdicts.ledger().entry(&*self.replica.local(), &signed)?;
         match entry.claims.first() {
             Some(claim) if entry.loaded_by.is_none() && signed != file.path => Err(Error::conflict(format!(
                 "job {} is loading '{}'",
@@ -328,28 +336,25 @@ impl<'a> Screening<'a> {
     }
 
     fn screen_new(&mut self, file: &FileEntry) -> Result<Option<SkipReason>> {
-        if let Some((fingerprint, ledger)) = &self.rejections
+        let ledger = self.verdicts.ledger();
+        if let Some(fingerprint) = &self.fingerprint
             && ledger.was_rejected(&*self.replica.local(), &file.path, &file.version, fingerprint)?
-            && self.has_its_rejects(ledger, file)?
+            && self.has_its_rejects(file)?
         {
-            self.rejected.add(&file.path);
             return Ok(Some(SkipReason::Rejected));
         }
-        if let (Some(ledger), Some((address, query))) = (&self.ledger, file.path.split_once('?'))
+        if let Some((address, query)) = file.path.split_once('?')
             && query.split(['&', '=']).any(signatures::is_placeholder)
             && let Some(other) = ledger.first_under(&*self.replica.local(), &format!("{address}?"))?
             && other
                 .loaded_by
                 .is_some_and(|loaded| !self.rule.force && loaded.version.same_content(&file.version))
         {
-            self.signed_again.add(&file.path);
+            self.tallies.signed_again.add(&file.path);
         }
         for namesake in &mut self.namesakes {
-            let Some(loaded) = namesake.ledger.entry(&*self.replica.local(), &file.path)?.loaded_by else {
-                continue;
-            };
-            let (theirs, ours) = (&loaded.version, &file.version);
-            if ours.etag.is_some() && (&theirs.etag, theirs.size) == (&ours.etag, ours.size) {
+            let theirs = namesake.verdicts.of(&*self.replica.local(), &file.path, &file.version)?;
+            if theirs.original_of(&file.version).is_some() {
                 namesake.matches.add(&file.path);
             }
         }
@@ -359,7 +364,13 @@ impl<'a> Screening<'a> {
     /// Notes for the user about the files screened so far.
     pub fn notes(&self) -> Vec<Note> {
         let name_of = |path: &str| self.source.name_of(path).to_owned();
-        let of_namesake = |Namesake { endpoint, matches, .. }: &Namesake| {
+        let of_namesake = |Namesake { store, matches, .. }: &Namesake| {
+            if store.container != self.source.identity.container {
+                let what =
+                    "counted as new, although loaded from another revision with the same path and content";
+                return matches.noted(Code::POSSIBLE_DUPLICATE, what, name_of);
+            }
+            let endpoint = &store.endpoint;
             let endpoint = if endpoint.is_empty() { self.source.default_endpoint() } else { endpoint };
             let what = format!(
                 "counted as new, although loaded from another endpoint with the same path, size and ETag (if it is the \
@@ -372,58 +383,8 @@ impl<'a> Screening<'a> {
                 name_of,
             )
         };
-        let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
-                        table changes)";
-        let rejected = match self.options.rejects {
-            Some(_) => {
-                "skipped after failing in an earlier COPY (see the rejects table; retried when the file, options or table change)"
-            }
-            None => rejected,
-        };
-        let signed_again =
-            "counted as new, although loaded before with another signature or query in the URL";
-        let others = [
-            (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), signed_again),
-            (&self.partial, Code::SKIPPED_PARTIAL.into(), SKIPPED_PARTIAL),
-            (
-                &self.changed,
-                Diagnostic::from(Code::CHANGED_FILE).with_option("ON_CHANGE = REPLACE"),
-                SKIPPED_CHANGED,
-            ),
-            (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
-            (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
-            (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
-        ];
-        let others =
-            others.into_iter().filter_map(|(files, diagnostic, what)| files.noted(diagnostic, what, name_of));
+        let others = self.tallies.notes(self.options, name_of);
         let held = self.readiness.iter().flat_map(|readiness| readiness.notes(name_of));
         held.chain(self.namesakes.iter().filter_map(of_namesake)).chain(others).collect()
     }
-}
-
-/// Other store identities with the source's bucket name, split into aliases of the same store and the rest.
-fn stores_of_the_same_bucket(
-    view: &dyn ReadView,
-    source: &ResolvedSource,
-) -> Result<(Vec<StoreIdentity>, Vec<StoreIdentity>)> {
-    let own = &source.identity;
-    let (mut aliases, mut others) = (source.declared_aliases().to_vec(), Vec::new());
-    if source.is_internal() {
-        return Ok((aliases, others));
-    }
-    for kind in kinds_like(&own.kind) {
-        for store in known_stores(view, kind)? {
-            if store.container != own.container || store == *own || aliases.contains(&store) {
-                continue;
-            }
-            match std::iter::once(own)
-                .chain(source.declared_aliases())
-                .any(|name| is_same_store(name, &store))
-            {
-                true => aliases.push(store),
-                false => others.push(store),
-            }
-        }
-    }
-    Ok((aliases, others))
 }

@@ -90,7 +90,10 @@ pub async fn slice(
             (v1::slice_spec::Source::Mutation(mutation), &plan.query.traceparent)
         }
         JobPlan::Ingest(plan) => (v1::slice_spec::Source::Ingest(v1::IngestSource {}), &plan.traceparent),
-        JobPlan::Unload(_) | JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => {
+        JobPlan::Unload(_)
+        | JobPlan::Revert(_)
+        | JobPlan::RevertDeliveries(..)
+        | JobPlan::ColumnRewrite(_) => {
             return Err(Error::internal("the job adds no rows to a table"));
         }
     };
@@ -242,7 +245,10 @@ async fn target(
         JobPlan::Query(plan) => &plan.field_ids,
         JobPlan::Ingest(plan) => &plan.field_ids,
         JobPlan::Mutation(plan) => &plan.query.field_ids,
-        JobPlan::Unload(_) | JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => {
+        JobPlan::Unload(_)
+        | JobPlan::Revert(_)
+        | JobPlan::RevertDeliveries(..)
+        | JobPlan::ColumnRewrite(_) => {
             return Err(Error::internal("the job adds no rows to a table"));
         }
     };

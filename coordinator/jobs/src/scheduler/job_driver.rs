@@ -5,6 +5,7 @@
 //! A step is retried after a transient failure. A step that cannot succeed aborts its job.
 
 mod lanes;
+mod obstacles;
 
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};

@@ -31,5 +31,7 @@ pub mod transaction_commits;
 pub mod transactions;
 #[doc(hidden)]
 pub mod unload;
+#[doc(hidden)]
+pub mod unread_files;
 mod waits;
 mod worker_requests;

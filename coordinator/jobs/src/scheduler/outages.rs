@@ -39,6 +39,7 @@ struct Waiting {
     progress: (JobPhase, u32),
     since: Instant,
     retry_at: Instant,
+    error: Error,
 }
 
 pub struct Outages {
@@ -64,7 +65,7 @@ impl Outages {
             return Verdict::Unrelated;
         }
         let (now, progress) = (self.health.timer().now(), (job.phase, job.accepted_slices));
-        let start = || Waiting { progress, since: now, retry_at: now };
+        let start = || Waiting { progress, since: now, retry_at: now, error: error.clone() };
         let mut waiting = self.waiting.lock();
         let waiting = waiting.entry(job.id).or_insert_with(start);
         if waiting.progress != progress {
@@ -75,6 +76,15 @@ impl Outages {
             waiting.retry_at = now + pause;
         }
         verdict
+    }
+
+    /// The error with which a job began to wait, if it has made no progress since.
+    pub(super) fn cause_of_wait(&self, job: &Job) -> Option<Error> {
+        let waiting = self.waiting.lock();
+        let Waiting { error, .. } =
+            waiting.get(&job.id).filter(|waiting| waiting.progress == (job.phase, job.accepted_slices))?;
+        let what = if is_outage(error) { "catalog" } else { "warehouse" };
+        Some(error.clone().context(format!("job {} is waiting for the {what}", job.id)))
     }
 
     /// Whether the job's slices must not start yet.

@@ -16,10 +16,10 @@ use stevedore_types::{Error, Result};
 use super::job_change::JobChange;
 use super::{
     column_rewrite, columns, external_commits, rejected_files, removal, table_commits, transaction_commits,
-    unload,
+    unload, unread_files,
 };
 use crate::planner::plan::JobPlan;
-use crate::planner::{copy, planning, slice_commands, slots};
+use crate::planner::{adoption, copy, planning, slice_commands, slots};
 
 /// Files deleted between two progress records.
 const PURGE_CHUNK: usize = 100;
@@ -34,6 +34,9 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
     match JobPlan::of(context, &spec).await? {
         JobPlan::Copy(plan) => {
             let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
+            if adoption::run(&context.replica, &source, job).await? {
+                return Ok(());
+            }
             let fingerprint = rejected_files::fingerprint(context, job, &plan);
             let claimed = copy::claim_files(&context.replica, &source, job, fingerprint).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
@@ -50,7 +53,8 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
         | JobPlan::Mutation(_)
         | JobPlan::Ingest(_)
         | JobPlan::ColumnRewrite(_)
-        | JobPlan::Revert(_)) => {
+        | JobPlan::Revert(_)
+        | JobPlan::RevertDeliveries(..)) => {
             let parts = match &plan {
                 JobPlan::Unload(unload) => unload.parts,
                 JobPlan::Mutation(mutation) => mutation.slices(),
@@ -59,7 +63,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                     column_rewrite::reserve(context, job, &rewrite.changes).await?;
                     rewrite.parts
                 }
-                JobPlan::Revert(_) => 0,
+                JobPlan::Revert(_) | JobPlan::RevertDeliveries(..) => 0,
                 _ => 1,
             };
             let slices = (0..parts).map(|_| NewSlice { files: Vec::new(), bytes: 0 }).collect();
@@ -138,7 +142,8 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
         let (page, next) = jobs::purgeable_files(&*context.replica.local(), job, after, PURGE_CHUNK)?;
         let store = &source.store;
         let mut refusals = Vec::new();
-        let mut purged = Vec::with_capacity(page.len());
+        let (page, kept) = unread_files::split_off_unread(&*context.replica.local(), job, page)?;
+        let mut purged: Vec<_> = kept.iter().map(|file| (file.file, PurgeOutcome::Kept)).collect();
         let mut deletions = futures::stream::iter(page)
             .map(|file| async move {
                 let deleted = store.delete_if_unchanged(&file.path, &file.version).await;
@@ -171,6 +176,7 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
                 .map(note)
                 .map(|text| Note::new(Code::PURGE_REFUSED, text))
                 .into_iter()
+                .chain(unread_files::purge_note(&kept))
                 .collect();
             context
                 .replica

@@ -8,7 +8,7 @@ use std::time::Duration;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_parser::ast::OnUpdated;
+use stevedore_parser::ast::{Deliveries, OnUpdated};
 use stevedore_proto::v1;
 use stevedore_state::command::{CHUNK_BYTES, Command};
 use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep};
@@ -48,11 +48,12 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
     let Some(table) = job.table.filter(|_| removes && !is_listed && job.phase == JobPhase::Running) else {
         return Ok(true);
     };
-    let revert = match JobPlan::of(context, spec).await? {
-        JobPlan::Revert(plan) => Some(*plan),
-        _ => None,
+    let (revert, deliveries) = match JobPlan::of(context, spec).await? {
+        JobPlan::Revert(plan) => (Some(*plan), None),
+        JobPlan::RevertDeliveries(plan, deliveries) => (Some(*plan), Some(deliveries)),
+        _ => (None, None),
     };
-    let select = || select(context, job, spec, table, revert.clone());
+    let select = || select(context, job, spec, table, revert.clone(), deliveries);
     let lock = match current {
         None if revert.is_none() && select().await?.loads.is_empty() => return Ok(true),
         None => Some(locks::after_row_changes(context, table).await?),
@@ -77,8 +78,8 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         return Ok(false);
     };
     match &revert {
-        Some(revert) => plan.check_revert(revert.options)?,
-        None => plan.check_replace()?,
+        Some(revert) => plan.check_revert(&targets, revert.options)?,
+        None => plan.check_replace(&targets)?,
     }
     let new_columns = jobs::job_columns(&*context.replica.local(), job.id)?;
     if new_columns.is_some_and(|columns| columns.schema_id != targets.table.schema_id) {
@@ -99,10 +100,11 @@ async fn select(
     spec: &JobSpec,
     table: TableId,
     revert: Option<RevertPlan>,
+    deliveries: Option<Deliveries>,
 ) -> Result<Targets> {
     let (job, store) = (job.clone(), spec.store.clone());
     Targets::select(context.replica.read().await?, table, move |selection| match (revert, store) {
-        (Some(revert), _) => selection.reverted(&revert.loads),
+        (Some(revert), _) => selection.reverted(&revert.loads, deliveries),
         (None, Some(store)) => selection.replaced_by(&job, &store),
         (None, None) => Err(Error::internal("a COPY has no store")),
     })

@@ -167,7 +167,7 @@ impl Resolver<'_> {
             S::AlterStage(alter) => {
                 alter.copy_options.iter_mut().for_each(|options| self.copy_options(options))
             }
-            S::Revert(revert) => self.object(&mut revert.table),
+            S::Revert(revert) | S::RevertDeliveries(revert, _) => self.object(&mut revert.table),
             S::Unload(unload) => self.relations(&mut unload.query.relations),
             S::Insert(insert) => {
                 self.object(&mut insert.table);
@@ -233,6 +233,7 @@ impl Resolver<'_> {
             | S::ShowTasks { .. }
             | S::ExecuteTask { .. }
             | S::Pipe(_)
+            | S::AdoptFiles(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }
             | S::CreateEventSource { .. }

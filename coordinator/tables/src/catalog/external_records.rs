@@ -108,7 +108,9 @@ pub(super) fn recovery_steps(location: String, bytes: Bytes) -> Result<Vec<Commi
             | Line::Stream(_)
             | Line::Ledger(_)
             | Line::Link { .. }
-            | Line::Aliases(_) => {}
+            | Line::Aliases(_)
+            | Line::Facts(_)
+            | Line::Unread(..) => {}
         }
     }
     Ok(steps)

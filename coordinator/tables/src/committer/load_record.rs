@@ -12,6 +12,7 @@ use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
 use stevedore_state::external_catalogs::Link;
 use stevedore_state::ledger::aliases::Aliases;
+use stevedore_state::ledger::{JobFacts, Unread};
 use stevedore_state::restore::{LedgerUpdate, RestoredFile};
 use stevedore_state::streams::StreamMove;
 use stevedore_types::clock::UnixMillis;
@@ -73,6 +74,12 @@ pub enum Line {
     /// Other names of the job's files. Feature level 3.
     #[doc(hidden)]
     Aliases(Aliases),
+    /// Feature level 3.
+    #[doc(hidden)]
+    Facts(JobFacts),
+    /// A loaded file that the job did not read in full. Feature level 3.
+    #[doc(hidden)]
+    Unread(FileIndex, Unread),
 }
 
 /// A file's entry in a record.

@@ -1,11 +1,12 @@
 //! Binds the COPY of a pipe. This happens for each batch, so changes to its table, stage and privileges take effect.
 
-use std::sync::Arc;
+use std::ops::Deref;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::planner::screening::selection_digest;
 use stevedore_parser::ast::{CopyInto, LocationRef, OnError, Statement};
 use stevedore_pipes::bound::{Binder, BoundPipe};
 use stevedore_pipes::{intake, listing};
@@ -45,18 +46,18 @@ fn handle_for(definition: &PipeDefinition, user: String, who: Identity) -> State
 }
 
 /// Binds pipes with the engine's rules for COPY.
-pub struct PipeBinder {
-    engine: Arc<Engine>,
+pub struct PipeBinder<E> {
+    engine: E,
 }
 
-impl PipeBinder {
-    pub fn new(engine: Arc<Engine>) -> Self {
+impl<E> PipeBinder<E> {
+    pub fn new(engine: E) -> Self {
         Self { engine }
     }
 }
 
 #[async_trait]
-impl Binder for PipeBinder {
+impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
     async fn bind(&self, pipe: &Pipe) -> Result<BoundPipe> {
         bind_pipe(&self.engine, pipe).await
     }
@@ -67,8 +68,13 @@ impl Binder for PipeBinder {
             pipe_copy(engine, &StatementHandle { id: job.0, ..owners_handle(&engine.replica, pipe)? })
                 .await?;
         let (spec, mut options) = engine.bind_copy(&handle, &copy).await?;
-        if spec.store.as_ref() != Some(&pipe.scope.store) || options.naming.folder != pipe.scope.folder {
-            return Err(Error::conflict("the pipe's stage was changed concurrently").retryable(true));
+        let table =
+            spec.table.map(|id| catalog::table_by_id(&*engine.replica.local(), id)).transpose()?.flatten();
+        if table.is_some_and(|table| (table.uuid, table.ledger_generation) != pipe.scope.ledger)
+            || spec.store.as_ref() != Some(&pipe.scope.store)
+            || options.naming.folder != pipe.scope.folder
+        {
+            return Err(Error::conflict("the pipe's table or stage was changed concurrently").retryable(true));
         }
         // A changed file fails by itself, not with its batch.
         if options.on_change == Some(OnChange::Error) {
@@ -148,7 +154,7 @@ pub(crate) async fn refresh_pipe(
     listing::refresh(&engine.replica, pipe, bind_pipe(engine, pipe).await?, prefix, modified_after).await
 }
 
-async fn bind_pipe(engine: &Engine, pipe: &Pipe) -> Result<BoundPipe> {
+pub(crate) async fn bind_pipe(engine: &Engine, pipe: &Pipe) -> Result<BoundPipe> {
     let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
     bind_pipe_copy(engine, &handle, &copy).await
 }
@@ -168,30 +174,41 @@ fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
     catalog::require_stage(&*replica.local(), name).map(Some)
 }
 
-/// Parses and authorizes the statement, and overrides the options of its stage that a pipe cannot use.
+/// Parses and authorizes the statement.
 async fn pipe_copy(engine: &Engine, handle: &StatementHandle) -> Result<(Box<CopyInto>, StatementHandle)> {
     let (Statement::CopyIntoTable(mut copy), handle) = engine.parsed(handle, &mut Entry::default()).await?
     else {
         return Err(Error::invalid("the statement of a pipe must be COPY INTO a table"));
     };
-    let of_stage = stage_of_copy(&engine.replica, &copy)?
-        .map(|stage| copy_options_of(&stage.copy_options))
-        .transpose()?;
+    override_options(&engine.replica, &mut copy)?;
+    Ok((copy, handle))
+}
+
+/// Overrides the options of the stage that a pipe cannot use.
+pub(crate) fn override_options(replica: &Replica, copy: &mut CopyInto) -> Result<()> {
+    let of_stage =
+        stage_of_copy(replica, copy)?.map(|stage| copy_options_of(&stage.copy_options)).transpose()?;
     copy.options.on_error = Some(match copy.options.or(&of_stage.unwrap_or_default()).on_error() {
         OnError::Abort => OnError::SkipFile,
         OnError::AbortAfter(errors) => OnError::SkipFileCount(errors),
         other => other,
     });
     copy.options.force = Some(false);
-    Ok((copy, handle))
+    Ok(())
 }
 
-async fn bind_pipe_copy(engine: &Engine, handle: &StatementHandle, copy: &CopyInto) -> Result<BoundPipe> {
+pub(crate) async fn bind_pipe_copy(
+    engine: &Engine,
+    handle: &StatementHandle,
+    copy: &CopyInto,
+) -> Result<BoundPipe> {
     let bound = engine.bind_copy_plan(handle, copy).await?;
     engine.previewed_options(handle, &bound.options).await?;
     let source = engine.stores.resolve(&*engine.replica.local(), &bound.plan.source)?;
     let is_local = source.identity.kind == StorageType::Fs.as_str();
     Ok(BoundPipe {
+        digest: selection_digest(&bound.plan, &source)?,
+        transform: bound.plan.transform.map(|transform| transform.sql),
         purges: bound.options.purge(),
         scope: Scope {
             ledger: (bound.table.uuid, bound.table.ledger_generation),

@@ -31,11 +31,15 @@ pub use copy::{
 };
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
+#[doc(hidden)]
+pub use pipe::{AdoptFiles, Adopted};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
+#[doc(hidden)]
+pub use revert::Deliveries;
 pub use revert::{OnUpdated, Revert, RevertOptions, RevertTarget};
 use serde::{Deserialize, Serialize};
 pub use stage::{AlterConnection, AlterStage, CreateStage, GetFiles, ListFiles, PresignFile, PutFiles};
@@ -292,6 +296,10 @@ pub enum Statement {
     /// DELETE, UPDATE, MERGE INTO.
     Mutation(Box<Mutation>),
     Revert(Box<Revert>),
+    #[doc(hidden)]
+    RevertDeliveries(Box<Revert>, Deliveries),
+    #[doc(hidden)]
+    AdoptFiles(AdoptFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
         table: ObjectRef,
@@ -512,7 +520,8 @@ impl Statement {
             Self::CreateTable(_) => "CREATE TABLE",
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } => "OPTIMIZE TABLE",
-            Self::Revert(_) => "REVERT",
+            Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
+            Self::AdoptFiles(_) => "ALTER PIPE",
             Self::Verify { .. } => "VERIFY",
             Self::TruncateTable { .. } => "TRUNCATE TABLE",
             Self::DescTable { .. } => "DESC TABLE",

@@ -108,3 +108,23 @@ pub enum PipeFiles {
     /// `None` selects all failed files.
     Retry(Option<Vec<String>>),
 }
+
+/// ALTER PIPE … ADOPT.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdoptFiles {
+    pub pipe: String,
+    pub if_exists: bool,
+    pub adopted: Adopted,
+    /// BEFORE: a timestamp.
+    pub before: Option<String>,
+}
+
+/// Which of a pipe's files its table already has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Adopted {
+    /// Those that were loaded into an earlier table, or from an earlier address.
+    History,
+    /// Those that exist.
+    Files,
+    Nothing,
+}

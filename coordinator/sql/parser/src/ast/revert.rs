@@ -38,3 +38,11 @@ pub enum OnUpdated {
     Delete,
     Keep,
 }
+
+/// Which loads REVERT FILE removes if a name was used for several deliveries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Deliveries {
+    All,
+    OfJob(JobId),
+}

@@ -8,7 +8,8 @@ use stevedore_types::{Error, Result};
 
 use super::parse_statement;
 use crate::ast::{
-    CopyInto, CreatePipe, GivenName, OnError, PipeFiles, PipeOption, PipeStatement, Statement, duration_text,
+    AdoptFiles, Adopted, CopyInto, CreatePipe, GivenName, OnError, PipeFiles, PipeOption, PipeStatement,
+    Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -94,9 +95,12 @@ impl Parser<'_> {
         if let Some(files) = self.pipe_files()? {
             return Ok(Statement::Pipe(PipeStatement::Queue { name, if_exists, files }));
         }
+        if self.eat_kw("ADOPT") {
+            return self.adopt(name, if_exists);
+        }
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
-            return Err(self.expected("SET, UNSET, REFRESH or RETRY").hint(
+            return Err(self.expected("ADOPT, SET, UNSET, REFRESH or RETRY").hint(
                 "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR REPLACE PIPE changes its COPY",
             ));
         }
@@ -110,6 +114,18 @@ impl Parser<'_> {
             })?;
         }
         Ok(Statement::Pipe(PipeStatement::Alter { name, if_exists, options }))
+    }
+
+    /// `{ HISTORY | FILES } [BEFORE '…']` or `NOTHING`.
+    fn adopt(&mut self, pipe: String, if_exists: bool) -> Result<Statement> {
+        let choices =
+            [("HISTORY", Adopted::History), ("FILES", Adopted::Files), ("NOTHING", Adopted::Nothing)];
+        let Some((_, adopted)) = choices.into_iter().find(|(word, _)| self.eat_kw(word)) else {
+            return Err(self.expected("HISTORY, FILES or NOTHING"));
+        };
+        let has_time = adopted != Adopted::Nothing && self.eat_kw("BEFORE");
+        let before = has_time.then(|| self.string("a timestamp in quotes")).transpose()?;
+        Ok(Statement::AdoptFiles(AdoptFiles { pipe, if_exists, adopted, before }))
     }
 
     /// `[REFRESH … | RETRY …]`.

@@ -2,7 +2,7 @@
 
 use stevedore_types::Result;
 
-use crate::ast::{OnUpdated, Revert, RevertOptions, RevertTarget, Statement};
+use crate::ast::{Deliveries, OnUpdated, Revert, RevertOptions, RevertTarget, Statement};
 use crate::syntax::Parser;
 
 impl Parser<'_> {
@@ -13,11 +13,17 @@ impl Parser<'_> {
         self.expect_kw("IN")?;
         let table = self.object_ref("the name of a table")?;
         let (mut forget, mut dry_run, mut on_updated, mut keep_unknown) = (false, false, None, None);
+        let (is_of_files, mut deliveries) = (matches!(target, RevertTarget::Files(_)), None);
         while let token @ Some(_) = self.peek() {
             if self.eat_kw("FORGET") {
                 forget = true;
             } else if self.eat_kws(&["DRY", "RUN"]) {
                 dry_run = true;
+            } else if is_of_files && self.eat_kws(&["ALL", "DELIVERIES"]) {
+                self.once(&mut deliveries, Deliveries::All, "ALL DELIVERIES or OF JOB", token)?;
+            } else if is_of_files && self.eat_kws(&["OF", "JOB"]) {
+                let job = self.job_id()?;
+                self.once(&mut deliveries, Deliveries::OfJob(job), "ALL DELIVERIES or OF JOB", token)?;
             } else if self.eat_kw("ON_UPDATED") {
                 self.expect_equals()?;
                 let choices =
@@ -39,7 +45,11 @@ impl Parser<'_> {
             on_updated: on_updated.unwrap_or_default(),
             keep_unknown: keep_unknown.unwrap_or_default(),
         };
-        Ok(Statement::Revert(Box::new(Revert { target, table, options, dry_run })))
+        let revert = Box::new(Revert { target, table, options, dry_run });
+        Ok(match deliveries {
+            Some(deliveries) => Statement::RevertDeliveries(revert, deliveries),
+            None => Statement::Revert(revert),
+        })
     }
 
     fn revert_target(&mut self) -> Result<RevertTarget> {

@@ -1,0 +1,73 @@
+//! Warns about statements that affect a pipe in a way that their user may not expect. Names only pipes that the user can see.
+
+use stevedore_parser::ast::{CreatePipe, ObjectRef, PipeStatement, Statement};
+use stevedore_pipes::bound::BoundPipe;
+use stevedore_state::accounts::Seen;
+use stevedore_state::pipes::{self, Pipe, Scope};
+use stevedore_types::Result;
+
+use super::copy::for_pipe::{bind_pipe, bind_pipe_copy, override_options};
+use crate::core::Engine;
+use crate::names::existing_table;
+use crate::session::handle::StatementHandle;
+
+pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
+    let notes = match statement {
+        Statement::Pipe(PipeStatement::Create(create)) => of_new_pipe(engine, handle, create).await,
+        Statement::TruncateTable { table } => of_truncate(engine, handle, table).await,
+        _ => Ok(Vec::new()),
+    };
+    // The statement itself reports what is wrong with it.
+    notes.unwrap_or_default()
+}
+
+async fn visible_pipes(engine: &Engine, handle: &StatementHandle) -> Result<Vec<Pipe>> {
+    pipes::pipes(&*Seen::by(&engine.access.rights(&handle.who).await?))
+}
+
+async fn of_truncate(engine: &Engine, handle: &StatementHandle, table: &ObjectRef) -> Result<Vec<String>> {
+    let uuid = existing_table(&*engine.replica.local(), handle, table)?.uuid;
+    let reloads = |pipe: &Pipe| pipe.definition.auto_ingest && pipe.scope.ledger.0 == uuid;
+    let note = |pipe: Pipe| {
+        format!(
+            "pipe '{}' will load all files in its location again, because TRUNCATE clears the load history (DELETE keeps it)",
+            pipe.name
+        )
+    };
+    Ok(visible_pipes(engine, handle).await?.into_iter().filter(reloads).map(note).collect())
+}
+
+async fn of_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<Vec<String>> {
+    let (mut others, mut notes) = (visible_pipes(engine, handle).await?, Vec::new());
+    others.retain(|other| other.name != create.name);
+    if others.is_empty() {
+        return Ok(notes);
+    }
+    let mut copy = create.copy.clone();
+    override_options(&engine.replica, &mut copy)?;
+    let new = bind_pipe_copy(engine, handle, &copy).await?;
+    for other in others.iter().filter(|other| share_files(&other.scope, &new.scope)) {
+        if let Some(what) = bind_pipe(engine, other).await.ok().and_then(|bound| conflict(&bound, &new)) {
+            notes.push(format!("pipe '{}' reads the same files {what}", other.name));
+        }
+    }
+    Ok(notes)
+}
+
+/// Two different patterns are taken to select different files.
+fn share_files(a: &Scope, b: &Scope) -> bool {
+    a.store == b.store
+        && (a.prefix.starts_with(&b.prefix) || b.prefix.starts_with(&a.prefix))
+        && a.pattern.as_ref().zip(b.pattern.as_ref()).is_none_or(|(a, b)| a == b)
+}
+
+fn conflict(a: &BoundPipe, b: &BoundPipe) -> Option<&'static str> {
+    if a.table.uuid == b.table.uuid {
+        (a.transform != b.transform).then_some(
+            "into the same table with another SELECT: each file is loaded by only one of the pipes, so combine their filters",
+        )
+    } else {
+        (a.purges || b.purges)
+            .then_some("into another table: PURGE can delete a file before both pipes have loaded it")
+    }
+}

@@ -1,0 +1,64 @@
+//! The screened files that get a note.
+
+use stevedore_state::jobs::LoadOptions;
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+
+use super::NOW_EMPTY;
+
+const FORCED: &str =
+    "loaded again because of FORCE, the default of INSERT from files (the earlier rows stay)";
+const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
+                               REVERT FILE … OF JOB removes the earlier rows)";
+const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE loads another selection)";
+
+#[derive(Default)]
+pub(super) struct Tallies {
+    pub(super) partial: FileTally,
+    pub(super) changed: FileTally,
+    pub(super) rejected: FileTally,
+    pub(super) reverted: FileTally,
+    pub(super) emptied: FileTally,
+    pub(super) forced: FileTally,
+    pub(super) delivered_again: FileTally,
+    pub(super) unread_parts: FileTally,
+    /// New URLs whose file was loaded with a different query string.
+    pub(super) signed_again: FileTally,
+}
+
+impl Tallies {
+    pub(super) fn notes(&self, options: &LoadOptions, name_of: impl Fn(&str) -> String) -> Vec<Note> {
+        let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
+                        table changes)";
+        let rejected = match options.rejects {
+            Some(_) => {
+                "skipped after failing in an earlier COPY (see the rejects table; retried when the file, options or table change)"
+            }
+            None => rejected,
+        };
+        let signed_again =
+            "counted as new, although loaded before with another signature or query in the URL";
+        let all = [
+            (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), signed_again),
+            (&self.partial, Code::SKIPPED_PARTIAL.into(), SKIPPED_PARTIAL),
+            (
+                &self.changed,
+                Diagnostic::from(Code::CHANGED_FILE).with_option("ON_CHANGE = REPLACE"),
+                SKIPPED_CHANGED,
+            ),
+            (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
+            (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
+            (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
+            (&self.forced, Code::RELOADED_FILE.into(), FORCED),
+            (&self.delivered_again, Code::REUSED_NAME.into(), DELIVERED_AGAIN),
+            (
+                &self.unread_parts,
+                Diagnostic::from(Code::UNREAD_PARTS).with_option("FORCE = TRUE"),
+                UNREAD_PARTS,
+            ),
+        ];
+        all.into_iter()
+            .filter_map(|(files, diagnostic, what)| files.noted(diagnostic, what, &name_of))
+            .collect()
+    }
+}

@@ -1,0 +1,100 @@
+//! ALTER PIPE … ADOPT: which of a pipe's files its table already has.
+
+use stevedore_cluster::replica::Replica;
+use stevedore_state::catalog::Table;
+use stevedore_state::command::Command;
+use stevedore_state::jobs::{JobSpec, LoadOptions};
+use stevedore_state::ledger::{Adoption, JobFacts, LoadStep};
+use stevedore_state::pipes::{self, Pipe, PipeChange};
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::{Clock, UnixMillis};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+
+use crate::bound::{Binder, BoundPipe};
+use crate::reload::{EarlierLoads, Evidence};
+
+/// Binds a pipe and records its scope, which its loader may not have done yet.
+pub async fn bind_now(replica: &Replica, binder: &dyn Binder, pipe: &mut Pipe) -> Result<BoundPipe> {
+    let bound = binder.bind(pipe).await?;
+    if bound.scope != pipe.scope {
+        pipe.scope = bound.scope.clone();
+        replica
+            .propose(pipe.change(PipeChange::SetScope { version: pipe.version, scope: bound.scope.clone() }))
+            .await?;
+    }
+    Ok(bound)
+}
+
+/// ADOPT FILES. Without a time, it covers all files of the listing.
+pub fn of_files(before_ms: Option<UnixMillis>) -> Adoption {
+    Adoption {
+        from: Vec::new(),
+        before_ms: before_ms.unwrap_or(UnixMillis::MAX),
+        is_strict: false,
+        includes_purged: false,
+    }
+}
+
+/// ADOPT HISTORY.
+///
+/// # Errors
+/// Invalid input if there is no history, or if the table cannot have its rows.
+pub async fn of_history(
+    replica: &Replica,
+    pipe: &Pipe,
+    bound: &BoundPipe,
+    before_ms: Option<UnixMillis>,
+) -> Result<Adoption> {
+    let view = &*replica.read().await?;
+    let (earlier, mut from) = (EarlierLoads::open(view, replica.clock(), pipe, bound)?, Vec::new());
+    for (history, evidence) in &earlier.histories {
+        if !matches!(evidence, Evidence::Age(_))
+            && (earlier.is_of_own_ledger(history) || !earlier.lacks_rows_of(history)?)
+        {
+            from.push(history.clone());
+        }
+    }
+    if from.is_empty() {
+        return Err(Error::invalid(format!(
+            "pipe '{}' has no earlier load history whose rows the table could have",
+            pipe.name
+        ))
+        .hint(
+            "copy the rows first; ADOPT FILES marks the existing files as loaded regardless of any history",
+        ));
+    }
+    Ok(Adoption {
+        from,
+        before_ms: before_ms.unwrap_or(begun_ms(view, replica.clock(), &bound.table)?),
+        is_strict: before_ms.is_none(),
+        includes_purged: bound.on_change == Some(OnChange::Replace),
+    })
+}
+
+/// The earliest time at which a table can have read the rows of another one.
+pub(crate) fn begun_ms(view: &dyn ReadView, clock: &dyn Clock, table: &Table) -> Result<UnixMillis> {
+    let id = pipes::first_query(view, table)?.map_or(table.uuid, |job| job.0);
+    Ok(id.get_timestamp().map_or(table.created_on_ms, |time| {
+        let (seconds, nanos) = time.to_unix();
+        clock.to_clock_ms(seconds.cast_signed() * 1_000 + i64::from(nanos / 1_000_000))
+    }))
+}
+
+/// The command that creates the job of an adoption. `statement` is its text in the job history.
+pub async fn job(
+    binder: &dyn Binder,
+    pipe: &Pipe,
+    job: JobId,
+    statement: String,
+    adoption: Adoption,
+) -> Result<Command> {
+    let (spec, options) = binder.bind_job(pipe, job).await?;
+    let step = LoadStep::CreateAdoption {
+        facts: JobFacts { purges: spec.purge, adoption: Some(adoption) },
+        spec: Box::new(JobSpec { statement, purge: false, ..spec }),
+        options: Box::new(LoadOptions { naming: options.naming, ..LoadOptions::default() }),
+    };
+    Ok(Command::LoadStep { job, step })
+}

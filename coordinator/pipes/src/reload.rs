@@ -1,0 +1,200 @@
+//! Recognizes files that are new to a table's ledger, although the table may have their rows: it was rebuilt or swapped, or the
+//! files have a new address. A pipe stops before it loads such a file, until its owner decides with ALTER PIPE … ADOPT.
+
+use stevedore_jobs::planner::source_ledger::SourceLedger;
+use stevedore_state::ledger::{LoadHistory, Verdicts, VersionStatus};
+use stevedore_state::level::feature_level;
+use stevedore_state::pipes::{self, EarlierTarget, Pipe};
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::clock::{Clock, UnixMillis};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_identity::{FileEntry, OnChange};
+
+use crate::bound::BoundPipe;
+
+/// What an earlier history shows of a file.
+pub(crate) enum Evidence {
+    /// The pipe's own location: a path identifies a file.
+    Paths(Verdicts),
+    /// Another location: only an identical file counts.
+    Copies(Verdicts),
+    /// TRUNCATE has cleared the history. The pipe last loaded a file at this real time.
+    Age(UnixMillis),
+}
+
+pub(crate) struct EarlierLoads<'a> {
+    view: &'a dyn ReadView,
+    bound: &'a BoundPipe,
+    own: Verdicts,
+    /// Newest first.
+    pub(crate) histories: Vec<(LoadHistory, Evidence)>,
+}
+
+/// A file that was loaded before.
+#[derive(Clone)]
+pub(crate) struct Reload {
+    pub(crate) file: FileEntry,
+    /// Completes "was loaded".
+    how: &'static str,
+    has_history: bool,
+    /// The table cannot have its rows.
+    pub(crate) is_safe: bool,
+    /// That will no longer be evident once the first files are loaded.
+    pub(crate) needs_decision: bool,
+}
+
+impl<'a> EarlierLoads<'a> {
+    pub(crate) fn open(
+        view: &'a dyn ReadView,
+        clock: &dyn Clock,
+        pipe: &Pipe,
+        bound: &'a BoundPipe,
+    ) -> Result<Self> {
+        let BoundPipe { table, scope, source, .. } = bound;
+        let SourceLedger { verdicts, namesakes, .. } = SourceLedger::open(view, table, source)?;
+        let mut earlier = Self { view, bound, own: verdicts, histories: Vec::new() };
+        for EarlierTarget { history, last_load_ms } in pipes::earlier_targets(view, pipe)? {
+            let last_load_ms = last_load_ms.map(|ms| clock.to_real_ms(ms));
+            // The stage's URL may have changed while the files stayed where they were.
+            let in_place = LoadHistory { folder: scope.folder.clone(), ..history.clone() };
+            earlier.add(in_place, last_load_ms)?;
+            earlier.add(history, last_load_ms)?;
+        }
+        let here = LoadHistory {
+            table: table.id,
+            generation: table.ledger_generation,
+            store: scope.store.clone(),
+            folder: scope.folder.clone(),
+        };
+        // A new pipe has no earlier targets. A truncated table has no rows of the tables before it.
+        for replaced in pipes::replaced_tables(view, table)? {
+            if table.ledger_generation == 0
+                && earlier.histories.iter().all(|(history, _)| history.table == table.id)
+            {
+                earlier.add(
+                    LoadHistory {
+                        table: replaced.id,
+                        generation: replaced.ledger_generation,
+                        ..here.clone()
+                    },
+                    None,
+                )?;
+            }
+        }
+        if earlier.histories.is_empty() {
+            let history =
+                |(store, verdicts)| (LoadHistory { store, ..here.clone() }, Evidence::Copies(verdicts));
+            earlier.histories.extend(namesakes.into_iter().map(history));
+        }
+        Ok(earlier)
+    }
+
+    pub(crate) fn is_of_own_ledger(&self, history: &LoadHistory) -> bool {
+        (history.table, history.generation) == (self.bound.table.id, self.bound.table.ledger_generation)
+    }
+
+    fn add(&mut self, history: LoadHistory, last_load_ms: Option<UnixMillis>) -> Result<()> {
+        let scope = &self.bound.scope;
+        let is_here = history.has_location(&scope.store, &scope.folder);
+        if (is_here
+            && self.is_of_own_ledger(&history)
+            && self.own.ledger().covers(self.view, &history.store)?)
+            || self.histories.iter().any(|(known, _)| *known == history)
+        {
+            return Ok(());
+        }
+        let evidence = match history.open(self.view)? {
+            Some(verdicts) if verdicts.is_empty() => None,
+            Some(verdicts) if is_here => Some(Evidence::Paths(verdicts)),
+            Some(verdicts) => Some(Evidence::Copies(verdicts)),
+            // An external table loses its history only by CLEAR LOAD HISTORY, which asks for a reload.
+            None => last_load_ms.filter(|_| is_here && !self.bound.is_external).map(Evidence::Age),
+        };
+        self.histories.extend(evidence.map(|evidence| (history, evidence)));
+        Ok(())
+    }
+
+    /// Whether loading a file could add rows that the pipe would not have added with that history.
+    fn was_loaded(&self, history: &LoadHistory, evidence: &Evidence, file: &FileEntry) -> Result<bool> {
+        let BoundPipe { scope, on_change, purges, .. } = self.bound;
+        let verdict = match evidence {
+            Evidence::Age(last_load_ms) => return Ok(file.version.last_modified_ms <= *last_load_ms),
+            Evidence::Paths(verdicts) | Evidence::Copies(verdicts) => {
+                verdicts.of(self.view, &history.path_of(&scope.folder, &file.path), &file.version)?
+            }
+        };
+        Ok(match verdict.status {
+            _ if verdict.original_of(&file.version).is_some() => true,
+            _ if matches!(evidence, Evidence::Copies(_)) => false,
+            VersionStatus::Loaded | VersionStatus::Reverted => true,
+            _ if *on_change == Some(OnChange::Replace) => verdict.current().is_some(),
+            // A copy in another store may have another ETag.
+            VersionStatus::Changed => {
+                history.store != scope.store || !(*purges || *on_change == Some(OnChange::Append))
+            }
+            VersionStatus::New => false,
+        })
+    }
+
+    /// Whether the table certainly lacks the rows of a history.
+    pub(crate) fn lacks_rows_of(&self, history: &LoadHistory) -> Result<bool> {
+        let table = &self.bound.table;
+        Ok(pipes::is_empty_table(self.view, table)?
+            || (!self.is_of_own_ledger(history) && pipes::is_filled_by_pipes(self.view, table)?))
+    }
+}
+
+impl Reload {
+    /// Finds one of these files that was loaded before, preferably one that is not safe to load. Blocks.
+    pub(crate) fn among(
+        view: &dyn ReadView,
+        clock: &dyn Clock,
+        pipe: &Pipe,
+        bound: &BoundPipe,
+        files: &[FileEntry],
+    ) -> Result<Option<Self>> {
+        if feature_level(view)? < 3 || pipes::progress(view, pipe.id)?.may_reload {
+            return Ok(None);
+        }
+        let (earlier, mut found) = (EarlierLoads::open(view, clock, pipe, bound)?, Vec::new());
+        for (history, evidence) in &earlier.histories {
+            for file in files {
+                if earlier.was_loaded(history, evidence, file)?
+                    && earlier.own.of(view, &file.path, &file.version)?.entry.loaded_by.is_none()
+                {
+                    let (is_own, has_history) =
+                        (earlier.is_of_own_ledger(history), !matches!(evidence, Evidence::Age(_)));
+                    let how = match (is_own, has_history) {
+                        (true, _) => "from another endpoint or location",
+                        (false, true) => "into an earlier table",
+                        (false, false) => "before a TRUNCATE, judging by its age",
+                    };
+                    let (is_safe, needs_decision) =
+                        (earlier.lacks_rows_of(history)?, is_own || bound.is_external);
+                    found.push(Self { file: file.clone(), how, has_history, is_safe, needs_decision });
+                    break;
+                }
+            }
+        }
+        Ok(found.into_iter().min_by_key(|reload| (reload.is_safe, !reload.needs_decision)))
+    }
+
+    pub(crate) fn warning(&self, pipe: &Pipe) -> Note {
+        let name = pipe.scope.name_of(&self.file.path);
+        let text =
+            format!("loading files again because the table was empty: '{name}' was loaded {}", self.how);
+        Note::new(Diagnostic::from(Code::RELOADED_FILE).with_file(name), text)
+    }
+
+    pub(crate) fn reason(&self, pipe: &Pipe) -> String {
+        format!(
+            "the table already has rows, and the pipe would load files again: '{}' was loaded {}; if the table has the rows of \
+             those files, run ALTER PIPE {} ADOPT {}; to load them again, use ADOPT NOTHING",
+            pipe.scope.name_of(&self.file.path),
+            self.how,
+            stevedore_parser::quote::name(&pipe.name),
+            if self.has_history { "HISTORY" } else { "FILES BEFORE '<time of the last load>'" },
+        )
+    }
+}
