@@ -67,6 +67,7 @@ def check_time_travel(db, versions, log):
                 assert table.snapshot_as_of_timestamp(time_ms) is None
     for id in kept:
         assert as_lists(table.scan(snapshot_id=id).to_arrow().to_pylist()) == versions[id]
+    assert set(table.refs()) == {"main", "stevedore-thinned"}
     with pytest.raises(BadRequestError, match="history is thinned"):
         table.maintenance.expire_snapshots().by_id(kept[0]).commit()
 

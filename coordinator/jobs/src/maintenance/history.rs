@@ -10,7 +10,7 @@ use stevedore_state::{jobs, streams, transactions};
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{
-    ExpiredFiles, Moment, Retention, last_expiry_ms, load_record, options, record_gaps, sweep,
+    ExpiredFiles, Moment, Retention, last_expiry_ms, load_record, options, record_gaps, sweep, tag_if_thinned,
 };
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
@@ -129,11 +129,11 @@ impl Operation for Expiry<'_> {
         let records_gaps = replica.level()? >= THINNING_LEVEL;
         let offsets = if records_gaps { offsets(&*replica.local(), &table)? } else { Vec::new() };
         let (metadata, chosen) = (base.metadata.clone(), self.chosen.to_vec());
-        let (gaps, expired) = blocking(move || {
+        let (gaps, tag, expired) = blocking(move || {
             let mut expired = retention.consecutive().unreferenced(&metadata, now_ms, chosen);
             let held = retention.for_streams(&metadata, Moment { now_ms, unread_ms: now_ms }, &offsets);
             expired.retain(|id| !held.contains(id));
-            (record_gaps(&metadata, &expired), expired)
+            (record_gaps(&metadata, &expired), tag_if_thinned(&metadata, &expired), expired)
         })
         .await?;
         if expired.is_empty() {
@@ -142,6 +142,9 @@ impl Operation for Expiry<'_> {
         let mut pending = committer.plan_expire(&base.metadata, &expired, replica.now_ms()).await?;
         if records_gaps {
             pending.updates.extend(gaps?);
+        }
+        if replica.level()? >= 3 {
+            pending.updates.push(tag);
         }
         self.planned = Some((base.metadata.clone(), expired));
         attempt.tables.push(TableChanges::new(base, pending));

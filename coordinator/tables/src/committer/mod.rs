@@ -71,6 +71,8 @@ pub use load_record::Loads;
 use merges::Merges;
 #[doc(hidden)]
 pub use pending::PendingCommit;
+#[doc(hidden)]
+pub use refs::tag_if_thinned;
 pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
 use stevedore_cluster::replica::Replica;

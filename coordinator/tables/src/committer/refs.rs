@@ -4,8 +4,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use iceberg::TableUpdate;
 use iceberg::spec::{MAIN_BRANCH, SnapshotReference, SnapshotRetention, TableMetadata};
 use serde::Deserialize;
+use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_types::clock::UnixMillis;
 
 use super::Retention;
@@ -14,14 +16,35 @@ const MAX_REF_AGE: &str = "history.expire.max-ref-age-ms";
 const MAX_SNAPSHOT_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MIN_SNAPSHOTS: &str = "history.expire.min-snapshots-to-keep";
 
-/// The library has no accessor for all refs, so they are read from the serialized metadata.
+/// The tag of a table whose history has gaps. It retains nothing, because each expiry moves it. Feature level 3.
+const THINNED_TAG: &str = "stevedore-thinned";
+
+/// The update that tags a table if it has gaps once these snapshots have expired, and otherwise removes the tag.
+///
+/// If `main` is the only ref, older versions of Iceberg's Java library take the snapshots before a gap for rolled back, and delete
+/// their data files. The tag protects the table in any catalog that it is moved to.
+pub fn tag_if_thinned(metadata: &TableMetadata, expired: &[i64]) -> TableUpdate {
+    let has_gaps = !Ancestry::of(metadata).gaps_without(&expired.iter().copied().collect()).is_empty();
+    let (ref_name, retention) =
+        (THINNED_TAG.to_owned(), SnapshotRetention::Tag { max_ref_age_ms: Some(i64::MAX) });
+    match metadata.current_snapshot_id().filter(|_| has_gaps) {
+        Some(snapshot_id) => {
+            TableUpdate::SetSnapshotRef { ref_name, reference: SnapshotReference { snapshot_id, retention } }
+        }
+        None => TableUpdate::RemoveSnapshotRef { ref_name },
+    }
+}
+
+/// All refs but [`THINNED_TAG`]. The library has no accessor for them, so they are read from the serialized metadata.
 pub(super) fn refs_of(metadata: &TableMetadata) -> serde_json::Result<HashMap<String, SnapshotReference>> {
     #[derive(Deserialize)]
     struct Refs {
         #[serde(default)]
         refs: HashMap<String, SnapshotReference>,
     }
-    Ok(serde_json::from_slice::<Refs>(&serde_json::to_vec(metadata)?)?.refs)
+    let Refs { mut refs } = serde_json::from_slice(&serde_json::to_vec(metadata)?)?;
+    refs.remove(THINNED_TAG);
+    Ok(refs)
 }
 
 impl Retention {
