@@ -17,6 +17,8 @@ use crate::replica::Replica;
 const PATH: &str = "_stevedore/cluster.json";
 /// The delay between checks, until one succeeds and while there is no leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Short, because a new cluster writes no checkpoint before it has a marker.
+const REGISTRATION_POLL: Duration = Duration::from_millis(20);
 /// Retries for a file that changed while it was being read.
 const MAX_REREADS: usize = 5;
 const REREAD_PAUSE: Duration = Duration::from_millis(100);
@@ -127,10 +129,12 @@ impl ClusterMarker {
         if !is_allowed {
             return Err(self.refusal(store));
         }
-        tracing::warn!(
-            "the warehouse at {} belonged to cluster '{}': its tables remain there, but are not in this catalog",
+        // An error, because commands with --data-dir show no warnings.
+        tracing::error!(
+            "this new data directory takes over the warehouse at {} from an earlier one, without its tables and load history; \
+             to get them back, delete '{}' and use only the earlier directory, or run `stevedore restore`",
             store.root_uri(),
-            self.cluster_id
+            store.uri(PATH)
         );
         store.delete(PATH).await
     }
@@ -183,6 +187,10 @@ pub async fn keep(
             match &checked {
                 Ok(MarkerStatus::Replaced) => break,
                 Ok(MarkerStatus::Valid) => {}
+                Ok(MarkerStatus::Unregistered) => {
+                    tokio::time::sleep(REGISTRATION_POLL).await;
+                    continue;
+                }
                 Err(error) => tracing::debug!(%error, "could not check the warehouse's cluster marker file"),
             }
             let changed = status.wait_for(|status| {
@@ -209,6 +217,8 @@ pub async fn keep(
 
 enum MarkerStatus {
     Valid,
+    /// This leader is not a member yet, so it cannot recognize its own marker.
+    Unregistered,
     /// This cluster was replaced by a restored one.
     Replaced,
 }
@@ -217,7 +227,7 @@ async fn check(replica: &Replica, warehouse: &Store, cluster_id: &str, leads: bo
     let known = members(&*replica.local())?;
     let own = replica.handle().incarnation();
     if leads && !has_member(&known, own) {
-        return Err(Error::unavailable("this coordinator is not registered yet"));
+        return Ok(MarkerStatus::Unregistered);
     }
     match ClusterMarker::read(warehouse).await? {
         Some(marker) if marker.has_replaced(&known) => return Ok(MarkerStatus::Replaced),

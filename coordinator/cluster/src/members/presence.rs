@@ -5,6 +5,7 @@ use std::time::Duration;
 use stevedore_raft::Membership;
 use stevedore_state::command::Command;
 use stevedore_state::members::{self, Description, Member, MemberCommand};
+use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Peer;
 use crate::replica::Replica;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Starts short, because a new cluster claims its warehouse only after its leader has announced itself.
+const POLLS: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// Keeps the coordinators' addresses up to date, until shutdown. `addresses` are tried to find peers that cannot be found
 /// otherwise.
@@ -21,9 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// This coordinator was removed, or another one has its name.
 pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: CancellationToken) -> Result<()> {
     let work = async {
+        let mut pause = Duration::ZERO;
         loop {
             poll_membership(&replica, &addresses).await?;
-            tokio::time::sleep(POLL_INTERVAL).await;
+            pause = POLLS.after(pause);
+            tokio::time::sleep(pause).await;
         }
     };
     tokio::select! {
