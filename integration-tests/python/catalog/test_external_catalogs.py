@@ -782,6 +782,7 @@ def test_the_ledger_belongs_to_the_uuid(lake):
     lake.copy()
     table.refresh().manage_snapshots().rollback_to_snapshot(before).commit()
     assert lake.copy() == [] and lake.ids() == [0]
+    assert "rolled the load back" in lake.site.server.sql_shell("-e", f"COPY INTO {lake.t} FROM {lake.stage}").stderr
     lake.client.rename_table((lake.namespace, "t"), (lake.namespace, "renamed"))
     assert lake.copy(table=f"{lake.database}.renamed") == []
     lake.create()

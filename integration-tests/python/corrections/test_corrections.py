@@ -91,6 +91,31 @@ def test_a_revert_that_another_engine_rolled_back_can_be_repeated(table):
     assert table.contents() == REVERTED
 
 
+@pytest.fixture
+def notes_of(server, table):
+    return lambda statement: server.sql_shell("-e", statement.format(t=table.name)).stderr
+
+
+def test_loads_report_files_that_another_engine_rolled_back(table, notes_of):
+    snapshot = table.preload().iceberg().current_snapshot().snapshot_id
+    table.put("c.csv", 6)
+    assert "rolled" not in notes_of(COPY)
+    table.iceberg().manage_snapshots().rollback_to_snapshot(snapshot).commit()
+    notes = notes_of(COPY)
+    assert "rolled the load back" in notes and "'c.csv'" in notes
+    table.sql("REVERT FILE 'c.csv' IN {t} FORGET")
+    assert "rolled" not in notes_of(COPY)
+    assert table.contents()[0] == [1, 2, 3, 4, 6]
+
+
+@pytest.mark.parametrize("append_only", [False, True])
+def test_removing_rows_warns_of_append_only_streams(table, notes_of, append_only):
+    table.sql(f"CREATE STREAM {{t}}_changes ON TABLE {{t}} APPEND_ONLY = {append_only}")
+    table.preload()
+    for statement in (REPLACE, REVERT):
+        assert ("append-only stream" in notes_of(statement)) == append_only
+
+
 class User:
     """Can read the stage of a table, and has an unrelated privilege that makes the table visible."""
 

@@ -53,6 +53,8 @@ impl Code {
     pub const PREFIX_MATCH: Self = Self::new("prefix_match");
     pub const MANIFEST: Self = Self::new("manifest");
     pub const REPLACED_ROWS: Self = Self::new("replaced_rows");
+    pub const APPEND_ONLY_STREAM: Self = Self::new("append_only_stream");
+    pub const ROLLED_BACK: Self = Self::new("rolled_back");
     pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
     pub const PURGE_REFUSED: Self = Self::new("purge_refused");
     pub const REJECTS_LIMIT: Self = Self::new("rejects_limit");

@@ -4,5 +4,6 @@
 
 pub mod addresses;
 pub mod removal_plan;
+pub(crate) mod rollbacks;
 pub mod row_counts;
 pub(crate) mod selection;

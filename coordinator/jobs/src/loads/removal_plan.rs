@@ -9,6 +9,7 @@ use stevedore_state::accounts::{Object, Requester};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{RemovedLoad, RewrittenTable};
 use stevedore_state::ledger::{LoadId, TableLedger};
+use stevedore_state::streams::streams_on;
 use stevedore_state::view::ReadView;
 use stevedore_storage::FileTally;
 use stevedore_tables::committer::check_rewritable;
@@ -123,6 +124,14 @@ impl Targets {
         }
         if loads.iter().any(|load| load.deleted > 0) {
             tables.push(rewritten(context, group, &self.table, keeps_updated).await?);
+            if streams_on(&*context.replica.local(), self.table.id)?
+                .iter()
+                .any(|(_, stream)| stream.append_only)
+            {
+                let text = "the table has an append-only stream, whose consumers keep any removed rows that they have read \
+                            (a stream with APPEND_ONLY = FALSE returns the deletes)";
+                notes.push(Note::new(Code::APPEND_ONLY_STREAM, text));
+            }
         }
         Ok(RemovalPlan { loads, tables, notes })
     }

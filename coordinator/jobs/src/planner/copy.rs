@@ -46,7 +46,7 @@ pub struct Claimed {
     files: u32,
     pub(super) took: Duration,
     /// Notes about the files, for the user.
-    pub(super) notes: Vec<Note>,
+    pub(crate) notes: Vec<Note>,
 }
 
 impl Claimed {

@@ -4,6 +4,7 @@
 
 use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
+use stevedore_cluster::supervisor::blocking;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_state::command::{Command, NewSlice};
 use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
@@ -18,6 +19,7 @@ use super::{
     column_rewrite, columns, external_commits, rejected_files, removal, table_commits, transaction_commits,
     unload, unread_files,
 };
+use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
 use crate::planner::{adoption, copy, planning, slice_commands, slots};
 
@@ -38,7 +40,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 return Ok(());
             }
             let fingerprint = rejected_files::fingerprint(context, job, &plan);
-            let claimed = copy::claim_files(&context.replica, &source, job, fingerprint).await?;
+            let mut claimed = copy::claim_files(&context.replica, &source, job, fingerprint).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
@@ -46,6 +48,10 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 true => fleet,
                 false => slots::for_table(fleet, &*columns::metadata_of(context, job).await?),
             };
+            match rollback_note(context, job).await {
+                Ok(note) => claimed.notes.extend(note),
+                Err(error) => tracing::debug!(%job, %error, "the table was not checked for rollbacks"),
+            }
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)
@@ -75,6 +81,16 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 .map(|_| ())
         }
     }
+}
+
+async fn rollback_note(context: &Context, job: JobId) -> Result<Option<Note>> {
+    let record = jobs::job(&*context.replica.local(), job)?;
+    let Some(table) = record.filter(|job| job.files > 0 || !job.skipped.is_empty()).and_then(|job| job.table)
+    else {
+        return Ok(None);
+    };
+    let (metadata, view) = (columns::metadata_of(context, job).await?, context.replica.local());
+    blocking(move || rollbacks::note(&*view, table, &metadata)).await?
 }
 
 /// Committing: adds the rows of the accepted slices to their table, which ends the job.
