@@ -2,6 +2,7 @@
 
 mod bad_files;
 mod corrections;
+mod overwrites;
 mod purge;
 mod reloads;
 mod selection;

@@ -1,5 +1,6 @@
 //! Disaster recovery: restores after a total loss, and outages of the warehouse.
 
+mod loads;
 mod outages;
 mod random;
 mod restore;

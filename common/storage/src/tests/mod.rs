@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod conditional_deletes;
 mod directories;
 mod faults;
 mod identities;
