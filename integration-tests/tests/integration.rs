@@ -9,6 +9,7 @@ mod clock;
 mod combinations;
 mod coordinator_scale;
 mod databend;
+mod diagnostics;
 mod faults;
 mod flight_sql;
 mod guide;

@@ -27,14 +27,14 @@ const DIAGNOSTIC_TYPE: &str = "type.googleapis.com/stevedore.v1.Diagnostic";
 
 #[doc(hidden)]
 pub fn diagnostic_message(diagnostic: &Diagnostic) -> v1::Diagnostic {
-    let Diagnostic { code, file, line, column, value, option } = diagnostic.clone();
+    let Diagnostic { code, file, line, column, value, option, cast: _ } = diagnostic.clone();
     v1::Diagnostic { code: code.as_str().to_owned(), file, line, column, value, option }
 }
 
 #[doc(hidden)]
 pub fn diagnostic_of(message: &v1::Diagnostic) -> Diagnostic {
     let v1::Diagnostic { code, file, line, column, value, option } = message.clone();
-    Diagnostic { code: code.into(), file, line, column, value, option }
+    Diagnostic { code: code.into(), file, line, column, value, option, cast: None }
 }
 
 /// The message that accompanies [`error_info`]. It is empty if the error has no diagnostic.

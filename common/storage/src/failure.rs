@@ -1,7 +1,7 @@
 //! Turns store failures into user-facing errors. Each message names the file, the bucket and the endpoint, suggests a remedy,
 //! and contains no secret.
 
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::error::{Error, Result};
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint, find_source, root_cause};
@@ -17,6 +17,8 @@ pub(crate) struct StoreLabel {
     pub(crate) place: String,
     /// The names of the connection options that hold credentials.
     pub(crate) keys: &'static str,
+    /// The bucket or container, if the store has them.
+    pub(crate) bucket: Option<String>,
 }
 
 impl StoreLabel {
@@ -34,6 +36,16 @@ impl StoreLabel {
 
     /// Like [`StoreLabel::explain`], for a caller that keeps the error.
     pub(crate) fn describe(&self, error: &object_store::Error, path: &str) -> Error {
+        let error = self.translate(error, path);
+        match &self.bucket {
+            Some(bucket) if error.is_retryable() => {
+                error.diagnosed(Diagnostic::from(Code::STORE_FAILURE).with_value(bucket))
+            }
+            _ => error,
+        }
+    }
+
+    fn translate(&self, error: &object_store::Error, path: &str) -> Error {
         use object_store::Error as E;
         let place = &self.place;
         let of_file = || if path.is_empty() { String::new() } else { format!(" for '{path}'") };
@@ -244,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_denial_names_its_cause_or_permission() {
-        let label = StoreLabel { place: "bucket 'b'".into(), keys: "" };
+        let label = StoreLabel { bucket: None, place: "bucket 'b'".into(), keys: "" };
         for (status, code, message, expected) in [
             (
                 403,

@@ -49,7 +49,7 @@ pub(crate) struct HttpBackend {
 impl HttpBackend {
     pub(crate) fn new(root: &Location, signatures: Signatures, policy: EgressPolicy) -> Result<Self> {
         let root = root.store_root();
-        let label = StoreLabel { place: format!("'{root}'"), keys: "" };
+        let label = StoreLabel { bucket: None, place: format!("'{root}'"), keys: "" };
         let web = WebClient::new(&url_of(&root, "")?, label, policy)?;
         Ok(Self { root, web, signatures: Arc::new(signatures) })
     }

@@ -91,7 +91,7 @@ impl HubBackend {
             kind.trim_end_matches('s'),
             endpoint.as_str().trim_end_matches('/')
         );
-        let label = StoreLabel { place, keys: "TOKEN, REPO_TYPE" };
+        let label = StoreLabel { bucket: None, place, keys: "TOKEN, REPO_TYPE" };
         let web = WebClient::new(&endpoint, label, spec.policy.egress())?;
         Ok(Self { web, endpoint, kind, repository, revision, token })
     }

@@ -26,6 +26,7 @@ mod object;
 mod pinned;
 pub mod queue;
 mod retry;
+mod source_reads;
 mod table_uri;
 #[cfg(test)]
 mod tests;
@@ -332,7 +333,7 @@ impl Store {
             hides_prefix: false,
             copies_later: false,
             signing: Signing::NoKey,
-            label: StoreLabel { place: "the in-memory store".into(), keys: "" },
+            label: StoreLabel { bucket: None, place: "the in-memory store".into(), keys: "" },
         };
         Self::of_object(object, &StorageSpec::new(Location::memory(), StoragePolicy::default()))
     }

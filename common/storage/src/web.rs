@@ -312,7 +312,7 @@ mod tests {
     const OPEN: EgressPolicy = EgressPolicy { allow_private_network: true };
 
     fn label() -> StoreLabel {
-        StoreLabel { place: "'the server'".into(), keys: "TOKEN" }
+        StoreLabel { bucket: None, place: "'the server'".into(), keys: "TOKEN" }
     }
 
     #[tokio::test]

@@ -111,6 +111,15 @@ pub struct Diagnostic {
     /// An option that resolves it, as written in SQL: `ON_CHANGE = REPLACE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub option: Option<String>,
+    /// Lets a load name its column in the error of an expression. It does not leave the process.
+    #[serde(skip)]
+    pub cast: Option<Box<FailedCast>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedCast {
+    pub to: String,
+    pub reason: String,
 }
 
 impl Diagnostic {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use stevedore_server::timer::Timer;
 use stevedore_storage::Store;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind};
 use tokio::time::{Instant, timeout};
 
@@ -75,14 +76,16 @@ impl WarehouseHealth {
 
     /// Whether a transient error names the warehouse's bucket or a file in it, or an outage has just ended.
     pub fn may_have_caused(&self, error: &Error) -> bool {
-        let (root, message) = (self.warehouse.root(), error.message_with_context());
-        // Workers name only the path of a data file that they cannot upload.
-        let names = [
-            format!("bucket '{}' at ", root.authority()),
-            format!("container '{}' at ", root.authority()),
-            format!("writing data file '{}", root.path()),
-        ];
-        let is_named = !root.authority().is_empty() && names.iter().any(|name| message.contains(name));
+        let root = self.warehouse.root();
+        let is_named = !root.authority().is_empty()
+            && error.diagnostic().and_then(|found| found.value.as_deref()).is_some_and(|name| {
+                // Workers name only the path of a data file that they cannot upload.
+                if error.has_code(&Code::UPLOAD_FAILURE) {
+                    name.starts_with(root.path())
+                } else {
+                    name == root.authority()
+                }
+            });
         (error.is_retryable() && is_named)
             || self.state.lock().recovered_at.is_some_and(|at| self.timer.elapsed(at) < OUTAGE_GRACE_PERIOD)
     }

@@ -8,7 +8,8 @@ use std::path::Path;
 use arrow::datatypes::DataType;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
-use stevedore_decode::errors::cut;
+
+use stevedore_decode::fault::Fault;
 use stevedore_files::health::unwritable;
 use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::sql_type::SqlType;
@@ -54,7 +55,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
             .or_else(|| subquery(text))
             .or_else(|| ungrouped_column(text))
             .or_else(|| condition(text))
-            .unwrap_or_else(|| Error::invalid(normalize_message(text))),
+            .unwrap_or_else(|| invalid(text)),
         DataFusionError::Configuration(text) => Error::invalid(text.clone()),
         DataFusionError::SchemaError(inner, _) => from_schema(inner),
         DataFusionError::Execution(text) => of_values(text),
@@ -216,7 +217,7 @@ pub(crate) fn division_by_zero() -> Error {
 
 /// Converts an error that was caused by data values.
 fn of_values(text: &str) -> Error {
-    regular_expression(text).unwrap_or_else(|| Error::invalid(normalize_message(text)))
+    regular_expression(text).unwrap_or_else(|| invalid(text))
 }
 
 /// An invalid regular expression is reported on several lines: the pattern, carets under the position, and `error: ` with the
@@ -314,7 +315,8 @@ fn sql_type(name: &str) -> String {
 /// DataFusion's messages start with a capital letter and sometimes have a prefix.
 fn normalize_message(text: &str) -> String {
     let text = text.strip_prefix("Error during planning: ").unwrap_or(text);
-    if let Some(text) = reword_value_error(text) {
+    if let Some(text) = failed_cast(text).map(|fault| fault.to_string()).or_else(|| reword_value_error(text))
+    {
         return text;
     }
     lower_first(text)
@@ -330,26 +332,39 @@ fn lower_first(text: &str) -> String {
     }
 }
 
-/// Rewords DataFusion's and Arrow's value errors in the style of our dialect.
-fn reword_value_error(text: &str) -> Option<String> {
+fn invalid(text: &str) -> Error {
+    let cast = failed_cast(text.strip_prefix("Error during planning: ").unwrap_or(text));
+    cast.map_or_else(|| Error::invalid(normalize_message(text)), |fault| fault.to_cast_error())
+}
+
+/// Recognizes the errors of Arrow's casts.
+fn failed_cast(text: &str) -> Option<Fault> {
     let of_type = |ty: &str| {
         let ty = ty.parse::<DataType>().ok()?;
         SqlType::from_arrow(&ty).ok().map(|ty| ty.to_string())
     };
-    if let Some(operation) = text.strip_prefix("Overflow happened on: ") {
-        return Some(format!("{operation} is out of range"));
-    }
+
     if let Some((value, ty)) =
         text.strip_prefix("Cannot cast string '").and_then(|rest| rest.rsplit_once("' to value of "))
     {
         let ty = of_type(ty.strip_suffix(" type")?)?;
-        return Some(format!("invalid value '{}' for {ty}: not a valid {ty}", cut(value)));
+        return Some(Fault::invalid_value(value, &ty, &format!("not a valid {ty}")));
     }
     if let Some((value, ty)) =
         text.strip_prefix("Can't cast value ").and_then(|rest| rest.rsplit_once(" to type "))
     {
-        return Some(format!("invalid value '{}' for {}: out of range", cut(value), of_type(ty)?));
+        return Some(Fault::invalid_value(value, &of_type(ty)?, "out of range"));
     }
+
+    None
+}
+
+/// Rewords DataFusion's and Arrow's value errors in the style of our dialect.
+fn reword_value_error(text: &str) -> Option<String> {
+    if let Some(operation) = text.strip_prefix("Overflow happened on: ") {
+        return Some(format!("{operation} is out of range"));
+    }
+
     if let Some((_, call)) = text.split_once("Array overflow on abs(") {
         return Some(format!("abs of '{}': out of range", call.strip_suffix(')')?));
     }

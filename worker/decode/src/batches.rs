@@ -19,10 +19,11 @@ use stevedore_types::{Error, Result};
 use crate::blocks::TextBlock;
 use crate::charset::encoding_name;
 use crate::columns::{Builder, Capacity, ColumnInfo, Marks, Rejects, TextSize, ValueRules, builder};
-use crate::errors;
-use crate::parse::lossy_head;
+use crate::csv::hints::RecordHints;
+use crate::fault::{Fault, RowFault};
+
 use crate::source_records::attach_text;
-use crate::spec::{DecodeSpec, DecodedBatch, EachBatch, RowError};
+use crate::spec::{DecodeSpec, DecodedBatch, EachBatch};
 
 /// State shared by all batches of a spec.
 #[derive(Debug)]
@@ -74,22 +75,21 @@ impl BatchPlan {
 }
 
 impl BatchPlan {
-    /// The message for a row that lacks a column's field.
-    pub(crate) fn missing_field(&self, field: &str, column: usize) -> String {
+    /// The fault of a row that lacks a column's field.
+    pub(crate) fn missing_field(&self, field: &str, column: usize) -> Fault {
         match self.columns.get(column) {
-            Some(column) => errors::missing_field(field, column.number, &column.name, &column.ty),
-            None => format!("missing field '{field}'"),
+            Some(column) => Fault::missing_field(field).in_column(column.number, &column.name, &column.ty),
+            None => Fault::missing_field(field),
         }
     }
 }
 
 impl BatchPlan {
-    /// The message for a value that is invalid for its column.
-    pub(crate) fn invalid_value(&self, value: &[u8], column: usize, reason: &str) -> String {
-        let value = lossy_head(value);
+    /// The fault of a value that is invalid for its column.
+    pub(crate) fn invalid_value(&self, value: &[u8], column: usize, reason: &str) -> Fault {
         match self.columns.get(column) {
-            Some(column) => errors::invalid_value(&value, column.number, &column.name, &column.ty, reason),
-            None => reason.to_owned(),
+            Some(column) => column.invalid_value(value, reason),
+            None => Fault::malformed(reason),
         }
     }
 
@@ -122,6 +122,7 @@ pub(crate) struct BatchAssembler<'a> {
     builders: Vec<Box<dyn Builder>>,
     defaulted: Vec<Vec<usize>>,
     rejects: Rejects,
+    pub(crate) hints: Option<RecordHints<'a>>,
     lines: Vec<u64>,
     /// The number of the block's records that are in finished batches.
     finished_rows: u64,
@@ -158,6 +159,7 @@ impl<'a> BatchAssembler<'a> {
             builders,
             rejects: Rejects::new(&plan.spec),
             lines: Vec::with_capacity(rows),
+            hints: None,
             finished_rows: 0,
             block: &block.bytes,
             bounds: Vec::new(),
@@ -172,8 +174,8 @@ impl<'a> BatchAssembler<'a> {
     }
 
     /// Rejects a record of the run that is passed to [`BatchAssembler::append`] next.
-    pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
-        self.rejects.reject(self.lines.len() + row, message);
+    pub(crate) fn reject(&mut self, row: usize, fault: impl FnOnce() -> Fault) {
+        self.rejects.reject(self.lines.len() + row, fault);
     }
 
     /// Notes where each record of a run is in the block. `records` is consumed only if the spec keeps records.
@@ -244,8 +246,11 @@ impl<'a> BatchAssembler<'a> {
                 .rejects
                 .take()
                 .into_iter()
-                .map(|(row, message)| RowError { line: lines[row], row: row_numbers[row], message })
+                .map(|(row, fault)| RowFault { line: lines[row], row: row_numbers[row], fault })
                 .collect();
+            if let Some(hints) = &self.hints {
+                hints.add_to(&mut errors);
+            }
             kept = rows - errors.len();
             let filter = FilterBuilder::new(&keep).optimize().build();
             arrays = arrays.iter().map(|array| filter.filter(array)).collect::<Result<Vec<ArrayRef>, _>>()?;
@@ -272,7 +277,8 @@ impl<'a> BatchAssembler<'a> {
         let input_bytes = read.saturating_sub(self.finished_bytes);
         self.finished_bytes = read;
         self.finished_rows += rows as u64;
-        Ok(DecodedBatch { batch, row_numbers, lines, defaulted, errors, input_bytes })
+        DecodedBatch { batch, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
+            .with_faults(&errors, &self.plan.spec)
     }
 
     /// Finishes the block and emits the remaining rows, if any.

@@ -1,6 +1,9 @@
 //! Collects warnings that reject no row but that the user should see: dropped fields and lost precision.
 
+use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use stevedore_types::diagnostic::{Code, Note};
 
 use crate::errors::{cut, some_names};
 
@@ -63,7 +66,9 @@ pub struct Findings {
     /// Sorted names, for each kind.
     names: Mutex<[Vec<String>; Finding::ALL.len()]>,
     /// The note on the first footer that was read as rows.
-    unskipped_footer: OnceLock<String>,
+    unskipped_footer: OnceLock<Note>,
+    /// The files with archive members or sheets that have data and were not selected.
+    with_unread_parts: Mutex<HashSet<String>>,
 }
 
 impl PartialEq for Findings {
@@ -96,9 +101,9 @@ impl Findings {
 
     /// Reports a line at the end of a file, and the option that would skip it.
     pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
-        self.unskipped_footer.get_or_init(|| format!(
+        self.unskipped_footer.get_or_init(|| Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
                 "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
-                 load again with FORCE = TRUE ON_CHANGE = REPLACE"));
+                 load again with FORCE = TRUE ON_CHANGE = REPLACE")));
     }
 
     /// Reports a file whose records are loaded whole into one column.
@@ -108,11 +113,30 @@ impl Findings {
 
     /// Returns one note for each kind of finding.
     pub fn notes(&self) -> Vec<String> {
+        Note::texts(self.typed_notes())
+    }
+
+    pub(crate) fn add_unread_parts(&self, file: &str) {
+        self.with_unread_parts.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_owned());
+    }
+
+    #[doc(hidden)]
+    pub fn has_unread_parts(&self, file: &str) -> bool {
+        self.with_unread_parts.lock().unwrap_or_else(PoisonError::into_inner).contains(file)
+    }
+
+    #[doc(hidden)]
+    pub fn typed_notes(&self) -> Vec<Note> {
         let names = self.names();
         let found = Finding::ALL.iter().zip(names.iter()).filter(|(_, names)| !names.is_empty());
         found
             .map(|(finding, names)| {
-                format!("{}: {}", finding.text(), some_names(names.iter().map(String::as_str)))
+                let text = format!("{}: {}", finding.text(), some_names(names.iter().map(String::as_str)));
+                match finding {
+                    Finding::UnmatchedField => Note::new(Code::UNMATCHED_FIELDS, text),
+                    Finding::RowsInQuotes => Note::suggesting(Code::FILE_CONTENT, "QUOTE = NONE", text),
+                    _ => Note::new(Code::FILE_CONTENT, text),
+                }
             })
             .chain(self.unskipped_footer.get().cloned())
             .collect()

@@ -18,6 +18,8 @@ mod compat;
 pub(crate) mod csv;
 pub mod decompress;
 pub mod errors;
+#[doc(hidden)]
+pub mod fault;
 pub mod findings;
 pub mod json;
 pub mod limits;
@@ -28,6 +30,7 @@ mod padded;
 pub mod parquet;
 pub mod parse;
 pub mod record_fields;
+mod released_messages;
 pub mod sniff;
 pub mod source_records;
 pub mod spec;

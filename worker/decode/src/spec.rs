@@ -117,6 +117,9 @@ pub struct DecodeSpec {
     /// Whether batches also carry their [source records](crate::source_records), and every row error has a full message.
     /// Binary formats then read all columns of a file.
     pub keeps_records: bool,
+    /// Whether batches also carry the fields of their row errors.
+    #[doc(hidden)]
+    pub keeps_faults: bool,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
@@ -163,6 +166,7 @@ impl DecodeSpec {
             raw_records: false,
             records_per_member: None,
             keeps_records: false,
+            keeps_faults: false,
             case_sensitive: false,
             of_table: false,
             evolves: false,
@@ -337,7 +341,7 @@ impl DecodedBatch {
         let defaulted = self.defaulted.iter().flatten().map(|marked| marked.len() / 8).sum::<usize>();
         let error = |error: &RowError| size_of::<RowError>() + error.message.len();
         let errors = self.errors.iter().map(error).sum::<usize>();
-        self.batch.get_array_memory_size() + numbers + defaulted + errors
+        self.batch.get_array_memory_size() + numbers + defaulted + errors + self.fault_bytes()
     }
 }
 

@@ -6,41 +6,38 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use stevedore_decode::errors::parts;
-use stevedore_decode::sniff::{Detection, difference};
-use stevedore_decode::spec::RowError;
+use stevedore_decode::fault::Fault;
+use stevedore_decode::sniff::Detection;
 use stevedore_files::infer::detect_file;
 use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::Error;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FileFormat;
 
 use super::copy::Ready;
+use super::unreadable::is_unreadable;
+use crate::transform::BadRow;
 
 /// For invalid bytes beyond the part of a file that is examined.
-fn encoding_advice(error: &RowError) -> Option<String> {
-    let advice = "if the file has another encoding, specify it, as in ENCODING = 'windows-1252'";
-    error.message.ends_with("invalid UTF-8").then(|| advice.to_owned())
+fn encoding_advice(fault: &Fault) -> Option<Note> {
+    let option = "ENCODING = 'windows-1252'";
+    let advice = format!("if the file has another encoding, specify it, as in {option}");
+    (fault.is_invalid_utf8 && !fault.has_line_advice)
+        .then(|| Note::suggesting(Code::FORMAT_GUESS, option, advice))
 }
-
-/// Starts a decoder's advice about a footer or header. It has seen only one line, so advice from detection replaces it.
-const LINE_ADVICE: &str = "; the line looks like ";
 /// Regular expressions have no negation, so the pattern lists the endings other than `fest`.
 const MANIFEST_ADVICE: &str = "it is a Redshift manifest: skip it with PATTERN = '.*([^t]|[^s]t|[^e]st|[^f]est)', or load \
     the files that it lists with the MANIFEST option";
 
-/// Whether the error already says how to get at the text inside the file.
-fn has_container_hint(error: &Error) -> bool {
-    error.hint_text().is_some_and(|hint| {
-        ["COMPRESSION", "MEMBER_PATTERN", "XLSX", "extract"].iter().any(|word| hint.contains(word))
-    })
-}
-
 /// Whether the invalid value is the name of its column, as in a repeated header.
-fn is_column_name(error: &RowError) -> bool {
-    let parts = parts(&error.message);
-    parts.value.zip(parts.column_name()).is_some_and(|(value, name)| value.eq_ignore_ascii_case(name))
+fn is_column_name(fault: &Fault) -> bool {
+    fault
+        .value
+        .as_deref()
+        .zip(fault.column_name())
+        .is_some_and(|(value, name)| value.eq_ignore_ascii_case(name))
 }
 
 fn is_manifest(task: &FileTask, found: &Detection) -> bool {
@@ -69,30 +66,28 @@ impl FormatAdvisor {
         match event {
             Ready::Rows(mut rows) => {
                 // An error in the first record suggests wrong options, as does invalid UTF-8 in any record.
-                let is_telling = |error: &RowError| {
+                let is_telling = |error: &BadRow| {
                     (error.row == 0 && task.range_start == 0)
-                        || error.message.contains("UTF-8")
-                        || error.message.contains(LINE_ADVICE)
-                        || is_column_name(error)
+                        || error.fault.is_invalid_utf8
+                        || error.fault.has_line_advice
+                        || is_column_name(&error.fault)
                 };
                 if let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
                     && self.advised.swap(task.file, Ordering::Relaxed) != task.file
-                    && let Some(advice) = self.advice(task).await.or_else(|| encoding_advice(first))
-                    && !advice.rsplit_once(": ").is_some_and(|(_, options)| first.message.contains(options))
+                    && let Some(advice) = self.advice(task).await.or_else(|| encoding_advice(&first.fault))
+                    && (advice.diagnostic.option.is_none() || advice.diagnostic.option != first.fault.option)
                 {
-                    let finding = first.message.split(LINE_ADVICE).next().unwrap_or_default();
-                    first.message = format!("{finding}; {advice}");
+                    first.fault.advise(advice.text, advice.diagnostic.option.as_deref());
                 }
                 Ready::Rows(rows)
             }
             Ready::Other(FileEvent::Failed(error))
-                if is_fault_of_file(&error) && !has_container_hint(&error) =>
+                if is_fault_of_file(&error)
+                    && !is_unreadable(&error)
+                    && !error.has_code(&Code::CONTAINER_ERROR) =>
             {
                 Ready::Other(FileEvent::Failed(match self.advice(task).await {
-                    Some(advice) => {
-                        let said = format!("{}; {advice}", error.message_with_context());
-                        Error::new(error.kind(), said).retryable(error.is_retryable())
-                    }
+                    Some(advice) => advised(&error, advice),
                     None => error,
                 }))
             }
@@ -117,27 +112,36 @@ impl FormatAdvisor {
         detect_file(task, &self.store, None, &self.resources).await.ok()
     }
 
-    async fn advice(&self, task: &FileTask) -> Option<String> {
+    async fn advice(&self, task: &FileTask) -> Option<Note> {
         let found = self.detect_format(task).await?;
         if is_manifest(task, &found) {
-            return Some(MANIFEST_ADVICE.to_owned());
+            return Some(Note::new(Code::MANIFEST, MANIFEST_ADVICE));
         }
         match found.unfit {
             // A damaged Parquet file is binary data too.
             Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
-            Some(unfit) if self.format.has_fields() => Some(unfit.to_string()),
-            _ => difference(&self.format, &found.look),
+            Some(unfit) if self.format.has_fields() => Some(Note::new(Code::NOT_TABULAR, unfit.to_string())),
+            _ => found.advice(&self.format),
         }
     }
 
     /// Returns an error if the file contains records but none was decoded.
     async fn missed(&self, task: &FileTask) -> Option<Error> {
-        let look = self.detect_format(task).await.map(|found| found.look).filter(|look| look.records > 0)?;
+        let found = self.detect_format(task).await.filter(|found| found.look.records > 0)?;
+        let look = &found.look;
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
         if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
             return None;
         }
-        let advice = difference(&self.format, &look)?;
-        Some(Error::bad_data(format!("the file contains records, but these options yield none; {advice}")))
+        Some(advised(
+            &Error::bad_data("the file contains records, but these options yield none"),
+            found.advice(&self.format)?,
+        ))
     }
+}
+
+fn advised(error: &Error, advice: Note) -> Error {
+    error
+        .with_text(format!("{}; {advice}", error.message_with_context()))
+        .diagnosed(Diagnostic { option: advice.diagnostic.option, ..Code::FILE_ERROR.into() })
 }

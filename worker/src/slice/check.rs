@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
-use stevedore_decode::errors::{parts, reason_of};
+
 use stevedore_decode::names::are_of_old_hive;
 use stevedore_files::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
@@ -27,6 +27,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, rejects};
 
 use super::copy::{Input, Prepared, Ready};
+use super::unreadable::for_load;
 use super::{SliceRunner, missing, parse_target};
 use crate::transform::{RejectedRow, target_columns, zero_text};
 
@@ -185,6 +186,7 @@ impl SliceRunner {
     async fn file_columns(&self, check: &CopyCheck, source: &CopySource) -> Result<RecordBatch> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
+        let store = for_load(&store, source);
         let sample = Sample {
             records_per_file: usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX),
             records: usize::try_from(check.max_records).unwrap_or(usize::MAX),
@@ -242,7 +244,11 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
                             true => format!("file '{file}', line {}", error.line),
                             false => format!("file '{file}', row {}", error.row + 1),
                         };
-                        return Some((Err(Error::bad_data(&error.message).context(place)), None));
+                        let diagnostic = error.diagnostic().with_file(file).with_line(error.line);
+                        return Some((
+                            Err(Error::bad_data(error.message()).diagnosed(diagnostic).context(place)),
+                            None,
+                        ));
                     }
                     let rows = loaded.batch.num_rows().min(left);
                     if rows > 0 {
@@ -287,9 +293,9 @@ fn errors_batch<'a>(
         return Ok(RecordBatch::try_new(Arc::clone(&REJECTS), arrays)?);
     }
     arrays.extend([
-        text(|error| parts(&error.message).column_name()),
-        text(|error| parts(&error.message).value),
-        text(|error| Some(reason_of(&error.message))),
+        text(|error| error.field.as_deref()),
+        text(|error| error.value.as_deref()),
+        text(|error| Some(&error.reason)),
     ]);
     Ok(RecordBatch::try_new(Arc::clone(&ERRORS), arrays)?)
 }

@@ -7,6 +7,7 @@
 
 mod epoch_units;
 mod expansion;
+mod partition_fields;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -19,8 +20,7 @@ use parking_lot::Mutex;
 use stevedore_decode::spec::ExpectedColumns;
 use stevedore_files::infer::first_record_fields;
 use stevedore_files::read::{
-    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
-    read_files_for,
+    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, read_files_for,
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
@@ -29,14 +29,16 @@ use stevedore_query::scans::hive_partitions::columns_of;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_query::session::QueryEngine;
 use stevedore_storage::Store;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::advice::FormatAdvisor;
-use super::errors::{ErrorPolicy, FileState, SkipRule};
+use super::errors::{ErrorPolicy, FileState, SkipRule, set_note};
 use super::load_sink::LoadSink;
+use super::unreadable::for_load;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
 use crate::transform::{HivePartitions, LoadRules, TableRows, Transform, TransformRequest, target_columns};
 
@@ -81,21 +83,32 @@ struct Transforms {
     /// Passed to [`Transform::with_foreign_types`].
     foreign_types: Vec<Option<DataType>>,
     folders: HivePartitions,
+    /// For positional records, the number of target columns that are not Hive partitions, if some are.
+    own_fields: Option<usize>,
     rules: LoadRules,
-    compiled: Mutex<HashMap<Columns, Arc<Transform>>>,
+    compiled: Mutex<HashMap<(Columns, bool), Arc<Transform>>>,
 }
 
 impl Transforms {
     /// The transform for files with these columns.
     async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
-        if let Some(transform) = self.compiled.lock().get(columns) {
+        self.of_layout(columns, self.folders.records_lack_them).await
+    }
+
+    /// `lacks_partitions`: the records omit the Hive partition columns.
+    async fn of_layout(
+        self: &Arc<Self>,
+        columns: &Columns,
+        lacks_partitions: bool,
+    ) -> Result<Arc<Transform>> {
+        if let Some(transform) = self.compiled.lock().get(&(columns.clone(), lacks_partitions)) {
             return Ok(Arc::clone(transform));
         }
         let (this, columns) = (Arc::clone(self), columns.clone());
-        self.engine.planning(Box::pin(async move { this.compile(&columns).await })).await
+        self.engine.planning(Box::pin(async move { this.compile(&columns, lacks_partitions).await })).await
     }
 
-    async fn compile(&self, columns: &Columns) -> Result<Arc<Transform>> {
+    async fn compile(&self, columns: &Columns, lacks_partitions: bool) -> Result<Arc<Transform>> {
         let request = TransformRequest {
             format: &self.format,
             case_sensitive: self.case_sensitive,
@@ -108,7 +121,10 @@ impl Transforms {
             disable_variant_check: self.source.disable_variant_check,
             lossless: self.source.lossless,
             evolves: self.source.evolves,
-            folders: &self.folders,
+            folders: &HivePartitions {
+                names: self.folders.names.clone(),
+                records_lack_them: lacks_partitions,
+            },
         };
         let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
         let mut transform = transform.with_foreign_types(self.foreign_types.clone());
@@ -119,7 +135,7 @@ impl Transforms {
             transform = transform.with_raw_records();
         }
         let transform = Arc::new(transform);
-        self.compiled.lock().insert(columns.clone(), Arc::clone(&transform));
+        self.compiled.lock().insert((columns.clone(), lacks_partitions), Arc::clone(&transform));
         Ok(transform)
     }
 
@@ -144,6 +160,10 @@ impl Input {
     /// The user-facing name of a file.
     pub(super) fn name(&self, file: usize) -> &str {
         self.files.get(file).map_or("", |file| file.name.as_str())
+    }
+
+    pub(super) fn skips_unreadable(&self) -> bool {
+        self.transforms.as_ref().is_some_and(|transforms| transforms.source.skips_unreadable)
     }
 
     /// Whether rows are identified by their starting line.
@@ -181,6 +201,9 @@ impl Input {
                 async move {
                     match (event, tasks.get(index)) {
                         (Ok(event), Some(task)) => (index, Ok(adviser.advise(task, event).await)),
+                        (Err(error), Some(task)) if error.kind() == ErrorKind::ResourceExhausted => {
+                            (index, Err(error.with_file(&task.name)))
+                        }
                         (event, _) => (index, event),
                     }
                 }
@@ -193,7 +216,7 @@ impl Input {
         files: Range<usize>,
         consumer: ReadOptions,
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
-        let ready = self.read_as(&self.transform, files, consumer);
+        let ready = partition_fields::read(self, files, consumer);
         if self.transforms.is_none() || self.transform.spec().expected.is_none() {
             return ready;
         }
@@ -315,7 +338,7 @@ pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
         0 => format!("file '{}'", file.name()),
         part => format!("file '{}', part {part} (line numbers are relative to the part)", file.name()),
     };
-    let failure = SliceFailure::from(error.context(place));
+    let failure = SliceFailure::from(error.with_file(file.name()).context(place));
     SliceFailure { permanent, ..failure }
 }
 
@@ -348,6 +371,7 @@ impl SliceRunner {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (_, format) = self.source_of(scan)?;
         let mut policy = ErrorPolicy::new(source.on_error.as_ref(), format.kind);
+        policy.skips_unreadable = source.skips_unreadable;
         let mut states: Vec<FileState> = scan.files.iter().map(FileState::new).collect();
         let checksums = match (sink.has_sources(), source.needs_checksums) {
             // Both belong to the same feature level.
@@ -363,8 +387,9 @@ impl SliceRunner {
                     let file = state_of(&mut states, index)?;
                     file.whole = false;
                     SliceCounters::add(&counters.errors, 1);
-                    policy.file(file, &error)?;
-                    sink.reject_file(index, &error).await?;
+                    if policy.file(file, &error, false)? {
+                        sink.reject_file(index, &error).await?;
+                    }
                 }
                 SliceCounters::add(&counters.files_done, states.len() as u64);
                 sink.flush().await?;
@@ -372,12 +397,20 @@ impl SliceRunner {
             }
         };
         match SkipRule::of(source.on_error.as_ref()) {
-            Some(rule) => whole_files::load(&input, rule, &mut states, sink, counters).await?,
+            Some(rule) => whole_files::load(&input, rule, &mut policy, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
         sink.flush().await?;
         let mut end = end_of(&states, &scan.files);
-        add_notes(&mut end.files, input.transforms.iter().flat_map(|transforms| transforms.rules.notes()));
+        if let Some(transforms) = &input.transforms {
+            for (report, task) in end.files.iter_mut().zip(&scan.files) {
+                report.has_unread_parts = transforms.rules.has_unread_parts(&task.name);
+                if report.has_unread_parts && !report.is_incomplete && !report.note.is_empty() {
+                    set_note(report, Note::new(Code::UNREAD_PARTS, report.note.clone()));
+                }
+            }
+            add_notes(&mut end.files, transforms.rules.notes());
+        }
         Ok(end)
     }
 
@@ -401,9 +434,11 @@ impl SliceRunner {
     ) -> Result<Prepared, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
+        let store = for_load(&store, source);
         let positional = source.transform.is_empty() && format.is_positional();
         let targets = target_columns(table, &target.field_ids)?;
-        let folders = self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
+        let (folders, own_fields) =
+            self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let transforms = Transforms {
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
@@ -416,6 +451,7 @@ impl SliceRunner {
             batch_rows,
             foreign_types: foreign_types(&schema_of(target)?)?,
             folders,
+            own_fields,
             compiled: Mutex::default(),
         };
         let transforms = Arc::new(transforms);
@@ -452,17 +488,17 @@ impl SliceRunner {
         store: &Store,
         format: &FileFormat,
         targets: Option<&[&Column]>,
-    ) -> HivePartitions {
+    ) -> (HivePartitions, Option<usize>) {
         let names = columns_of(scan).into_iter().map(|(name, _)| name).collect();
         let mut folders = HivePartitions { names, records_lack_them: false };
-        let Some(targets) = targets else { return folders };
+        let Some(targets) = targets else { return (folders, None) };
         let in_folders =
             targets.iter().filter(|target| folders.of_column(target, scan.case_sensitive).is_some()).count();
         if in_folders > 0 {
             let fields = first_record_fields(&scan.files, store, format, &self.resources).await;
             folders.records_lack_them = fields.is_none_or(|fields| fields + in_folders <= targets.len());
         }
-        folders
+        (folders, (in_folders > 0).then(|| targets.len() - in_folders))
     }
 
     /// Compiles the transform from the first readable files; it serves all files with the same columns. Expressions need the
@@ -483,7 +519,7 @@ impl SliceRunner {
         for (index, task) in scan.files.iter().enumerate().filter(|(_, task)| task.size > 0) {
             let columns = match columns_in_sql(task, store, &transforms.format, &self.resources).await {
                 Ok(columns) => columns,
-                Err(error) if is_fault_of_file(&error) => {
+                Err(error) if ErrorPolicy::is_of_file(transforms.source.skips_unreadable, &error) => {
                     unreadable.push((index, error));
                     continue;
                 }
@@ -493,7 +529,7 @@ impl SliceRunner {
                 Ok(transform) => return Ok(Ok(transform)),
                 // The fault may be this file's, if its columns do not match the SELECT.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => {
-                    refused.get_or_insert(error);
+                    refused.get_or_insert(error.with_file(&task.name));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -515,14 +551,15 @@ fn end_of(states: &[FileState], tasks: &[FileTask]) -> TaskEnd {
 }
 
 /// Adds slice-wide notes to the file reports. A report has a single note field, so each note goes to the report whose note is
-/// currently shortest.
-fn add_notes(reports: &mut [FileReport], notes: impl Iterator<Item = String>) {
+/// currently shortest. Joined notes have the diagnostic of the first.
+fn add_notes(reports: &mut [FileReport], notes: Vec<Note>) {
     for note in notes {
         let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
-        if !report.note.is_empty() {
-            report.note.push_str("; ");
+        if report.note.is_empty() {
+            set_note(report, note);
+        } else {
+            report.note += &format!("; {note}");
         }
-        report.note.push_str(&note);
     }
 }
 
@@ -589,12 +626,11 @@ async fn load_rows(
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Failed(error)) => {
-                if !is_fault_of_file(&error) {
-                    return Err(try_again(file, error));
-                }
                 SliceCounters::add(&counters.errors, 1);
-                policy.file(file, &error)?;
-                sink.reject_file(index, &error).await?;
+                let has_output = file.rows > 0 || (file.errors > 0 && sink.rejects_limit().is_some());
+                if policy.file(file, &error, has_output)? {
+                    sink.reject_file(index, &error).await?;
+                }
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Started | FileEvent::Batch(_)) => {}

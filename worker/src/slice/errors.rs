@@ -1,12 +1,16 @@
 //! ON_ERROR: how a bad row or file affects its slice.
 
-use stevedore_decode::spec::RowError;
-use stevedore_files::read::FileTotals;
+use stevedore_files::read::{FileTotals, is_fault_of_file};
 use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError, PartEnd};
+use stevedore_status::diagnostic_message;
 use stevedore_types::Error;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
+use super::copy::try_again;
+use super::unreadable::{discard_attempt, is_unreadable};
+use crate::transform::BadRow;
 
 /// Counts errors across the files of a slice, and fails the slice when there are too many.
 #[derive(Debug)]
@@ -16,6 +20,7 @@ pub(super) struct ErrorPolicy {
     seen: u64,
     /// The unit used to locate an error: `line` or `row`.
     unit: &'static str,
+    pub(super) skips_unreadable: bool,
 }
 
 #[expect(clippy::result_large_err, reason = "the fields of `SliceFailure` are public, so none can be boxed")]
@@ -31,42 +36,94 @@ impl ErrorPolicy {
                 None
             }
         };
-        Self { fail_at, seen: 0, unit: kind.unit() }
+        Self { fail_at, seen: 0, unit: kind.unit(), skips_unreadable: false }
     }
 
     /// Counts a rejected row.
-    pub(super) fn row(&mut self, file: &mut FileState, error: &RowError) -> Result<(), SliceFailure> {
-        self.count(file, error.line, &error.message)
-    }
-
-    /// Counts a failure to read the rest of a file as one error of that file.
-    pub(super) fn file(&mut self, file: &mut FileState, error: &Error) -> Result<(), SliceFailure> {
-        self.count(file, 0, &error.to_string())?;
-        file.read_error = Some(error.message().to_owned());
-        Ok(())
-    }
-
-    fn count(&mut self, file: &mut FileState, line: u64, message: &str) -> Result<(), SliceFailure> {
-        self.seen += 1;
-        file.count(line, message);
-        if self.fail_at.is_none_or(|limit| self.seen < limit) {
+    pub(super) fn row(&mut self, file: &mut FileState, error: &BadRow) -> Result<(), SliceFailure> {
+        file.count_row(error);
+        if !self.reaches_limit() {
             return Ok(());
         }
-        let place = match line {
+        Err(self.failure(file, FileError::of_row(error), error.fault.hint()))
+    }
+
+    /// Whether the error ends only the reading of its file, and not the attempt.
+    pub(super) fn is_of_file(skips_unreadable: bool, error: &Error) -> bool {
+        is_fault_of_file(error) || (skips_unreadable && is_unreadable(error))
+    }
+
+    /// Handles a failure to read the rest of a file. `has_output`: some of its rows, valid or rejected, were written. Returns
+    /// whether the file's content is at fault.
+    pub(super) fn file(
+        &mut self,
+        file: &mut FileState,
+        error: &Error,
+        has_output: bool,
+    ) -> Result<bool, SliceFailure> {
+        if !Self::is_of_file(self.skips_unreadable, error) {
+            return Err(try_again(file, error.clone()));
+        }
+        let (found, is_unreadable) = (FileError::of_file(error), is_unreadable(error));
+        if !(is_unreadable && self.skips_unreadable) {
+            file.count(|| found.clone());
+            if self.reaches_limit() {
+                return Err(self.failure(file, found, None));
+            }
+        }
+        file.read_error = Some(error.message().to_owned());
+        if is_unreadable {
+            file.first_error = Some(found);
+            if has_output || file.is_in_other_slices {
+                return Err(discard_attempt(&file.name, file.report(), self.skips_unreadable));
+            }
+        }
+        Ok(!is_unreadable)
+    }
+
+    /// Counts an error.
+    fn reaches_limit(&mut self) -> bool {
+        self.seen += 1;
+        self.fail_at.is_some_and(|limit| self.seen >= limit)
+    }
+
+    fn failure(&self, file: &mut FileState, found: FileError, hint: Option<&str>) -> SliceFailure {
+        let place = match found.line {
             0 => format!("file '{}'", file.name),
             line => format!("file '{}', {} {line}", file.name, self.unit),
         };
-        let error = Error::bad_data(message).context(place);
-        Err(SliceFailure {
-            error: stevedore_decode::errors::hint_for(message).into_iter().fold(error, Error::hint),
+        let diagnostic = found.diagnostic.clone().with_file(&file.name).with_line(found.line);
+        let error = Error::bad_data(&found.message).context(place).diagnosed(diagnostic);
+        file.first_error = Some(found);
+        SliceFailure {
+            error: hint.into_iter().fold(error, Error::hint),
             permanent: true,
-            file: Some(FileReport {
-                errors: file.errors,
-                first_error: message.to_owned(),
-                first_error_line: line,
-                ..file.report()
-            }),
-        })
+            file: Some(file.report()),
+        }
+    }
+}
+
+/// An error as a file's report has it.
+#[derive(Debug, Clone)]
+struct FileError {
+    /// 0 for an error of the whole file.
+    line: u64,
+    message: String,
+    diagnostic: Diagnostic,
+}
+
+impl FileError {
+    fn of_row(error: &BadRow) -> Self {
+        Self { line: error.line, message: error.message(), diagnostic: error.diagnostic() }
+    }
+
+    fn of_file(error: &Error) -> Self {
+        let diagnostic = match error.diagnostic() {
+            _ if is_unreadable(error) => Code::UNREADABLE_FILE.into(),
+            Some(diagnostic) => diagnostic.clone(),
+            None => Code::FILE_ERROR.into(),
+        };
+        Self { line: 0, message: error.to_string(), diagnostic }
     }
 }
 
@@ -94,6 +151,7 @@ impl SkipRule {
     /// Whether the errors so far suffice to skip the file, regardless of its remaining content.
     pub(super) fn is_out_already(self, file: &FileState) -> bool {
         match self {
+            _ if file.has_swallowed_rows => true,
             Self::Errors(limit) => file.errors >= limit,
             Self::Percent(0) => file.errors > 0,
             Self::Percent(_) => false,
@@ -103,7 +161,8 @@ impl SkipRule {
     /// Whether a completely read file is skipped.
     pub(super) fn is_out(self, file: &FileState) -> bool {
         match self {
-            Self::Errors(_) => self.is_out_already(file),
+            _ if self.is_out_already(file) => true,
+            Self::Errors(_) => false,
             Self::Percent(percent) => {
                 let (rows, errors) = (u128::from(file.rows), u128::from(file.errors));
                 errors > 0 && errors * 100 >= u128::from(percent) * (rows + errors)
@@ -128,7 +187,13 @@ pub(super) struct FileState {
     /// The file is skipped: none of its rows is loaded.
     left_out: bool,
     pub(super) errors: u64,
-    first_error: Option<(u64, String)>,
+    first_error: Option<FileError>,
+    /// A rejected record has absorbed an unknown number of rows.
+    has_swallowed_rows: bool,
+    /// Only a byte range is read.
+    is_part: bool,
+    /// If so, they may have loaded some of its rows.
+    is_in_other_slices: bool,
     /// Why the file could not be read completely.
     read_error: Option<String>,
     note: String,
@@ -149,6 +214,9 @@ impl FileState {
             left_out: false,
             errors: 0,
             first_error: None,
+            has_swallowed_rows: false,
+            is_part: task.range_end > 0,
+            is_in_other_slices: task.parts > 1,
             read_error: None,
             note: String::new(),
             checksum: None,
@@ -191,12 +259,15 @@ impl FileState {
         }
     }
 
-    /// Counts an error and keeps the first one. Line 0 means that the error has no line.
-    pub(super) fn count(&mut self, line: u64, message: &str) {
+    pub(super) fn count_row(&mut self, error: &BadRow) {
+        self.has_swallowed_rows |= error.fault.swallows_rows;
+        self.count(|| FileError::of_row(error));
+    }
+
+    /// Counts an error and keeps the first one.
+    fn count(&mut self, error: impl FnOnce() -> FileError) {
         self.errors += 1;
-        if self.first_error.is_none() {
-            self.first_error = Some((line, message.to_owned()));
-        }
+        self.first_error.get_or_insert_with(error);
     }
 
     /// Marks the file as skipped. None of its rows may have been sent to the writer.
@@ -219,41 +290,54 @@ impl FileState {
             (true, 0, _) if self.errors > 0 => FileOutcome::LeftOut,
             _ => FileOutcome::Loaded,
         };
-        let (first_error_line, first_error) = match &self.first_error {
-            Some((line, message)) => (*line, message.clone()),
-            None => (0, String::new()),
-        };
-        let note = match &self.read_error {
-            Some(error) if outcome == FileOutcome::Loaded => partial_load_note(&self.name, error),
-            _ => self.note.clone(),
-        };
-        FileReport {
+        let first = self.first_error.as_ref();
+        let mut report = FileReport {
             file: self.number,
             outcome: outcome.into(),
             rows: self.rows,
             errors: self.errors,
-            first_error,
-            first_error_line,
+            first_error: first.map(|error| error.message.clone()).unwrap_or_default(),
+            first_error_line: first.map_or(0, |error| error.line),
+            error_diagnostic: first.map(|error| diagnostic_message(&error.diagnostic)),
             lines: self.lines,
             part: self.part,
-            note,
             checksum: self.checksum,
-            is_incomplete: outcome == FileOutcome::Loaded && self.read_error.is_some(),
             ..FileReport::default()
+        };
+        if !self.note.is_empty() {
+            set_note(&mut report, Note::new(Code::FILE_CONTENT, &self.note));
         }
+        // The other parts of the file may have rows.
+        if (self.read_error.is_some() || self.has_swallowed_rows)
+            && (outcome == FileOutcome::Loaded || self.is_part)
+        {
+            mark_incomplete(&mut report, &self.name, self.read_error.as_deref());
+        }
+        report
     }
 }
 
-/// The note for a file whose first rows were loaded before a read failed.
-pub(super) fn partial_load_note(name: &str, error: &str) -> String {
-    format!(
-        "file '{name}' is partially loaded: it could not be read to the end, and later COPYs will skip it ({error})"
-    )
+pub(super) fn set_note(report: &mut FileReport, note: Note) {
+    (report.note, report.note_diagnostic) = (note.text, Some(diagnostic_message(&note.diagnostic)));
+}
+
+/// Marks a file that was loaded only up to a failed read or, without `read_error`, around a stray quote.
+pub(super) fn mark_incomplete(report: &mut FileReport, name: &str, read_error: Option<&str>) {
+    let cause = match read_error {
+        Some(error) => format!("it could not be read to the end, and later COPYs will skip it ({error})"),
+        None => "the lines after an unclosed quote were rejected as one row, and later COPYs will skip it"
+            .to_owned(),
+    };
+    let diagnostic = Diagnostic::from(Code::INCOMPLETE_FILE).with_file(name);
+    set_note(report, Note::new(diagnostic, format!("file '{name}' is partially loaded: {cause}")));
+    report.is_incomplete = true;
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
+    use stevedore_decode::fault::{Fault, FaultKind};
+
     use super::*;
 
     fn policy(mode: ErrorMode, limit: u64) -> ErrorPolicy {
@@ -264,8 +348,8 @@ mod tests {
         FileState::new(&FileTask { file: 4, name: "dir/a.csv".into(), ..FileTask::default() })
     }
 
-    fn bad(line: u64) -> RowError {
-        RowError { line, row: line - 1, message: format!("bad {line}") }
+    fn bad(line: u64) -> BadRow {
+        BadRow { line, fault: Fault::new(FaultKind::Malformed, format!("bad {line}")), ..BadRow::default() }
     }
 
     #[test]
@@ -312,7 +396,7 @@ mod tests {
         empty.whole = true;
         assert_eq!(empty.report().outcome(), FileOutcome::Empty);
         let mut broken = file();
-        policy(ErrorMode::Continue, 0).file(&mut broken, &Error::bad_data("no footer")).unwrap();
+        policy(ErrorMode::Continue, 0).file(&mut broken, &Error::bad_data("no footer"), false).unwrap();
         assert_eq!(broken.report().outcome(), FileOutcome::LeftOut);
         // Written rows cannot be withdrawn, so a file that fails midway is loaded up to that point.
         broken.rows = 10;
@@ -332,10 +416,10 @@ mod tests {
         assert_eq!(rule(ErrorMode::SkipFile, 0), Some(SkipRule::Errors(1)));
         let (three, mut file) = (rule(ErrorMode::SkipFileN, 3).unwrap(), file());
         for line in 1..3 {
-            file.count(line, "bad");
+            file.count_row(&bad(line));
             assert!(!three.is_out_already(&file) && !three.is_out(&file));
         }
-        file.count(3, "bad");
+        file.count_row(&bad(3));
         assert!(three.is_out_already(&file) && three.is_out(&file));
     }
 
@@ -343,7 +427,7 @@ mod tests {
     fn a_percentage_is_of_the_rows_loaded_and_bad_and_known_at_the_end() {
         let out = |percent, rows, errors| {
             let mut state = file();
-            (0..errors).for_each(|line| state.count(line + 1, "bad"));
+            (0..errors).for_each(|line| state.count_row(&bad(line + 1)));
             state.rows = rows;
             let rule =
                 SkipRule::of(Some(&OnError { mode: ErrorMode::SkipFilePercent.into(), limit: percent }));
@@ -363,7 +447,7 @@ mod tests {
     fn a_file_left_out_has_no_rows_and_keeps_its_errors() {
         let mut state = file();
         (state.rows, state.whole, state.records) = (7, true, 8);
-        state.count(5, "bad 5");
+        state.count_row(&bad(5));
         state.mark_skipped();
         let report = state.report();
         assert_eq!((report.outcome(), report.rows, report.errors), (FileOutcome::LeftOut, 0, 1));

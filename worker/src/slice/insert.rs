@@ -194,8 +194,8 @@ impl Insert {
                     &self.cast,
                     &context,
                 )?;
-                if let Some((row, message)) = cast.rejects.into_iter().next() {
-                    return Err(bad_row(row, message));
+                if let Some((row, fault)) = cast.rejects.into_iter().next() {
+                    return Err(bad_row(row, fault.to_string()));
                 }
                 (position + 1, cast.values)
             }

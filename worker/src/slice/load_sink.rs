@@ -156,7 +156,7 @@ impl<'a> LoadSink<'a> {
     }
 
     async fn keep(&mut self, file: usize, row: transform::RejectedRow) -> Result<()> {
-        let transform::RejectedRow { line, row, column, code, message, raw_record } = row;
+        let transform::RejectedRow { line, row, column, code, message, raw_record, .. } = row;
         let error_code = code.name().to_owned();
         let row = RejectedRow { task: file as u32, line, row, column, error_code, message, raw_record };
         self.rejected_bytes += size_of::<RejectedRow>() + row.encoded_len();

@@ -26,6 +26,7 @@ mod sort_order;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod unreadable;
 mod whole_files;
 mod writers;
 

@@ -8,7 +8,9 @@ use stevedore_files::read::CpuPool;
 use stevedore_files::write::{BatchSink, TableWriter};
 use stevedore_iceberg::row_source::{self, Segment};
 use stevedore_proto::v1::{FileReport, FileTask, RejectedRow, Rejects, SliceSpec};
+use stevedore_status::diagnostic_message;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::rejects::COLUMNS;
 use stevedore_types::sql_type::SqlType;
 
@@ -117,8 +119,10 @@ impl RejectsWriter {
     pub(super) fn note_limit(&self, files: &mut [FileReport]) {
         let limit = self.quota.limit;
         let mut cut = files.iter_mut().zip(&self.format.files).filter(|(report, _)| report.errors > limit);
-        if let Some((FileReport { note, .. }, Segment { name, .. })) = cut.next() {
+        if let Some((FileReport { note, note_diagnostic, .. }, Segment { name, .. })) = cut.next() {
             let others = if cut.next().is_some() { " and other files" } else { "" };
+            *note_diagnostic =
+                Some(diagnostic_message(&Diagnostic::from(Code::REJECTS_LIMIT).with_file(&**name)));
             // It comes first, because long notes are truncated.
             let separator = if note.is_empty() { "" } else { "; " };
             *note = format!(

@@ -1,6 +1,6 @@
 //! A slice report, and how it is split into chunks that fit in a replicated command.
 
-use stevedore_proto::v1::{FileReport, ReportChunk, SliceRef, SliceTotals};
+use stevedore_proto::v1::{Diagnostic, FileReport, ReportChunk, SliceRef, SliceTotals};
 
 /// The size limit of a chunk as JSON in the replicated command, which must stay under 64 KiB.
 const CHUNK_BYTES: usize = 44 << 10;
@@ -55,7 +55,13 @@ impl SliceReport {
         for mut file in report.files {
             shorten(&mut file.first_error, ERROR_LENGTH);
             shorten(&mut file.note, NOTE_LENGTH);
-            let texts = json_bytes(&file.first_error) + json_bytes(&file.note);
+            let texts = json_bytes(&file.first_error)
+                + json_bytes(&file.note)
+                + file.error_diagnostic.as_ref().map_or(0, diagnostic_bytes)
+                + file
+                    .note_diagnostic
+                    .as_ref()
+                    .map_or(0, |note| diagnostic_bytes(note) + json_bytes(&file.note));
             let is_good =
                 file.part == 0 && file.errors == 0 && file.first_error.is_empty() && file.note.is_empty();
             let size = if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts };
@@ -85,6 +91,12 @@ fn shorten(text: &mut String, characters: usize) {
         text.truncate(end);
         text.push('…');
     }
+}
+
+fn diagnostic_bytes(Diagnostic { code, file, line: _, column, value, option }: &Diagnostic) -> usize {
+    const NAMES_AND_NUMBERS: usize = 112;
+    let fields = [file, column, value, option].into_iter().flatten();
+    NAMES_AND_NUMBERS + code.len() + fields.map(|text| json_bytes(text)).sum::<usize>()
 }
 
 /// The size of a string in JSON, including escapes.

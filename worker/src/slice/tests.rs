@@ -2,6 +2,7 @@
 //! End-to-end slice tests on a local directory, from files and queries to Parquet files and reports.
 
 mod epoch_units;
+mod file_outcomes;
 mod rejects;
 mod skip_file;
 mod source_queries;

@@ -13,13 +13,14 @@
 use arrow::array::RecordBatch;
 use futures::StreamExt;
 use stevedore_files::read::{
-    FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file, unrequested_rows,
+    FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, unrequested_rows,
 };
 use stevedore_types::Error;
 
 use super::copy::{Input, Ready, state_of, try_again};
-use super::errors::{FileState, SkipRule};
+use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::load_sink::LoadSink;
+use super::unreadable::is_unreadable;
 use super::{SliceCounters, SliceFailure};
 
 /// A slice may buffer this much regardless of the budget, so that read-ahead by other slices does not force small files to be
@@ -30,6 +31,7 @@ const FREE_BYTES: u64 = 1 << 20;
 pub(super) async fn load(
     input: &Input,
     rule: SkipRule,
+    policy: &mut ErrorPolicy,
     states: &mut [FileState],
     sink: &mut LoadSink<'_>,
     counters: &SliceCounters,
@@ -53,7 +55,7 @@ pub(super) async fn load(
                 sink.reject_rows(index, &loaded).await?;
                 for error in &loaded.errors {
                     SliceCounters::add(&counters.errors, 1);
-                    file.count(error.line, &error.message);
+                    file.count_row(error);
                     if can_stop(file) {
                         break;
                     }
@@ -88,12 +90,11 @@ pub(super) async fn load(
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Failed(error)) => {
-                if !is_fault_of_file(&error) {
-                    return Err(try_again(file, error));
+                let has_output = file.errors > 0 && rejects_limit.is_some();
+                if policy.file(file, &error, has_output)? {
+                    sink.reject_file(index, &error).await?;
                 }
                 SliceCounters::add(&counters.errors, 1);
-                file.count(0, &error.to_string());
-                sink.reject_file(index, &error).await?;
                 file.mark_skipped();
                 held = Held::default();
                 SliceCounters::add(&counters.files_done, 1);
@@ -129,7 +130,7 @@ pub(super) async fn load_again(
         match event? {
             Ready::Rows(loaded) => {
                 for error in &loaded.errors {
-                    file.count(error.line, &error.message);
+                    file.count_row(error);
                 }
                 if rule.is_out_already(&file) {
                     return Err(try_again(&file, otherwise()));
@@ -141,7 +142,12 @@ pub(super) async fn load_again(
                 SliceCounters::add(&counters.rows, rows);
             }
             Ready::Other(FileEvent::Finished(totals)) => file.finished(totals),
-            Ready::Other(FileEvent::Failed(error)) => return Err(try_again(&file, error)),
+            Ready::Other(FileEvent::Failed(error)) => {
+                if input.skips_unreadable() && is_unreadable(&error) {
+                    return Err(SliceFailure { permanent: true, ..try_again(&file, error) });
+                }
+                return Err(try_again(&file, error));
+            }
             Ready::Other(FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_)) => {
                 return Err(unrequested_rows().into());
             }

@@ -87,6 +87,7 @@ impl Transform {
             |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
         compiled.spec.column_casts = compiled.decoded_for.iter().map(cast_of).collect();
         compiled.spec.findings.clone_from(&rules.findings);
+        compiled.spec.keeps_faults = true;
         let mut sources: HashMap<i32, (usize, OutputSource)> = targets
             .iter()
             .zip(compiled.sources)

@@ -15,10 +15,10 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::kernel;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::Result;
 use stevedore_types::error::ResultExt;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
 
 use super::compile::physical;
 
@@ -82,8 +82,8 @@ impl DefaultValue {
         let cast = kernel::cast_column(&values, &self.field, &self.ty, &self.cast, &self.context)?;
         match cast.rejects.into_iter().next() {
             None => Ok(cast.values),
-            Some((_, message)) => {
-                Err(Error::invalid(message).context(format!("the default of '{}'", self.context.column_name)))
+            Some((_, fault)) => {
+                Err(fault.to_cast_error().context(format!("the default of '{}'", self.context.column_name)))
             }
         }
     }

@@ -15,18 +15,18 @@ use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::kernel;
 use stevedore_decode::cast::CastContext;
-use stevedore_decode::errors::{for_column, null_value, parts};
+use stevedore_decode::fault::{Fault, FaultKind, RowFault};
 use stevedore_decode::source_records::SourceRecords;
 use stevedore_decode::spec::{DecodedBatch, Member, OutputColumn, RowError};
 use stevedore_files::write::to_storage;
 use stevedore_query::scans::file_columns::FileColumn;
 use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues};
 use stevedore_query::scans::stage_scan::{StageFile, names_elements};
-use stevedore_types::file_format::MissingFieldAs;
-use stevedore_types::rejects::RejectCode;
+use stevedore_types::file_format::{FormatKind, MissingFieldAs};
+
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::rows::{Cause, TableRows};
+use super::rows::{BadRow, TableRows};
 use super::{Output, OutputSource, Transform};
 
 /// The memory limit for one expression's values in a batch.
@@ -34,17 +34,17 @@ const COLUMN_BYTES: usize = 512 << 20;
 
 /// A row that the transform rejects.
 struct Reject<'a> {
-    code: RejectCode,
     column: Option<&'a str>,
-    message: String,
+    fault: Fault,
 }
 
 /// Rejects by row index in the current batch. The first one for a row is kept.
 type Rejects<'a> = BTreeMap<usize, Reject<'a>>;
 
 impl Output {
-    fn reject(&self, code: RejectCode, message: String) -> Reject<'_> {
-        Reject { code, column: Some(&self.column.name), message }
+    fn reject(&self, fault: Fault) -> Reject<'_> {
+        let name = &self.column.name;
+        Reject { column: Some(name), fault: fault.in_column(self.number, name, &self.column.ty) }
     }
 }
 
@@ -72,12 +72,18 @@ impl Rows {
         mut decoded: DecodedBatch,
         file: &StageFile,
     ) -> Result<(Self, Failures)> {
-        let member = decoded.member();
+        let (member, faults) = (decoded.member(), decoded.faults());
         let records =
             transform.spec.keeps_records.then(|| SourceRecords::detach(&mut decoded)).transpose()?;
-        let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, errors, .. } = decoded;
+        let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, .. } = decoded;
         let mut failures = Failures { errors: Vec::new(), records, member };
-        failures.add(errors.into_iter().map(|error| (error, None)));
+        failures.add(faults.into_iter().map(|RowFault { line, row, fault }| BadRow {
+            line,
+            row,
+            column: table_column(transform, &fault),
+            fault,
+            ..BadRow::default()
+        }));
         let mut rejects = Rejects::new();
         let batch = input_batch(transform, &batch, &numbers, &mut defaulted, file, &mut rejects)?;
         let mut rows = Self { batch, numbers, lines, items: Vec::new(), defaulted };
@@ -168,15 +174,14 @@ impl Rows {
         }
         let keep: BooleanArray =
             (0..self.numbers.len()).map(|row| Some(!rejects.contains_key(&row))).collect();
-        failures.add(rejects.into_iter().map(|(index, Reject { code, column, mut message })| {
+        failures.add(rejects.into_iter().map(|(index, Reject { column, fault })| {
             let items = self.items.iter().map(|items| items[index]).filter(|item| *item > 0);
             let items: Vec<_> = items.map(|item| item.to_string()).collect();
-            if !items.is_empty() {
-                message = format!("item {}: {message}", items.join("."));
-            }
+            let position =
+                if items.is_empty() { String::new() } else { format!("item {}: ", items.join(".")) };
             let [line, row] =
                 [&self.lines, &self.numbers].map(|numbers| numbers.get(index).copied().unwrap_or(0));
-            (RowError { line, row, message }, Some(Cause { code, column: column.map(str::to_owned) }))
+            BadRow { line, row, position, is_in_archive: false, column: column.map(str::to_owned), fault }
         }));
         self.retain(&keep)?;
         columns.iter().map(|column| Ok(filter(column, &keep)?)).collect()
@@ -198,16 +203,16 @@ impl Rows {
 
 /// The rejected rows of a decoded batch that are not reported yet.
 pub(super) struct Failures {
-    /// Ordered by record. Those of the decoder have their cause only in the message.
-    errors: Vec<(RowError, Option<Cause>)>,
+    /// Ordered by record.
+    errors: Vec<BadRow>,
     records: Option<SourceRecords>,
     member: Option<Member>,
 }
 
 impl Failures {
-    fn add(&mut self, errors: impl Iterator<Item = (RowError, Option<Cause>)>) {
+    fn add(&mut self, errors: impl Iterator<Item = BadRow>) {
         self.errors.extend(errors);
-        self.errors.sort_by_key(|(error, _)| error.row);
+        self.errors.sort_by_key(|error| error.row);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -215,7 +220,7 @@ impl Failures {
     }
 
     pub(super) fn count_up_to(&self, record: Option<u64>) -> usize {
-        self.errors.partition_point(|(error, _)| record.is_none_or(|record| error.row <= record))
+        self.errors.partition_point(|error| record.is_none_or(|record| error.row <= record))
     }
 
     /// Combines valid rows with the first `count` errors.
@@ -225,37 +230,39 @@ impl Failures {
         (batch, row_numbers): (RecordBatch, Vec<u64>),
         count: usize,
     ) -> Result<TableRows> {
-        let (mut errors, causes): (Vec<_>, Vec<_>) = self.errors.drain(..count).unzip();
-        let (mut details, format) = (Vec::new(), &transform.spec.format);
-        if let Some(records) = &self.records {
-            let causes = causes
-                .into_iter()
-                .zip(&errors)
-                .map(|(cause, error)| cause.unwrap_or_else(|| cause_of(transform, error)));
-            details.extend(causes.zip(records.format(&errors, &transform.spec)?));
+        let mut errors: Vec<BadRow> = self.errors.drain(..count).collect();
+        let format = &transform.spec.format;
+        let mut positions: Vec<RowError> = errors
+            .iter()
+            .map(|error| RowError { line: error.line, row: error.row, message: String::new() })
+            .collect();
+        let records = match &self.records {
+            Some(records) => records.format(&positions, &transform.spec)?,
+            None => Vec::new(),
+        };
+        for (error, position) in errors.iter_mut().zip(&mut positions) {
+            position.locate(self.member.as_ref(), names_elements(format));
+            error.position.insert_str(0, &position.message);
+            error.is_in_archive = self.member.is_some() && format.kind != FormatKind::Xlsx;
         }
-        errors.iter_mut().for_each(|error| error.locate(self.member.as_ref(), names_elements(format)));
         Ok(TableRows {
             batch,
             row_numbers,
             errors,
             input_bytes: 0,
-            details,
+            records,
             has_lines: format.kind.is_text(),
         })
     }
 }
 
-fn cause_of(transform: &Transform, error: &RowError) -> Cause {
-    // If the decoder applies a cast such as `$1::INT`, its message names the field instead of the table's column.
-    let Cause { code, column } = Cause::of_message(&error.message);
-    let spec = &transform.spec;
-    let is_named = |(index, decoded): (usize, &OutputColumn)| {
-        column.as_ref() == Some(&decoded.name)
-            && error.message.contains(&format!("column {} (", spec.number(index)))
-    };
+/// If the decoder applies a cast such as `$1::INT`, its fault names the field instead of the table's column.
+fn table_column(transform: &Transform, fault: &Fault) -> Option<String> {
+    let ((number, name), spec) = (fault.column.as_ref()?, &transform.spec);
+    let is_named =
+        |(index, decoded): (usize, &OutputColumn)| decoded.name == *name && spec.number(index) == *number;
     let decoded = spec.columns.iter().enumerate().position(is_named);
-    Cause { code, column: decoded.and_then(|index| transform.decoded_for.get(index)?.clone()).or(column) }
+    decoded.and_then(|index| transform.decoded_for.get(index)?.clone()).or_else(|| Some(name.clone()))
 }
 
 fn input_batch<'a>(
@@ -282,10 +289,10 @@ fn input_batch<'a>(
                 let all = 0..row_numbers.len();
                 match (other, column) {
                     (HivePartitionValues::Invalid(why), FileColumn::Folder(folder)) => {
-                        reject_all(all, folder, RejectCode::InvalidValue, &why, rejects)
+                        reject_all(all, folder, &why, rejects)
                     }
                     (_, FileColumn::Folder(folder)) if is_required(transform) => {
-                        reject_all(all, folder, RejectCode::MissingField, &not_there(folder), rejects)
+                        reject_all(all, folder, &not_there(folder), rejects)
                     }
                     _ => {}
                 }
@@ -319,11 +326,9 @@ fn fill_from_folder<'a>(
     match folder.values(file, mask.len(), &transform.cast)? {
         HivePartitionValues::Present(from_path) if mask.true_count() == mask.len() => *values = from_path,
         HivePartitionValues::Present(from_path) => *values = zip(&mask, &from_path, &*values)?,
-        HivePartitionValues::Invalid(why) => {
-            reject_all(lacking(), folder, RejectCode::InvalidValue, &why, rejects)
-        }
+        HivePartitionValues::Invalid(why) => reject_all(lacking(), folder, &why, rejects),
         HivePartitionValues::Absent if is_required(transform) => {
-            reject_all(lacking(), folder, RejectCode::MissingField, &not_there(folder), rejects)
+            reject_all(lacking(), folder, &not_there(folder), rejects)
         }
         // The value is already NULL.
         HivePartitionValues::Absent if transform.spec.format.missing_field_as == MissingFieldAs::Null => {}
@@ -336,23 +341,23 @@ fn is_required(transform: &Transform) -> bool {
     !transform.spec.evolves && transform.spec.format.missing_field_as == MissingFieldAs::Error
 }
 
-fn not_there(column: &HivePartitionColumn) -> String {
-    format!(
+fn not_there(column: &HivePartitionColumn) -> Fault {
+    let reason = format!(
         "column '{}' is neither in the file nor in a directory '{}=…' of its path",
         column.context.column_name, column.folder
-    )
+    );
+    Fault::new(FaultKind::MissingPartition, reason)
 }
 
 fn reject_all<'a>(
     rows: impl Iterator<Item = usize>,
     folder: &'a HivePartitionColumn,
-    code: RejectCode,
-    why: &str,
+    why: &Fault,
     rejects: &mut Rejects<'a>,
 ) {
     let column = Some(folder.context.column_name.as_str());
     for row in rows {
-        rejects.entry(row).or_insert_with(|| Reject { code, column, message: why.to_owned() });
+        rejects.entry(row).or_insert_with(|| Reject { column, fault: why.clone() });
     }
 }
 
@@ -374,8 +379,8 @@ fn column<'a>(
             let context =
                 CastContext { column_number: output.number, column_name: output.column.name.clone() };
             let cast = kernel::cast_column(&values, &field, &output.column.ty, &output.cast, &context)?;
-            for (row, message) in cast.rejects {
-                rejects.entry(row).or_insert(output.reject(RejectCode::InvalidValue, message));
+            for (row, fault) in cast.rejects {
+                rejects.entry(row).or_insert(output.reject(fault));
             }
             match direct.and_then(|index| defaulted.get(index)).and_then(Option::as_ref) {
                 Some(mask) if mask.true_count() > 0 => fill(&cast.values, mask, output)?,
@@ -385,8 +390,8 @@ fn column<'a>(
     };
     if !output.column.nullable && values.null_count() > 0 {
         for row in (0..rows).filter(|row| values.is_null(*row)) {
-            let message = || null_value(output.number, &output.column.name, &output.column.ty);
-            rejects.entry(row).or_insert_with(|| output.reject(RejectCode::NullValue, message()));
+            let fault = || Fault::null_value(output.number, &output.column.name, &output.column.ty);
+            rejects.entry(row).or_insert_with(|| output.reject(fault()));
         }
     }
     Ok(values)
@@ -399,9 +404,9 @@ fn reject_foreign<'a>(output: &'a Output, values: &ArrayRef, stored: &DataType, 
     }
     for row in 0..values.len() {
         if let Err(error) = to_storage(&values.slice(row, 1), stored) {
-            let (number, name) = (output.number, &output.column.name);
-            let message = for_column(&error.message_with_context(), number, name, &output.column.ty);
-            rejects.entry(row).or_insert(output.reject(RejectCode::InvalidValue, message));
+            let mut fault = Fault::of_expression(&error);
+            fault.kind = FaultKind::InvalidValue;
+            rejects.entry(row).or_insert(output.reject(fault));
         }
     }
 }
@@ -456,17 +461,13 @@ struct FallibleExpr<'a> {
 }
 
 impl<'a> FallibleExpr<'a> {
-    fn reject(&self, message: &str) -> Reject<'a> {
-        let code = if parts(message).value.is_some() {
-            RejectCode::InvalidValue
-        } else {
-            RejectCode::ExpressionError
-        };
+    fn reject(&self, error: &Error) -> Reject<'a> {
+        let mut fault = Fault::of_expression(error);
         match self.purpose {
-            Purpose::Output(output) => output
-                .reject(code, for_column(message, output.number, &output.column.name, &output.column.ty)),
+            Purpose::Output(output) => output.reject(fault),
             Purpose::Clause(clause) => {
-                Reject { code, column: None, message: format!("{message}, in {clause}") }
+                fault.reason += &format!(", in {clause}");
+                Reject { column: None, fault }
             }
         }
     }
@@ -483,7 +484,7 @@ impl<'a> FallibleExpr<'a> {
         if rows <= 1 {
             // A constant expression fails even without rows.
             if rows == 1 {
-                rejects.entry(first).or_insert_with(|| self.reject(&error.message_with_context()));
+                rejects.entry(first).or_insert_with(|| self.reject(&error));
             }
             return Ok(new_null_array(&self.ty, rows));
         }

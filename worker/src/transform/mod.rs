@@ -28,7 +28,7 @@ use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;
 pub(crate) use expand::ExpandingRows;
-pub(crate) use rows::{RejectedRow, TableRows};
+pub(crate) use rows::{BadRow, RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
@@ -179,7 +179,7 @@ impl Transform {
         self
     }
 
-    /// Makes [`TableRows::rejected`] return each row's raw record and exact cause.
+    /// Makes [`TableRows::rejected`] return each row's raw record .
     #[must_use]
     pub(crate) fn with_raw_records(mut self) -> Self {
         self.spec.keeps_records = true;
@@ -242,7 +242,7 @@ impl Transform {
             row_numbers: decoded.row_numbers.clone(),
             errors: Vec::new(),
             input_bytes: decoded.input_bytes,
-            details: Vec::new(),
+            records: Vec::new(),
             has_lines: self.spec.format.kind.is_text(),
         })
     }
@@ -259,6 +259,10 @@ impl Transform {
     /// Bad rows are part of the result.
     pub fn apply(&self, decoded: DecodedBatch, file: &StageFile) -> Result<LoadedBatch> {
         let TableRows { batch, errors, input_bytes, .. } = self.table_rows(decoded, file)?;
+        let errors = errors
+            .iter()
+            .map(|error| RowError { line: error.line, row: error.row, message: error.message() })
+            .collect();
         Ok(LoadedBatch { batch, errors, input_bytes })
     }
 

@@ -1,9 +1,9 @@
 //! The result of transforming a batch: the table's rows with their positions in the file, and the rejected rows.
 
 use arrow::array::RecordBatch;
-use stevedore_decode::errors::{code_of, parts};
-use stevedore_decode::spec::RowError;
+use stevedore_decode::fault::Fault;
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Diagnostic;
 use stevedore_types::rejects::RejectCode;
 
 /// Rows ready for the writer. Every row is in `batch`, is in `errors`, or was excluded by the WHERE.
@@ -11,29 +11,39 @@ use stevedore_types::rejects::RejectCode;
 pub(crate) struct TableRows {
     /// The valid rows, with every table column in order.
     pub(crate) batch: RecordBatch,
-    /// The number of each row of `batch`, counted like [`RowError::row`]. Ascending; the rows of one record share it.
+    /// The number of each row of `batch`, counted like [`BadRow::row`]. Ascending; the rows of one record share it.
     pub(crate) row_numbers: Vec<u64>,
     /// The rows rejected by the decoder and the transform, ordered by row.
-    pub(crate) errors: Vec<RowError>,
+    pub(crate) errors: Vec<BadRow>,
     /// The stored bytes attributed to these rows, for progress reporting.
     pub(crate) input_bytes: u64,
-    /// The cause and the raw record of each error. Empty unless the transform keeps raw records.
-    pub(super) details: Vec<(Cause, String)>,
+    /// The raw record of each error. Empty unless the transform keeps raw records.
+    pub(super) records: Vec<String>,
     pub(super) has_lines: bool,
 }
 
-/// Why a row was rejected.
-#[derive(Debug, Clone)]
-pub(super) struct Cause {
-    pub(super) code: RejectCode,
+/// A row that the decoder or the transform rejected.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BadRow {
+    /// The 1-based line, or the row in a binary format.
+    pub(crate) line: u64,
+    /// The 0-based record within the file or part.
+    pub(crate) row: u64,
+    /// Starts the message, as in `member 'a.json': element 2: `.
+    pub(crate) position: String,
+    pub(crate) is_in_archive: bool,
     /// The table's column or, for a field that is not decoded for one table column, the field.
-    pub(super) column: Option<String>,
+    pub(crate) column: Option<String>,
+    pub(crate) fault: Fault,
 }
 
-impl Cause {
-    /// The cause as far as a message shows it.
-    pub(super) fn of_message(message: &str) -> Self {
-        Self { code: code_of(message), column: parts(message).column_name().map(str::to_owned) }
+impl BadRow {
+    pub(crate) fn message(&self) -> String {
+        format!("{}{}", self.position, self.fault)
+    }
+
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
+        self.column.iter().fold(self.fault.diagnostic(), Diagnostic::with_column)
     }
 }
 
@@ -48,39 +58,54 @@ pub(crate) struct RejectedRow {
     pub(crate) code: RejectCode,
     pub(crate) message: String,
     pub(crate) raw_record: Option<String>,
+    /// The column as the message names it.
+    pub(crate) field: Option<String>,
+    pub(crate) value: Option<String>,
+    /// The message without the column and the value.
+    pub(crate) reason: String,
 }
 
 impl RejectedRow {
     pub(crate) fn of_file(error: &Error) -> Self {
         let (code, message) = (RejectCode::FileError, error.to_string());
-        Self { line: None, row: None, column: None, code, message, raw_record: None }
+        Self {
+            line: None,
+            row: None,
+            column: None,
+            code,
+            field: None,
+            value: None,
+            reason: message.clone(),
+            message,
+            raw_record: None,
+        }
     }
 }
 
 impl TableRows {
     pub(crate) fn memory_bytes(&self) -> usize {
-        let texts = self
-            .errors
-            .iter()
-            .map(|error| &error.message)
-            .chain(self.details.iter().map(|(_, record)| record));
+        let texts =
+            self.errors.iter().flat_map(|error| [&error.position, &error.fault.reason]).chain(&self.records);
         self.batch.get_array_memory_size()
             + size_of_val(&self.row_numbers[..])
+            + size_of_val(&self.errors[..])
             + texts.map(String::len).sum::<usize>()
     }
 
     /// Describes each of `errors`.
     pub(crate) fn rejected(&self) -> impl Iterator<Item = RejectedRow> {
         self.errors.iter().enumerate().map(|(index, error)| {
-            let (cause, raw_record) = self.details.get(index).cloned().unzip();
-            let Cause { code, column } = cause.unwrap_or_else(|| Cause::of_message(&error.message));
             RejectedRow {
                 line: self.has_lines.then_some(error.line),
                 row: Some(error.row + 1),
-                column,
-                code,
-                message: error.message.clone(),
-                raw_record,
+                column: error.column.clone(),
+                code: error.fault.code(),
+                message: error.message(),
+                raw_record: self.records.get(index).cloned(),
+                field: error.fault.column_name().map(str::to_owned),
+                value: error.fault.value.clone(),
+                // The row cannot be found without its member.
+                reason: if error.is_in_archive { error.message() } else { error.fault.explanation() },
             }
         })
     }

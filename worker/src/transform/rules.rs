@@ -14,6 +14,7 @@ use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::sql_type::SqlType;
@@ -91,19 +92,26 @@ impl LoadRules {
         self.columns.iter().filter_map(|rules| Some((rules.name.as_str(), rules.unit.as_ref()?)))
     }
 
+    pub(crate) fn has_unread_parts(&self, file: &str) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.has_unread_parts(file))
+    }
+
     /// Notes for the user about the files read so far.
-    pub(crate) fn notes(&self) -> Vec<String> {
-        let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.notes());
+    pub(crate) fn notes(&self) -> Vec<Note> {
+        let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.typed_notes());
         if self.has_empty_expansions.load(Ordering::Relaxed) {
-            notes.push(
-                "values without elements produced no rows; FLATTEN with OUTER => TRUE keeps them".to_owned(),
-            );
+            notes.push(Note::new(
+                Code::FILE_CONTENT,
+                "values without elements produced no rows; FLATTEN with OUTER => TRUE keeps them",
+            ));
         }
         let units: Vec<String> =
             self.units().filter_map(|(name, unit)| Some(format!("{name} in {}", unit.names()?))).collect();
         if !units.is_empty() {
-            notes
-                .push(format!("epoch units were inferred (EPOCH_UNIT overrides this): {}", units.join(", ")));
+            notes.push(Note::new(
+                Code::FILE_CONTENT,
+                format!("epoch units were inferred (EPOCH_UNIT overrides this): {}", units.join(", ")),
+            ));
         }
         notes
     }

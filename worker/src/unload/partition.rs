@@ -39,8 +39,8 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
     let (column, schema) = (batch.column(width), batch.schema());
     let text = kernel::cast(column, schema.field(width), &SqlType::String, &target.cast)
         .map_err(|e| e.context("PARTITION BY"))?;
-    if let Some((_, message)) = text.rejects.first() {
-        return Err(Error::bad_data(message.clone()).context("PARTITION BY"));
+    if let Some((_, fault)) = text.rejects.first() {
+        return Err(Error::bad_data(fault.to_string()).context("PARTITION BY"));
     }
     let paths = text
         .values

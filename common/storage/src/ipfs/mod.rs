@@ -59,7 +59,8 @@ impl IpfsBackend {
                 .hint("IPNS names are not supported")
         })?;
         let place = format!("'{}' at the gateway '{}'", spec.root, gateway.as_str().trim_end_matches('/'));
-        let web = WebClient::new(&gateway, StoreLabel { place, keys: "" }, spec.policy.egress())?;
+        let web =
+            WebClient::new(&gateway, StoreLabel { bucket: None, place, keys: "" }, spec.policy.egress())?;
         Ok(Self { web, gateway, root })
     }
 

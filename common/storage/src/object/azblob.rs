@@ -30,7 +30,11 @@ pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
         () if identity::is_used(spec)? => identity::MACHINE_KEYS,
         () => "ACCOUNT_KEY, SAS_TOKEN, CLIENT_SECRET or USE_MACHINE_IDENTITY",
     };
-    let label = StoreLabel { place: format!("container '{container}' at '{at}'"), keys };
+    let label = StoreLabel {
+        bucket: Some(container.to_owned()),
+        place: format!("container '{container}' at '{at}'"),
+        keys,
+    };
     let (connector, credentials) = (PolicyConnector::new(spec.policy.egress()), credentials(spec, &label)?);
     let builder = MicrosoftAzureBuilder::new()
         .with_account(&account)

@@ -28,7 +28,8 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
         (false, true) => identity::MACHINE_KEYS,
         (false, false) => "CREDENTIAL or USE_MACHINE_IDENTITY",
     };
-    let label = StoreLabel { place: format!("bucket '{bucket}' at '{at}'"), keys };
+    let label =
+        StoreLabel { bucket: Some(bucket.to_owned()), place: format!("bucket '{bucket}' at '{at}'"), keys };
     let connector = PolicyConnector::new(spec.policy.egress()).with_gzip();
     let (store, api) = build(spec, &at, &connector, &label)?;
     let signing = match at == ENDPOINT {

@@ -56,7 +56,8 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         () if is_machine => identity::MACHINE_KEYS,
         () => S3_KEYS,
     };
-    let label = StoreLabel { place: format!("bucket '{bucket}' at {at}"), keys };
+    let label =
+        StoreLabel { bucket: Some(bucket.to_owned()), place: format!("bucket '{bucket}' at {at}"), keys };
     let (credentials, assumed) = credentials(spec, region, &label)?;
     let in_host = spec.value("enable_virtual_host_style").is_some_and(|v| v.eq_ignore_ascii_case("true"));
     let bucket = Bucket {
@@ -274,6 +275,7 @@ fn compatible(
     };
     let name = spec.root.authority();
     let label = StoreLabel {
+        bucket: Some(name.to_owned()),
         place: format!("bucket '{name}' at '{}'", address.url.as_str().trim_end_matches('/')),
         keys,
     };

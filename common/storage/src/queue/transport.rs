@@ -35,7 +35,7 @@ pub(super) struct Transport {
 
 impl Transport {
     pub(super) fn new(kind: QueueKind, url: Url, spec: &StorageSpec) -> Result<Self> {
-        let label = StoreLabel { place: format!("queue '{url}'"), keys: "the credentials" };
+        let label = StoreLabel { bucket: None, place: format!("queue '{url}'"), keys: "the credentials" };
         let api = match kind {
             QueueKind::Sqs => Api::aws(spec, aws_region(&url), &label),
             QueueKind::AzureQueue => Api::azure(spec, &label),

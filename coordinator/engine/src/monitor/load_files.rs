@@ -8,6 +8,7 @@ use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, PurgeOutcome,
 use stevedore_state::ledger::{LoadId, Removal, TableLedger};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Diagnostic;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::privilege::Privilege;
 
@@ -60,6 +61,10 @@ pub struct LoadFile {
     pub first_error_line: Option<u64>,
     /// Whether PURGE has deleted the file.
     pub purged: bool,
+    /// Of the first error, unless an older release reported it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub diagnostic: Option<Diagnostic>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -194,6 +199,7 @@ impl LoadFile {
             first_error: first_error
                 .map(|error| if shows_errors { error } else { WITHHELD_ERROR.to_owned() }),
             first_error_line: (file.first_error_line > 0).then_some(file.first_error_line),
+            diagnostic: None,
             purged: file.purge.is_some_and(PurgeOutcome::is_gone),
         }
     }
@@ -209,6 +215,7 @@ impl LoadFile {
             rejected_rows: 0,
             first_error: None,
             first_error_line: None,
+            diagnostic: None,
             purged: false,
         })
     }
@@ -239,7 +246,11 @@ fn read_page(rights: &Rights, id: JobId, filter: &LoadFileFilter) -> Result<Load
     let mut files = Vec::with_capacity(claimed.len());
     for file in claimed {
         let status = status_of(view, &job, ledger, &file)?;
-        files.push(LoadFile::claimed(file, status, shows_errors));
+        let diagnostic = match shows_errors && !file.first_error.is_empty() {
+            true => jobs::file_diagnostic(view, job.id, file.file)?,
+            false => None,
+        };
+        files.push(LoadFile { diagnostic, ..LoadFile::claimed(file, status, shows_errors) });
     }
     if next.is_some() || filter.only_errors {
         return Ok(LoadFilePage { files, next_page_token: next.map(|last| last.to_string()) });

@@ -122,6 +122,19 @@ pub async fn columns_of_files(
     evolution: &EvolutionPlan,
     files: impl Stream<Item = Result<FileEntry>> + Send,
 ) -> Result<FileColumns> {
+    inspect_files(workers, group, source, plan, evolution, files, false).await
+}
+
+/// Like [`columns_of_files`]. With `fails_fast`, a file that its store does not deliver causes an error within seconds.
+pub(crate) async fn inspect_files(
+    workers: &Arc<WorkerDirectory>,
+    group: &WorkerGroup,
+    source: &ResolvedSource,
+    plan: &CopyPlan,
+    evolution: &EvolutionPlan,
+    files: impl Stream<Item = Result<FileEntry>> + Send,
+    fails_fast: bool,
+) -> Result<FileColumns> {
     // The record limit of a sample applies to all of its files together.
     let (max, at_once) = match plan.format.kind.is_json() {
         true => (evolution.sample_files as usize, evolution.sample_files as usize),
@@ -139,7 +152,10 @@ pub async fn columns_of_files(
             && let Some(files) = chunks.next().await
         {
             let files = files.map_err(|error| error.1)?;
-            let question = copy_questions::file_columns(source, plan, evolution, &files)?;
+            let mut question = copy_questions::file_columns(source, plan, evolution, &files)?;
+            if let Some(copy) = question.check.as_mut().and_then(|check| check.copy.as_mut()) {
+                copy.skips_unreadable = fails_fast;
+            }
             asked.push_back(ask(Arc::clone(workers), group, question));
         }
         let Some(found) = asked.next().await else { break };

@@ -16,6 +16,7 @@ use stevedore_tables::committer::{Evolution, with_columns};
 pub use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
+use stevedore_types::diagnostic;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::schema::{Column, TableSchema};
@@ -63,6 +64,7 @@ pub async fn slice(
             copy.takes_all = job.max_files.is_some();
             let options = jobs::load_options(view, id)?;
             copy.needs_checksums = options.on_change.is_some();
+            copy.skips_unreadable = skips_unreadable(view, &options)?;
             if let Some(table) = &options.rejects {
                 copy.rejects = Some(rejects(view, context, id, table).await?);
             }
@@ -408,4 +410,9 @@ pub(super) fn table_target(
         warehouse: None,
         field_ids: field_ids.to_vec(),
     })
+}
+
+/// A pipe retries unreadable files itself, once the state records which they are.
+pub(crate) fn skips_unreadable(view: &dyn ReadView, options: &jobs::LoadOptions) -> Result<bool> {
+    Ok(options.pipe.is_some() && feature_level(view)? >= diagnostic::LEVEL)
 }

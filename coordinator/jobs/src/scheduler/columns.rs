@@ -4,6 +4,8 @@
 //! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
 //! the table still has that schema.
 
+use std::ops::Range;
+
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::TableMetadataRef;
@@ -16,14 +18,16 @@ use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use super::worker_requests;
-use crate::planner::evolution::{FileColumns, columns_of_files};
+use crate::planner::evolution::{FileColumns, inspect_files};
 use crate::planner::plan::{CopyPlan, EvolutionPlan};
+use crate::planner::spec::skips_unreadable;
 
 /// Claimed files read from the state at a time.
 const PAGE: usize = 1_000;
@@ -44,18 +48,27 @@ pub(super) async fn reserve(
     evolution: &EvolutionPlan,
 ) -> Result<()> {
     let group = context.spec(job)?.group;
-    let find = || {
-        columns_of_files(
-            &context.directory,
-            &group,
-            source,
-            plan,
-            evolution,
-            claimed_files(context.replica.clone(), job),
-        )
+    let fails_fast =
+        skips_unreadable(&*context.replica.local(), &jobs::load_options(&*context.replica.local(), job)?)?;
+    let inspect = |range: Range<u32>| {
+        let files = claimed_files(context.replica.clone(), job).skip(range.start as usize).take(range.len());
+        inspect_files(&context.directory, &group, source, plan, evolution, files, fails_fast)
     };
-    let Some(found) = worker_requests::retry(context, job, &group, find).await? else { return Ok(()) };
-    if let Some(table) = external_table(context, job).await? {
+    let Some(found) = worker_requests::retry(context, job, &group, || inspect(0..u32::MAX)).await? else {
+        return Ok(());
+    };
+    let external = external_table(context, job).await?;
+    let (table, reserves) =
+        (TableSchema::from_metadata(&*metadata_of(context, job).await?)?, external.is_none());
+    let check = |found: &FileColumns| {
+        let new = found.new_to(&table)?;
+        if reserves { jobs::check_new_columns(&new) } else { Ok(()) }
+    };
+    if let Err(error) = check(&found) {
+        let error_of = |range| async { check(&inspect(range).await.ok()?).err() };
+        return Err(with_faulty_file(context, job, error, error_of).await?);
+    }
+    if let Some(table) = external {
         let table = add_to_external(table, &found).await?;
         return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
     }
@@ -73,6 +86,32 @@ pub(super) async fn reserve(
             return Ok(());
         }
     }
+}
+
+/// Bisects the job's files for one whose columns cannot be added even alone, and returns its error. Otherwise returns `error`.
+async fn with_faulty_file<F: Future<Output = Option<Error>>>(
+    context: &Context,
+    job: JobId,
+    error: Error,
+    error_of: impl Fn(Range<u32>) -> F,
+) -> Result<Error> {
+    let mut files = 0..jobs::job(&*context.replica.local(), job)?.map_or(0, |job| job.files);
+    let mut own = error.clone();
+    while files.len() > 1 {
+        let middle = files.start.midpoint(files.end);
+        if let Some(found) = error_of(files.start..middle).await {
+            (files.end, own) = (middle, found);
+        } else if let Some(found) = error_of(middle..files.end).await {
+            (files.start, own) = (middle, found);
+        } else {
+            return Ok(error);
+        }
+    }
+    Ok(match jobs::job_file(&*context.replica.local(), job, FileIndex(files.start))? {
+        Some(file) if own.has_code(&Code::TOO_MANY_COLUMNS) => own.in_file(&file.name),
+        Some(file) => own.with_file(&file.name),
+        None => error,
+    })
 }
 
 async fn external_table(context: &Context, job: JobId) -> Result<Option<ExternalTable>> {

@@ -10,6 +10,7 @@
 //! a slice run while others are still to be reopened.
 
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
@@ -52,7 +53,7 @@ pub(crate) fn reserve(
     if !table.is_external() && seen.map_or(table.schema_id, |seen| seen.schema_id) != schema_id {
         return Ok(CommandResult::Columns(ColumnsOutcome::Moved));
     }
-    check(wanted)?;
+    check_names(wanted.iter().map(|column| &column.name)).or_else(refuse)?;
     for column in wanted {
         if let Some(error) = streams::hides_column(writes.view(), table.id, &column.name)? {
             return refuse(error);
@@ -112,19 +113,30 @@ fn target(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Table>> {
 
 fn too_many(columns: usize) -> Error {
     Error::exhausted(format!("the files have {columns} columns that the table lacks, which is more than one load adds"))
+        .diagnosed(Code::TOO_MANY_COLUMNS)
         .hint(format!(
             "up to {MAX_NEW_COLUMNS} are added, and their names take 40 KiB at most; load names that are data as a VARIANT"
         ))
 }
 
-fn check(wanted: &[WantedColumn]) -> Outcome<()> {
-    if wanted.len() > MAX_NEW_COLUMNS {
-        return refuse(too_many(wanted.len()));
+/// Fails for columns that a load cannot reserve. Their command might be too large to be proposed.
+#[doc(hidden)]
+pub fn check_new_columns(columns: &[Column]) -> Result<(), Error> {
+    check_names(columns.iter().map(|column| &column.name))?;
+    match serde_json::to_vec(columns) {
+        Ok(record) if record.len() > MAX_RECORD_BYTES => Err(too_many(columns.len())),
+        _ => Ok(()),
     }
-    match wanted.iter().find(|column| column.name.is_empty() || column.name.len() > MAX_NAME_BYTES) {
-        Some(column) => refuse(Error::invalid(format!(
+}
+
+fn check_names<'a>(mut names: impl ExactSizeIterator<Item = &'a String>) -> Result<(), Error> {
+    if names.len() > MAX_NEW_COLUMNS {
+        return Err(too_many(names.len()));
+    }
+    match names.find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
+        Some(name) => Err(Error::invalid(format!(
             "the files have a column whose name has {} bytes; 1 to {MAX_NAME_BYTES} are allowed",
-            column.name.len()
+            name.len()
         ))),
         None => Ok(()),
     }

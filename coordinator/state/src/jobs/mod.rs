@@ -34,6 +34,8 @@ pub(crate) mod trim;
 use std::collections::BTreeMap;
 
 pub use claim::{ClaimRule, preview_claim};
+#[doc(hidden)]
+pub use columns::check_new_columns;
 pub use data_files::*;
 #[doc(hidden)]
 pub use diagnostics::{JobDiagnostics, file_diagnostic, is_unreadable, job_error, job_notes};

@@ -151,7 +151,7 @@ impl Call<'_> {
         let Argument { array, field, constant } = self.argument(index)?;
         let cast = kernel::cast(array, field, to, self.options)?;
         match cast.rejects.into_iter().next() {
-            Some((_, reason)) if !self.lenient => Err(Error::invalid(reason)),
+            Some((_, fault)) if !self.lenient => Err(fault.to_cast_error()),
             _ => {
                 let field = Arc::new(to.to_field("value", true));
                 Ok(Argument { array: cast.values, field, constant: *constant })

@@ -196,8 +196,8 @@ impl ScalarUDFImpl for CastFunction {
         };
         let outcome = kernel::cast(&array, kernel::typed_field(field, &array).as_ref(), &ty, &self.options())
             .map_err(to_datafusion)?;
-        if let (false, Some((_, reason))) = (self.lenient, outcome.rejects.first()) {
-            return Err(to_datafusion(Error::invalid(reason.clone())));
+        if let (false, Some((_, fault))) = (self.lenient, outcome.rejects.first()) {
+            return Err(to_datafusion(fault.to_cast_error()));
         }
         if scalar {
             return Ok(ColumnarValue::Scalar(kernel::scalar_of(&outcome.values)?));

@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use stevedore_decode::cast::{self, CastContext};
+use stevedore_decode::fault::Fault;
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
@@ -17,8 +18,8 @@ use crate::storage_types::convert;
 pub struct Cast {
     /// The values, with NULL in rejected rows.
     pub values: ArrayRef,
-    /// The rejected rows in order, each with its message.
-    pub rejects: Vec<(usize, String)>,
+    /// The rejected rows in order, each with its fault.
+    pub rejects: Vec<(usize, Fault)>,
 }
 
 /// Casts the value of an expression. There is no column name, so messages read `invalid value 'b' for INT: invalid digit`.
@@ -26,13 +27,7 @@ pub struct Cast {
 /// # Errors
 /// Fails if no value of the source type can be cast to the target type.
 pub fn cast(array: &ArrayRef, field: &Field, to: &SqlType, options: &CastOptions) -> Result<Cast> {
-    let context = CastContext { column_number: 0, column_name: String::new() };
-    let mut cast = cast_column(array, field, to, options, &context)?;
-    let nameless = format!(" for column 0 ( {to})");
-    for (_, message) in &mut cast.rejects {
-        *message = message.replacen(&nameless, &format!(" for {to}"), 1);
-    }
-    Ok(cast)
+    cast_for(array, field, to, options, None)
 }
 
 /// Casts the values of a column, and names the column in messages.
@@ -46,13 +41,23 @@ pub fn cast_column(
     options: &CastOptions,
     context: &CastContext,
 ) -> Result<Cast> {
+    cast_for(array, field, to, options, Some(context))
+}
+
+fn cast_for(
+    array: &ArrayRef,
+    field: &Field,
+    to: &SqlType,
+    options: &CastOptions,
+    context: Option<&CastContext>,
+) -> Result<Cast> {
     if *array.data_type() == DataType::Null {
         return Ok(Cast { values: new_null_array(&to.to_arrow(), array.len()), rejects: Vec::new() });
     }
-    let result = cast::cast(array, field, to, options, context)?;
+    let (values, rejects) = cast::cast_with_faults(array, field, to, options, context)?;
     // Nested values carry the VARIANT extension inside their type.
-    let values = convert(&result.values, &to.to_arrow())?;
-    Ok(Cast { values, rejects: result.rejects.map(|r| r.messages).unwrap_or_default() })
+    let values = convert(&values, &to.to_arrow())?;
+    Ok(Cast { values, rejects })
 }
 
 /// Converts a one-value array to a scalar of exactly the array's type. DataFusion's conversion drops the VARIANT extension

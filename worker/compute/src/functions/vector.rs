@@ -66,7 +66,7 @@ fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
     let field = Field::new("value", DataType::Utf8, true);
     let cast = kernel::cast(&text, &field, &SqlType::Vector(dimension), &CastOptions::default())?;
     match cast.rejects.first() {
-        Some((_, reason)) => Err(Error::invalid(reason.clone())),
+        Some((_, fault)) => Err(fault.to_cast_error()),
         None => Ok(cast.values),
     }
 }

@@ -187,8 +187,8 @@ impl TextEncoder {
         } else {
             let context = CastContext { column_number: index + 1, column_name: field.name().clone() };
             let cast = kernel::cast_column(column, field, &wanted, &self.cast, &context)?;
-            if let Some((_, message)) = cast.rejects.into_iter().next() {
-                return Err(Error::bad_data(message));
+            if let Some((_, fault)) = cast.rejects.into_iter().next() {
+                return Err(Error::bad_data(fault.to_string()));
             }
             cast.values
         };

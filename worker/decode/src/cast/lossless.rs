@@ -45,7 +45,7 @@ pub(super) fn without_changed(
     for row in changed {
         mask[row] = true;
         let reason = would_change(to, &show(&values, row), env.options.inferred).into();
-        rejects.push(Reject { row, value: show(before, row), reason });
+        rejects.push(Reject { row, option: None, value: show(before, row), reason });
     }
     compute::nullif(&values, &BooleanArray::from(mask)).map_err(arrow_error)
 }

@@ -29,7 +29,7 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
-use crate::errors;
+use crate::fault::Fault;
 use crate::parse::datetime::Zone;
 use crate::spec::CastOptions;
 
@@ -69,27 +69,38 @@ pub fn cast(
     options: &CastOptions,
     context: &CastContext,
 ) -> Result<CastResult> {
+    let (values, faults) = cast_with_faults(array, from, to, options, Some(context))?;
+    let rejects = (!faults.is_empty()).then(|| {
+        let mut mask = vec![false; array.len()];
+        faults.iter().for_each(|(row, _)| mask[*row] = true);
+        Rejects {
+            mask: mask.into(),
+            messages: faults.iter().map(|(row, fault)| (*row, fault.to_string())).collect(),
+        }
+    });
+    Ok(CastResult { values, rejects })
+}
+
+/// Like [`cast`], with the fault of each rejected row, in order.
+#[doc(hidden)]
+pub fn cast_with_faults(
+    array: &ArrayRef,
+    from: &Field,
+    to: &SqlType,
+    options: &CastOptions,
+    context: Option<&CastContext>,
+) -> Result<(ArrayRef, Vec<(usize, Fault)>)> {
     let mut rejects = Vec::new();
     let values = convert(array, from, to, &Env::new(options)?, &mut rejects)?;
-    if rejects.is_empty() {
-        return Ok(CastResult { values, rejects: None });
-    }
     sort_and_dedup_rejects(&mut rejects);
-    let mask = mask_of(array.len(), &rejects);
-    let messages = rejects
-        .into_iter()
-        .map(|reject| {
-            let message = errors::invalid_value(
-                &reject.value,
-                context.column_number,
-                &context.column_name,
-                to,
-                &reject.reason,
-            );
-            (reject.row, message)
-        })
-        .collect();
-    Ok(CastResult { values, rejects: Some(Rejects { mask: BooleanArray::new(mask, None), messages }) })
+    let typed = |reject: Reject| {
+        let mut fault = Fault::invalid_value(&reject.value, to, &reject.reason);
+        fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
+        fault.option = reject.option;
+
+        (reject.row, fault)
+    };
+    Ok((values, rejects.into_iter().map(typed).collect()))
 }
 
 /// Like [`cast`], but values that cannot be cast just become NULL (`TRY_CAST`).
@@ -114,6 +125,8 @@ struct Reject {
     row: usize,
     value: String,
     reason: Cow<'static, str>,
+    /// The option that the reason suggests.
+    option: Option<String>,
 }
 
 /// Context shared by all kernels.
@@ -286,7 +299,7 @@ fn reject_new_nulls(before: &dyn Array, after: &dyn Array, reason: &'static str,
     }
     for row in 0..before.len() {
         if after.is_null(row) && before.is_valid(row) {
-            rejects.push(Reject { row, value: show(before, row), reason: reason.into() });
+            rejects.push(Reject { row, option: None, value: show(before, row), reason: reason.into() });
         }
     }
 }

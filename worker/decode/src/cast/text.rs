@@ -50,7 +50,7 @@ impl WithParser for Strings<'_> {
                 Ok(value) => *slot = value,
                 Err(reason) => {
                     let reason = parser.in_words(text.as_bytes(), reason);
-                    rejects.push(Reject { row, value: cut(text).into_owned(), reason });
+                    rejects.push(Reject { row, option: None, value: cut(text).into_owned(), reason });
                 }
             }
         }
@@ -83,8 +83,9 @@ pub(super) fn from_text(
     let is_from_file = rules.notation.source.is_some();
     if let Some(values) = parsed {
         for reject in rejects[first..].iter_mut().take(if is_from_file { MAX_HINTS } else { 0 }) {
-            reject.reason =
-                with_hint(strings.value(reject.row).as_bytes(), to, &reject.reason, &rules.notation).into();
+            let (reason, option) =
+                with_hint(strings.value(reject.row).as_bytes(), to, &reject.reason, &rules.notation);
+            (reject.reason, reject.option) = (reason.into(), option);
         }
         return Ok(values);
     }
@@ -112,7 +113,12 @@ fn binary(strings: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec
         let decoded = text.map(|text| parse_binary(text.as_bytes(), format, &mut bytes));
         builder.append_option((decoded == Some(Ok(()))).then_some(&bytes));
         if let Some(Err(reason)) = decoded {
-            rejects.push(Reject { row, value: cut(strings.value(row)).into_owned(), reason: reason.into() });
+            rejects.push(Reject {
+                row,
+                option: None,
+                value: cut(strings.value(row)).into_owned(),
+                reason: reason.into(),
+            });
         }
     }
     Arc::new(builder.finish())
@@ -129,7 +135,7 @@ fn booleans(strings: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
             Ok(value) => *slot = value,
             Err(reason) => {
                 let value = cut(strings.value(row)).into_owned();
-                rejects.push(Reject { row, value, reason: reason.into() });
+                rejects.push(Reject { row, option: None, value, reason: reason.into() });
             }
         }
     }
@@ -165,7 +171,12 @@ fn map_to_json(
             Err(reason) => {
                 builder.append_null();
                 if let Some(rejects) = &mut rejects {
-                    rejects.push(Reject { row, value: cut(text).into_owned(), reason: reason.into() });
+                    rejects.push(Reject {
+                        row,
+                        option: None,
+                        value: cut(text).into_owned(),
+                        reason: reason.into(),
+                    });
                 }
             }
         }
@@ -274,7 +285,7 @@ fn binary_to_text(array: &BinaryArray, rejects: &mut Vec<Reject>) -> Result<Arra
                 builder.append_null();
                 let bytes = array.value(row);
                 let value = hex::encode(&bytes[..bytes.len().min(64)]);
-                rejects.push(Reject { row, value, reason: "the bytes are not UTF-8".into() });
+                rejects.push(Reject { row, option: None, value, reason: "the bytes are not UTF-8".into() });
             }
         }
     }

@@ -15,14 +15,15 @@ use super::layout::settle;
 use super::plan::{ColumnOrigin, ColumnPlan, Output, is_text};
 use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
+use crate::fault::{Fault, RowFault};
 use crate::findings::Finding;
 use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::source_records::attach_columns;
-use crate::spec::{DecodedBatch, RowError};
-use crate::{errors, variant};
+use crate::spec::DecodedBatch;
+use crate::variant;
 
-/// A rejected value: its row in the batch, its column, and the message.
-type Rejected = (usize, usize, String);
+/// A rejected value: its row in the batch, its column, and the fault.
+type Rejected = (usize, usize, Fault);
 
 impl ColumnPlan {
     /// Decodes a batch that has the columns of [`ColumnPlan::read`]. `first_row` is the number of its first row within the
@@ -64,9 +65,9 @@ impl ColumnPlan {
                 let nulls = values.logical_nulls();
                 for row in (0..rows).filter(|row| nulls.as_ref().is_some_and(|nulls| nulls.is_null(*row))) {
                     if known.binary_search(&row).is_err() {
-                        let message =
-                            errors::null_value(self.spec.number(index), &output.column.name, &output.ty);
-                        rejected.push((row, index, message));
+                        let fault =
+                            Fault::null_value(self.spec.number(index), &output.column.name, &output.ty);
+                        rejected.push((row, index, fault));
                     }
                 }
             }
@@ -81,10 +82,10 @@ impl ColumnPlan {
             rejected.sort_by_key(|(row, column, _)| (*row, *column));
             rejected.dedup_by_key(|(row, _, _)| *row);
             let mut good = vec![true; rows];
-            for (row, _, message) in rejected {
+            for (row, _, fault) in rejected {
                 good[row] = false;
                 let number = row_numbers.get(row).copied().unwrap_or_default();
-                errors.push(RowError { line: number + 1, row: number, message });
+                errors.push(RowFault { line: number + 1, row: number, fault });
             }
             let mut rows = good.iter();
             row_numbers.retain(|_| rows.next().is_some_and(|good| *good));
@@ -99,7 +100,8 @@ impl ColumnPlan {
         if self.spec.keeps_records {
             decoded = attach_columns(&decoded, self.source_columns(batch), rows)?;
         }
-        Ok(DecodedBatch { batch: decoded, row_numbers, lines, defaulted, errors, input_bytes })
+        DecodedBatch { batch: decoded, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
+            .with_faults(&errors, &self.spec)
     }
 
     /// Returns the file's columns for source records. A column that cannot be converted is not loaded either, and is omitted.
@@ -159,7 +161,11 @@ impl ColumnPlan {
                 (
                     row,
                     index,
-                    errors::invalid_value(&value, self.spec.number(index), name, &output.ty, CUT_NANOSECONDS),
+                    Fault::invalid_value(&value, &output.ty, CUT_NANOSECONDS).in_column(
+                        self.spec.number(index),
+                        name,
+                        &output.ty,
+                    ),
                 )
             }));
         }
@@ -235,10 +241,9 @@ impl ColumnPlan {
         let mut convert = |array: &ArrayRef, from: &Field, ty: &SqlType, name: &str| -> Result<ArrayRef> {
             let context =
                 CastContext { column_number: self.spec.number(index), column_name: name.to_owned() };
-            let result = cast::cast(array, from, ty, options, &context)?;
-            let messages = result.rejects.map(|rejects| rejects.messages).unwrap_or_default();
-            rejected.extend(messages.into_iter().map(|(row, message)| (row, index, message)));
-            Ok(result.values)
+            let (values, faults) = cast::cast_with_faults(array, from, ty, options, Some(&context))?;
+            rejected.extend(faults.into_iter().map(|(row, fault)| (row, index, fault)));
+            Ok(values)
         };
         match &output.source {
             ColumnOrigin::Missing => Ok(new_null_array(&output.ty.to_arrow(), batch.num_rows())),

@@ -19,8 +19,10 @@ use stevedore_types::file_format::BinaryFormat;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use crate::Padded;
 use crate::cells::{Cell, Cells, PeekedField};
 use crate::csv::cells::CsvCells;
+use crate::fault::{Fault, FaultKind};
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::datetime::Zone;
@@ -29,7 +31,6 @@ use crate::parse::notation::Notation;
 use crate::parse::values::{TextRules, ValueText, WithParser, with_parser};
 use crate::parse::{Reason, lossy_head};
 use crate::spec::DecodeSpec;
-use crate::{Padded, errors};
 
 /// Returns the text of a field. If there is none, marks the row as NULL, default or invalid.
 #[inline(always)]
@@ -80,8 +81,12 @@ pub(crate) struct ColumnInfo {
 }
 
 impl ColumnInfo {
-    fn invalid_value(&self, value: &[u8], reason: &str) -> String {
-        errors::invalid_value(&lossy_head(value), self.number, &self.name, &self.ty, reason)
+    pub(crate) fn invalid_value(&self, value: &[u8], reason: &str) -> Fault {
+        Fault::invalid_value(&lossy_head(value), &self.ty, reason).in_column(
+            self.number,
+            &self.name,
+            &self.ty,
+        )
     }
 }
 
@@ -111,7 +116,7 @@ const DESCRIBED_ERRORS: usize = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct Rejects {
     flags: Vec<u64>,
-    errors: Vec<(usize, String)>,
+    errors: Vec<(usize, Fault)>,
     described: usize,
     describes_all: bool,
 }
@@ -123,7 +128,7 @@ impl Rejects {
 
     /// Rejects a row, unless it is already rejected.
     #[cold]
-    pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
+    pub(crate) fn reject(&mut self, row: usize, fault: impl FnOnce() -> Fault) {
         let (word, bit) = (row / 64, 1 << (row % 64));
         if self.flags.len() <= word {
             self.flags.resize(word + 1, 0);
@@ -133,12 +138,8 @@ impl Rejects {
         }
         self.flags[word] |= bit;
         self.described += 1;
-        let message = if self.describes_all || self.described <= DESCRIBED_ERRORS {
-            message()
-        } else {
-            "invalid row; too many errors nearby to describe each".to_owned()
-        };
-        self.errors.push((row, message));
+        let is_described = self.describes_all || self.described <= DESCRIBED_ERRORS;
+        self.errors.push((row, if is_described { fault() } else { Fault::default() }));
     }
 
     pub(crate) fn contains(&self, row: usize) -> bool {
@@ -150,7 +151,7 @@ impl Rejects {
     }
 
     /// Takes the rejected rows and their messages, ordered by row. Resets everything except the message count.
-    pub(crate) fn take(&mut self) -> Vec<(usize, String)> {
+    pub(crate) fn take(&mut self) -> Vec<(usize, Fault)> {
         self.flags.clear();
         let mut errors = std::mem::take(&mut self.errors);
         errors.sort_by_key(|(row, _)| *row);
@@ -180,15 +181,22 @@ impl Marks<'_> {
     fn unparsed(&mut self, row: usize, value: &[u8], reason: &str) {
         let column = self.column;
         self.rejects.reject(self.base + row, || {
-            column.invalid_value(value, &with_hint(value, &column.ty, reason, &column.notation))
+            let (reason, option) = with_hint(value, &column.ty, reason, &column.notation);
+            let mut fault = column.invalid_value(value, &reason);
+            fault.option = option;
+            fault
         });
     }
 
     /// Marks a row whose value is not valid in the file's encoding.
     #[cold]
     pub(crate) fn bad_text(&mut self, row: usize, value: &[u8]) {
-        let reason = format!("invalid {}", self.column.encoding);
-        self.bad(row, value, &reason);
+        let column = self.column;
+        self.rejects.reject(self.base + row, || {
+            let mut fault = column.invalid_value(value, &format!("invalid {}", column.encoding));
+            (fault.kind, fault.is_invalid_utf8) = (FaultKind::InvalidEncoding, column.encoding == "UTF-8");
+            fault
+        });
     }
 
     /// Marks a row whose value is NULL.
@@ -197,7 +205,7 @@ impl Marks<'_> {
         if !self.column.nullable {
             let column = self.column;
             self.rejects
-                .reject(self.base + row, || errors::null_value(column.number, &column.name, &column.ty));
+                .reject(self.base + row, || Fault::null_value(column.number, &column.name, &column.ty));
         }
     }
 

@@ -1,44 +1,88 @@
-//! Adds a remedy to the error of a row that is probably not data, or whose quotes are.
+//! Adds a remedy to the error of a row that is probably not data, or whose quotes are. Marks records that absorbed other rows.
 
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, Ending};
 use super::report_lines::{footer_pattern, is_rule, starts_like_footer};
 use crate::blocks::TextBlock;
-use crate::spec::RowError;
+use crate::fault::{Fault, FaultKind, RowFault};
 
 /// The number of bytes of a line that are searched for a footer's label.
 const LABEL_BYTES: usize = 128;
 
-/// Extends the messages of `errors`, which belong to `block` and are in line order.
-pub(crate) fn add_hints(errors: &mut [RowError], block: &TextBlock, dialect: &Dialect, format: &FileFormat) {
-    let mut lines = (block.first_line..).zip(block.bytes.split(|byte| *byte == dialect.record_end));
-    for error in errors.iter_mut().filter(|error| !error.message.is_empty()) {
-        let Some((_, line)) = lines.find(|(number, _)| *number == error.line) else { return };
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+/// A rejected record with this many lines that look like rows is the result of a stray quote.
+const MIN_JOINED_ROWS: usize = 3;
+
+pub(crate) struct RecordHints<'a> {
+    pub(crate) block: &'a TextBlock,
+    pub(crate) dialect: &'a Dialect,
+    pub(crate) format: &'a FileFormat,
+    /// The number of fields that a record must have.
+    pub(crate) fields: Option<usize>,
+}
+
+impl RecordHints<'_> {
+    /// `errors` belong to the block and are in line order.
+    pub(crate) fn add_to(&self, errors: &mut [RowFault]) {
+        let (bytes, record_end) = (&self.block.bytes[..], self.dialect.record_end);
+        let starts = std::iter::once(0).chain(memchr::memchr_iter(record_end, bytes).map(|end| end + 1));
+        let mut starts = (self.block.first_line..).zip(starts);
+        for error in errors {
+            let Some((_, start)) = starts.find(|(number, _)| *number == error.line) else { return };
+            let text = &bytes[start..];
+            let line = &text[..memchr::memchr(record_end, text).unwrap_or(text.len())];
+            self.advise(&mut error.fault, line.strip_suffix(b"\r").unwrap_or(line), error.line);
+            error.fault.swallows_rows = self.dialect.quote.is_some() && self.swallows_rows(text);
+        }
+    }
+
+    /// Whether the record that starts `text` never ends, or consists mostly of lines that look like rows.
+    fn swallows_rows(&self, text: &[u8]) -> bool {
+        let dialect = self.dialect;
+        let record = dialect.walk(text, 0, |_| ());
+        if matches!(record.ending, Ending::Quoted(_)) {
+            return true;
+        }
+        let lines = record.inner_lines as usize + 1;
+        if lines < MIN_JOINED_ROWS {
+            return false;
+        }
+        let width = |line: &[u8]| memchr::memmem::find_iter(line, &dialect.delimiter).count() + 1;
+        let mut widths = text.split(|byte| *byte == dialect.record_end).take(lines).map(width).peekable();
+        let fields = self.fields.or(widths.peek().copied()).unwrap_or(1);
+        let rows = widths.filter(|width| *width == fields).count();
+        // Any line looks like a row of one field.
+        (fields > 1 || record.malformed_field.is_some()) && rows >= MIN_JOINED_ROWS && 2 * rows > lines
+    }
+
+    fn advise(&self, fault: &mut Fault, line: &[u8], number: u64) {
+        let Self { block, dialect, format, .. } = self;
         let start = String::from_utf8_lossy(&line[..line.len().min(LABEL_BYTES)]);
-        let is_about_quotes = ["unclosed quote", "text after the closing quote"]
-            .iter()
-            .any(|text| error.message.starts_with(text));
         if block.header.as_ref().is_some_and(|header| header.is_repeated_by(line)) {
-            error.message += "; the line looks like the header: use SKIP_REPEATED_HEADERS = TRUE";
+            looks_like(fault, "the header", "SKIP_REPEATED_HEADERS = TRUE", "");
         } else if format.kind != FormatKind::Xlsx && is_rule(line, &dialect.delimiter) {
-            error.message += "; the line looks like a rule: use SKIP_RULE_LINES = TRUE";
-        } else if is_about_quotes && format.field_delimiter != "," {
-            error.message += "; if quotes are ordinary characters in this file, use QUOTE = NONE";
-        } else if error.line > 1
-            && !error.message.contains("; use ")
+            looks_like(fault, "a rule", "SKIP_RULE_LINES = TRUE", "");
+        } else if fault.kind == FaultKind::Quotes && format.field_delimiter != "," {
+            fault.advise(
+                "if quotes are ordinary characters in this file, use QUOTE = NONE",
+                Some("QUOTE = NONE"),
+            );
+        } else if number > 1
+            && (fault.value.is_none() || fault.option.is_none())
             && starts_like_footer(&start)
             && let Some(pattern) = footer_pattern(&start)
         {
-            error.message += &match format.footer_pattern.contains(&pattern) || format.skip_footer > 0 {
-                true => "; if the footer starts here, set SKIP_FOOTER to its number of lines".to_owned(),
-                false => format!(
-                    "; the line looks like a footer: use FOOTER_PATTERN = {}, or set SKIP_FOOTER to the number of \
-                     footer lines",
-                    quoted(&pattern)
-                ),
-            };
+            if format.footer_pattern.contains(&pattern) || format.skip_footer > 0 {
+                fault.advise("if the footer starts here, set SKIP_FOOTER to its number of lines", None);
+            } else {
+                let option = format!("FOOTER_PATTERN = {}", quoted(&pattern));
+                looks_like(fault, "a footer", &option, ", or set SKIP_FOOTER to the number of footer lines");
+            }
         }
     }
+}
+
+fn looks_like(fault: &mut Fault, what: &str, option: &str, alternative: &str) {
+    fault.advise(format!("the line looks like {what}: use {option}{alternative}"), Some(option));
+    fault.has_line_advice = true;
 }

@@ -14,6 +14,8 @@ pub(super) trait Entries {
         Ok(())
     }
     fn link(&mut self, _name: &str) {}
+    /// Reports that a file is not empty, at some time after `select`.
+    fn has_content(&mut self, _name: &str) {}
     /// Counts bytes that the reader has decompressed, also for files that are not selected.
     fn decompressed(&mut self, _bytes: usize) -> Result<()> {
         Ok(())

@@ -1,6 +1,7 @@
 //! Decides by name which members of an archive are data.
 
 use regex::Regex;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{Compression, FileFormat};
 use stevedore_types::{Error, Result, path_pattern};
 
@@ -44,6 +45,10 @@ fn stem_and_extension(path: &str) -> (&str, &str) {
 
 pub(super) fn is_tar_name(path: &str) -> bool {
     stem_and_extension(path).1 == "tar" || path.ends_with(".tgz")
+}
+
+fn is_archive_name(path: &str) -> bool {
+    path.ends_with(".zip") || is_tar_name(path)
 }
 
 /// Files that an operating system adds. They are not worth a note.
@@ -121,6 +126,8 @@ pub(super) struct Selection {
     /// The first member, if it is a side file that may be data. It is read, but counts as skipped until it is accepted.
     doubtful: Option<String>,
     is_doubtful_accepted: bool,
+    /// The number of members with content that their names exclude, including the doubtful one.
+    excluded: u64,
 }
 
 fn remember(names: &mut Vec<String>, path: &str) {
@@ -152,18 +159,18 @@ impl Selection {
             return Ok(false);
         }
         // The pattern applies to the members of a nested archive instead.
-        let is_archive = lower.ends_with(".zip") || is_tar_name(&lower);
+        let is_archive = is_archive_name(&lower);
         if !is_archive && !self.matches(path)? {
             remember(&mut self.unmatched, path);
             return Ok(false);
         }
         if path.split('/').any(|part| part == "..") {
             let error = Error::bad_data("its path leads out of the archive").context(member(path));
-            return Err(error.hint(
-                "create the archive without '..' in paths, or select other members with MEMBER_PATTERN",
-            ));
+            return Err(error
+                .hint("create the archive without '..' in paths, or select other members with MEMBER_PATTERN")
+                .diagnosed(Code::CONTAINER_ERROR));
         }
-        if side_file_word(&lower).is_some_and(|word| !self.pattern.to_lowercase().contains(word)) {
+        if self.is_side_file(&lower) {
             let is_first = !self.has_selected && self.skipped.is_empty();
             let is_doubtful = is_first
                 && self.pattern.is_empty()
@@ -180,10 +187,26 @@ impl Selection {
         {
             let error =
                 Error::bad_data(format!("the archive starts with a large side file, {}", member(first)));
-            return Err(error.hint("skip it with MEMBER_PATTERN = '.*'"));
+            return Err(error.hint("skip it with MEMBER_PATTERN = '.*'").diagnosed(Code::CONTAINER_ERROR));
         }
         self.has_selected |= !is_archive;
         Ok(true)
+    }
+
+    fn is_side_file(&self, lower: &str) -> bool {
+        side_file_word(lower).is_some_and(|word| !self.pattern.to_lowercase().contains(word))
+    }
+
+    /// Counts a member that is not empty.
+    pub(super) fn count_content(&mut self, path: &str) {
+        let lower = path.to_lowercase();
+        let is_matched = is_archive_name(&lower) || self.matches(path) == Ok(true);
+        self.excluded += u64::from(!is_system_file(&lower) && (!is_matched || self.is_side_file(&lower)));
+    }
+
+    /// Whether a member with content was not read. Side files count, because only their names say that they are not data.
+    pub(super) fn has_unread(&self) -> bool {
+        self.excluded > u64::from(self.is_doubtful_accepted)
     }
 
     pub(super) fn skip(&mut self, path: &str) {
@@ -213,10 +236,12 @@ impl Selection {
         }
         let formats = [*first_format, format].into_iter().flatten();
         let wanted = formats.min_by_key(|format| matches!(*format, JSON | "xml") != self.expects_json);
-        Err(Error::bad_data(format!("its file type differs from that of {}", member(first))).hint(format!(
-            "select the data with MEMBER_PATTERN = '(?i).*[.]{}([.].*)?'",
-            wanted.unwrap_or_default()
-        )))
+        Err(Error::bad_data(format!("its file type differs from that of {}", member(first)))
+            .hint(format!(
+                "select the data with MEMBER_PATTERN = '(?i).*[.]{}([.].*)?'",
+                wanted.unwrap_or_default()
+            ))
+            .diagnosed(Code::CONTAINER_ERROR))
     }
 
     /// Fails if there were members, but none was selected.
@@ -227,9 +252,12 @@ impl Selection {
         };
         let example = names.iter().min_by_key(|name| side_file_word(&name.to_lowercase()).is_some());
         let Some(example) = example.filter(|_| !self.has_selected) else { return Ok(()) };
-        Err(Error::bad_data(format!("{problem}: {}", some_names(names.iter().map(String::as_str)))).hint(
-            format!("select members by their whole path, as in MEMBER_PATTERN = '{}'", pattern_for(example)),
-        ))
+        Err(Error::bad_data(format!("{problem}: {}", some_names(names.iter().map(String::as_str))))
+            .hint(format!(
+                "select members by their whole path, as in MEMBER_PATTERN = '{}'",
+                pattern_for(example)
+            ))
+            .diagnosed(Code::CONTAINER_ERROR))
     }
 
     pub(super) fn note(&self) -> Option<String> {

@@ -23,6 +23,7 @@ pub use heads::{ContentHead, HeadReader};
 use single_zip::SingleZip;
 pub use sniff::{SIGNATURE_BYTES, container_error};
 pub(crate) use sniff::{binary_format, is_plain};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 pub use unpack::{Unpacked, Unpacker};
@@ -179,7 +180,11 @@ impl Decompressor {
     fn damaged(&self, what: &str) -> Error {
         let name = self.name.as_str().to_ascii_lowercase();
         let error = Error::bad_data(format!("{name} stream is damaged near byte {}: {what}", self.read));
-        if self.written == 0 { error.hint("check that COMPRESSION matches the file") } else { error }
+        if self.written == 0 {
+            error.hint("check that COMPRESSION matches the file").diagnosed(Code::CONTAINER_ERROR)
+        } else {
+            error
+        }
     }
 }
 

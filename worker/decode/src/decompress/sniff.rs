@@ -1,6 +1,7 @@
 //! Identifies codecs, archives and binary formats by the first bytes of a stream.
 
 use encoding_rs::Encoding;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{Compression, FormatKind};
 use stevedore_types::{Error, Result};
 
@@ -148,14 +149,16 @@ pub(crate) fn binary_format(bytes: &[u8]) -> Option<FormatKind> {
 /// Fails for a stream that cannot be read as text. `is_nested` means that it came out of a codec or an archive.
 pub(super) fn refuse(head: &[u8], is_nested: bool) -> Result<()> {
     if let Some(what) = unsupported(head) {
-        return Err(Error::bad_data(format!("it is {what}, which is not supported")).hint(EXTRACT));
+        return Err(Error::bad_data(format!("it is {what}, which is not supported"))
+            .hint(EXTRACT)
+            .diagnosed(Code::CONTAINER_ERROR));
     }
     xlsx::refuse_other_spreadsheet(head)?;
     match binary_format(head) {
         Some(kind) if is_nested => Err(nested_binary(&format!("it contains {kind} data"), kind)),
-        Some(FormatKind::Xlsx) => {
-            Err(Error::bad_data("it is an Excel workbook").hint("use TYPE = XLSX PARSE_HEADER = TRUE"))
-        }
+        Some(FormatKind::Xlsx) => Err(Error::bad_data("it is an Excel workbook")
+            .hint("use TYPE = XLSX PARSE_HEADER = TRUE")
+            .diagnosed(Code::CONTAINER_ERROR)),
         _ => Ok(()),
     }
 }
@@ -165,6 +168,7 @@ fn nested_binary(finding: &str, kind: FormatKind) -> Error {
         "{finding}, but {kind} cannot be read from inside an archive or a compressed file"
     ))
     .hint(EXTRACT)
+    .diagnosed(Code::CONTAINER_ERROR)
 }
 
 /// The error for a file that was expected to have a binary format, if its first bytes show a codec or an archive.

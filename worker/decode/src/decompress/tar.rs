@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 use super::archive::{ArchiveParser, Entries, is_directory, member_name};
@@ -137,18 +138,28 @@ impl TarParser {
         self.skipped =
             size.checked_next_multiple_of(BLOCK_BYTES as u64).ok_or_else(|| self.damaged("invalid size"))?;
         match header[TYPE] {
-            b'1' | b'2' => entries.link(&name),
-            b'3'..=b'6' | b'D' | b'V' => {}
-            _ if is_directory(&name) || !entries.select(&name)? => {}
+            b'1' | b'2' => {
+                entries.link(&name);
+                return Ok(());
+            }
+            b'3'..=b'6' | b'D' | b'V' => return Ok(()),
+            _ if is_directory(&name) => return Ok(()),
+            _ if !entries.select(&name)? => {}
             kind if extension.is_sparse || matches!(kind, b'S' | b'M') => {
                 let error = Error::bad_data("sparse and multi-volume tar members are not supported");
-                return Err(error.context(member(&name)).hint(super::EXTRACT));
+                return Err(error
+                    .context(member(&name))
+                    .hint(super::EXTRACT)
+                    .diagnosed(Code::CONTAINER_ERROR));
             }
             _ => {
                 entries.begin(&name);
                 self.content = Some(size);
                 self.skipped -= size;
             }
+        }
+        if size > 0 {
+            entries.has_content(&name);
         }
         Ok(())
     }

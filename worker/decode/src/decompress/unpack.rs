@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{Compression, FileFormat};
 use stevedore_types::{Error, Result};
 
@@ -80,7 +81,9 @@ impl Origin {
         };
         if found != self.stated {
             let message = format!("it is {}, but COMPRESSION is {}", sniff::describe(found), self.stated);
-            return Err(Error::bad_data(message).hint("use COMPRESSION = AUTO"));
+            return Err(Error::bad_data(message)
+                .hint("use COMPRESSION = AUTO")
+                .diagnosed(Code::CONTAINER_ERROR));
         }
         Ok(found)
     }
@@ -104,7 +107,7 @@ impl Origin {
         };
         if depth > MAX_DEPTH {
             let message = format!("compression and archives are nested more than {MAX_DEPTH} levels deep");
-            return Err(Error::bad_data(message).hint(EXTRACT));
+            return Err(Error::bad_data(message).hint(EXTRACT).diagnosed(Code::CONTAINER_ERROR));
         }
         Ok(layer)
     }
@@ -143,7 +146,9 @@ impl Layer {
             shared.selection.check_type(path)?;
         }
         *self = opened.map_err(|error| match member {
-            Some(_) => error.hint(format!("{EXTRACT}, or select other members with MEMBER_PATTERN")),
+            Some(_) => error
+                .hint(format!("{EXTRACT}, or select other members with MEMBER_PATTERN"))
+                .diagnosed(Code::CONTAINER_ERROR),
             None => error,
         })?;
         if let (Self::Plain, Some(path)) = (&self, member) {
@@ -254,6 +259,11 @@ impl Entries for Members<'_, '_> {
         Ok(())
     }
 
+    fn has_content(&mut self, name: &str) {
+        let path = self.path(name);
+        self.shared.selection.count_content(&path);
+    }
+
     fn link(&mut self, name: &str) {
         let path = self.path(name);
         self.shared.selection.skip(&path);
@@ -343,5 +353,9 @@ impl Unpacker {
     /// Lists the members that were skipped although no option excludes them.
     pub fn note(&self) -> Option<String> {
         self.shared.selection.note()
+    }
+
+    pub(crate) fn has_unread_members(&self) -> bool {
+        self.shared.selection.has_unread()
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 
@@ -54,7 +55,7 @@ fn compressed_size(header: &[u8]) -> u64 {
 /// Returns `None` for a stored file.
 fn codec_of(header: &[u8]) -> Result<Option<Compression>> {
     if little_endian(header, 6, 2) & IS_ENCRYPTED != 0 {
-        return Err(Error::bad_data("it is encrypted").hint(EXTRACT));
+        return Err(Error::bad_data("it is encrypted").hint(EXTRACT).diagnosed(Code::CONTAINER_ERROR));
     }
     let method = match length(header, 8) {
         0 => return Ok(None),
@@ -66,7 +67,9 @@ fn codec_of(header: &[u8]) -> Result<Option<Compression>> {
         14 => "LZMA".to_owned(),
         other => other.to_string(),
     };
-    Err(Error::bad_data(format!("zip compression method {method} is not supported")).hint(EXTRACT))
+    Err(Error::bad_data(format!("zip compression method {method} is not supported"))
+        .hint(EXTRACT)
+        .diagnosed(Code::CONTAINER_ERROR))
 }
 
 #[derive(Default)]
@@ -218,11 +221,17 @@ impl ZipParser {
         self.balance = self.balance.wrapping_sub(little_endian(entry, 16, 4));
         let name = member_name(&entry[DIRECTORY_ENTRY_BYTES..][..length(entry, 28)]);
         let is_link = little_endian(entry, 40, 2) >> 12 == LINK_TYPE;
+        if !is_link && !is_directory(&name) && little_endian(entry, 24, 4) > 0 {
+            entries.has_content(&name);
+        }
         match self.held.remove(&name) {
             Some(_) if is_link => entries.link(&name),
             Some(mut file) => file.release(entries).and_then(|()| entries.end())?,
             None if is_link && entries.select(&name)? => {
-                return Err(Error::bad_data("it is a symbolic link").context(member(&name)).hint(EXTRACT));
+                return Err(Error::bad_data("it is a symbolic link")
+                    .context(member(&name))
+                    .hint(EXTRACT)
+                    .diagnosed(Code::CONTAINER_ERROR));
             }
             None => {}
         }

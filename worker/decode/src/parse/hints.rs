@@ -15,13 +15,23 @@ use super::pattern::KnownPattern;
 use super::{INVALID_DIGIT, INVALID_NUMBER};
 use crate::errors::VALUE_CHARS;
 
-/// Returns the reason why a field is invalid, followed by a hint if there is one.
+/// Returns the reason why a field is invalid, followed by a hint if there is one, and the option that it suggests.
 #[cold]
-pub(crate) fn with_hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> String {
-    hint(text, ty, reason, notation).map_or_else(|| reason.to_owned(), |hint| format!("{reason}; {hint}"))
+pub(crate) fn with_hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Hint {
+    match hint(text, ty, reason, notation) {
+        Some((hint, option)) => (format!("{reason}; {hint}"), option),
+        None => (reason.to_owned(), None),
+    }
 }
 
-pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Option<String> {
+/// A text, and the first option that it suggests.
+type Hint = (String, Option<String>);
+
+fn suggest(option: &str, purpose: &str) -> Hint {
+    (format!("use {option} {purpose}"), Some(option.to_owned()))
+}
+
+pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Option<Hint> {
     let kind = notation.source?;
     let text = std::str::from_utf8(text).ok()?;
     let is_bad_date =
@@ -30,7 +40,7 @@ pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation)
     let is_no_date = is_zero_date(value) || matches!(value, "00000000" | "infinity" | "-infinity" | "NaT");
     if is_missing(value) || is_bad_date && is_no_date {
         // Whether the field was quoted is no longer known, so the hint covers both cases.
-        return Some(format!("use {} to read it as NULL", null_if_option([text], kind == FormatKind::Csv)));
+        return Some(suggest(&null_if_option([text], kind == FormatKind::Csv), "to read it as NULL"));
     }
     match reason {
         _ if is_bad_date => date_hint(value.as_bytes(), ty, notation),
@@ -39,7 +49,7 @@ pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation)
         }
         _ if *ty == SqlType::Binary && text.len().is_multiple_of(4) => {
             let decoded = parse_binary(text.as_bytes(), BinaryFormat::Base64, &mut Vec::new());
-            decoded.ok().map(|()| "use BINARY_FORMAT = BASE64 to read it".to_owned())
+            decoded.ok().map(|()| suggest("BINARY_FORMAT = BASE64", "to read it"))
         }
         _ => None,
     }
@@ -49,7 +59,7 @@ fn allows(notation: &Notation, option: &str) -> bool {
     notation.source.is_some_and(|kind| FileFormat::allowed_options(kind).contains(&option))
 }
 
-fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<String> {
+fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<Hint> {
     let orders = [DateOrder::Dmy, DateOrder::Mdy].into_iter().filter(|order| is_date(text, *order).is_some());
     let mut options: Vec<String> = orders.map(|order| format!("DATE_ORDER = {order}")).collect();
     // A pattern that has the value's shape takes precedence over DATE_ORDER.
@@ -65,21 +75,24 @@ fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<String> {
     }
     match options.as_slice() {
         [] => None,
-        [option] => Some(format!("use {option} to read it")),
-        _ => Some(format!("use {} to specify which number is the day", options.join(" or "))),
+        [option] => Some(suggest(option, "to read it")),
+        [first, others @ ..] => {
+            Some(suggest(first, &format!("or {} to specify which number is the day", others.join(" or "))))
+        }
     }
 }
 
-fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<String> {
+fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
     let symbol = currency_in(text);
     let mut base = *used;
     if used.currency.as_bytes().is_empty() {
         base.currency = Currency::new(symbol)?;
     } else if !symbol.is_empty() && symbol.as_bytes() != used.currency.as_bytes() {
-        return Some(
+        return Some((
             "its currency differs from CURRENCY_SYMBOL; load a column with several currencies as VARCHAR"
                 .to_owned(),
-        );
+            None,
+        ));
     }
     // Returns the options that differ from those in use, and the value that they give.
     let reading = |notation: Notation| {
@@ -102,7 +115,7 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<String> {
             |thousands| reading(Notation { separator: DecimalSeparator::Point, thousands, ..base });
         return reading(base)
             .or_else(|| [None, Some(',')].into_iter().find_map(with_point))
-            .map(|(options, _)| format!("use {options} to read it"));
+            .map(|(options, _)| suggest(&options, "to read it"));
     }
     // Larger amounts in a column with `$5.00` usually have thousands separators.
     let first = used.thousands.or(text.contains('.').then_some(','));
@@ -113,10 +126,11 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<String> {
     let has_fractions = matches!(ty, SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..));
     let prefers_point = implies_decimal_point(text) || !has_fractions && text.contains(',');
     match (with_point, with_comma) {
-        (Some(one), Some(other)) if one.1 != other.1 && !prefers_point => {
-            Some(format!("use {} to read it as {}, or {} to read it as {}", one.0, one.1, other.0, other.1))
-        }
-        (one, other) => one.or(other).map(|(options, _)| format!("use {options} to read it")),
+        (Some(one), Some(other)) if one.1 != other.1 && !prefers_point => Some(suggest(
+            &one.0,
+            &format!("to read it as {}, or {} to read it as {}", one.1, other.0, other.1),
+        )),
+        (one, other) => one.or(other).map(|(options, _)| suggest(&options, "to read it")),
     }
 }
 

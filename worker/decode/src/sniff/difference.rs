@@ -1,12 +1,31 @@
 //! Suggests, for an error message, the options that a format needs in order to read a file.
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
 
-use super::{Confidence, SniffResult, option_text, set};
+use super::guesses::guess;
+use super::{Confidence, Detection, SniffResult, option_text, set};
+use crate::released_messages::record_path_note;
 
 /// Describes the main difference between the `used` format and the detected one, followed by all options to set, so that one
 /// retry succeeds. Returns `None` if detection finds nothing that explains why the file's records fail to load.
 pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
+    let of_path = record_path_note(&look.notes).map(|text| Note::new(Code::RECORD_PATH, text));
+    advice(used, look, of_path.as_ref()).map(|note| note.text)
+}
+
+impl Detection {
+    /// Like [`difference`], with the options as a field.
+    #[doc(hidden)]
+    pub fn advice(&self, used: &FileFormat) -> Option<Note> {
+        let is_of_path = |note: &&Note| {
+            note.diagnostic.code == Code::RECORD_PATH && self.look.format.kind != FormatKind::Xml
+        };
+        advice(used, &self.look, self.notes.iter().find(is_of_path))
+    }
+}
+
+fn advice(used: &FileFormat, look: &SniffResult, of_path: Option<&Note>) -> Option<Note> {
     let found = &suggested(used, look);
     let is_readable = match (used.kind, found.kind) {
         (FormatKind::Json, FormatKind::Ndjson) => true,
@@ -18,11 +37,11 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
         (used, found) => used == found,
     };
     if !is_readable {
-        return Some(format!("the file looks like {}: {found}", found.kind));
+        return Some(guess(found.to_string(), format!("the file looks like {}: {found}", found.kind)));
     }
     if used.record_path.is_empty()
         && found.record_path.is_empty()
-        && let Some(note) = look.notes.iter().find(|note| note.contains("RECORD_PATH"))
+        && let Some(note) = of_path
     {
         return Some(note.clone());
     }
@@ -37,7 +56,8 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
     names.retain(|name| used.option_text(name) != found.option_text(name));
     let cause = names.iter().find_map(|name| cause(name, used, found))?;
     let options: Vec<String> = names.iter().map(|name| option_text(found, name)).collect();
-    Some(format!("{cause}: {}", options.join(" ")))
+    let options = options.join(" ");
+    Some(guess(&options, format!("{cause}: {options}")))
 }
 
 /// The detected format, adjusted to how the statement matches columns.

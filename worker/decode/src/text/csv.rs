@@ -12,10 +12,11 @@ use crate::columns::{Builder, Marks};
 use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
 use crate::csv::header::{Header, Layout};
-use crate::csv::hints::add_hints;
+use crate::csv::hints::RecordHints;
 use crate::csv::tokens::{Problem, Tokeniser, Tokens};
+use crate::fault::{Fault, FaultKind};
 use crate::findings::Finding;
-use crate::spec::{DecodeSpec, DecodedBatch};
+use crate::spec::DecodeSpec;
 use crate::text::{BlockDecoder, EachBatch};
 
 /// The number of field offsets held at once, small enough to stay in the cache while their columns are parsed.
@@ -120,10 +121,7 @@ impl BlockDecoder for CsvDecoder {
             BatchAssembler::new(&self.plan, &block, 0)?.finish_block(each)?;
             return Ok(None);
         };
-        let each = &mut |mut batch: DecodedBatch| {
-            add_hints(&mut batch.errors, &block, &self.dialect, &self.plan.spec.format);
-            each(batch)
-        };
+
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields)
@@ -131,6 +129,12 @@ impl BlockDecoder for CsvDecoder {
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
+        batches.hints = Some(RecordHints {
+            block: &block,
+            dialect: &self.dialect,
+            format: &self.plan.spec.format,
+            fields: layout.expected.map(|expected| expected.fields),
+        });
         loop {
             tokeniser.fill(&mut tokens, rows_at_once.min(batches.remaining_rows()));
             self.report(&mut tokens, bytes, &layout, tokeniser.line());
@@ -142,15 +146,18 @@ impl BlockDecoder for CsvDecoder {
                     Problem::FieldCount(found) => {
                         let expected = layout.expected.map_or(0, |expected| expected.fields);
                         let (start, _) = tokens.field(*row, 0, self.dialect.delimiter.len());
-                        let hint = match self.dialect.has_quote_after_space(bytes, start) {
-                            true => {
-                                "; a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE"
-                            }
-                            false => "",
-                        };
-                        crate::errors::column_count(expected, found) + hint
+                        let mut fault = Fault::column_count(expected, *found);
+                        if self.dialect.has_quote_after_space(bytes, start) {
+                            let advice =
+                                "a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE";
+                            fault.advise(advice, Some("TRIM_SPACE = TRUE"));
+                        }
+                        fault
                     }
-                    other => other.describe(),
+                    Problem::UnclosedQuote(_) | Problem::TextAfterQuote(_) => {
+                        Fault::new(FaultKind::Quotes, problem.describe())
+                    }
+                    Problem::TextInGap(_) => Fault::malformed(problem.describe()),
                 });
             }
             let start_of = |row: usize| match row < tokens.rows() {

@@ -193,6 +193,12 @@ impl TextInput {
             }
             Ok(())
         })?;
+        if is_last
+            && self.unpacker.has_unread_members()
+            && let Some(findings) = &self.spec.findings
+        {
+            findings.add_unread_parts(&self.name);
+        }
         // After the last member, this accounts for the remaining input bytes.
         self.text.push(&[], is_last, each)
     }

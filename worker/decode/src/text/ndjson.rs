@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_format::{EncodingErrorMode, NullFieldAs};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -9,7 +10,7 @@ use stevedore_types::{Error, Result};
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
 use crate::columns::Marks;
-use crate::errors;
+use crate::fault::Fault;
 use crate::json::floats::FLOATS_ONLY;
 use crate::json::unescape::replace_lone_surrogates;
 use crate::ndjson::cells::{JsonCells, Sampled};
@@ -74,21 +75,19 @@ impl NdjsonDecoder {
 }
 
 impl NdjsonDecoder {
-    /// The message for a record that lacks a required field.
-    fn missing_field(&self, slot: usize) -> String {
+    /// The fault of a record that lacks a required field.
+    fn missing_field(&self, slot: usize) -> Fault {
         let spec = &self.plan.spec;
         let wants = |column: &usize| self.slots.get(*column) == Some(&Some(slot));
         let required =
             |column: &usize| spec.columns.get(*column).is_some_and(|column| spec.is_required(column));
         let columns = || (0..self.slots.len()).filter(wants);
         let column = columns().find(required).or_else(|| columns().next()).unwrap_or_default();
-        let message = self.plan.missing_field(self.names.name(slot), column);
-        match self.plan.column_type(0) {
-            Some(SqlType::Variant) if spec.of_table && self.slots.len() == 1 => {
-                format!("{message}; to load whole records, use COPY INTO … FROM (SELECT $1 FROM …)")
-            }
-            _ => message,
+        let mut fault = self.plan.missing_field(self.names.name(slot), column);
+        if self.plan.column_type(0) == Some(&SqlType::Variant) && spec.of_table && self.slots.len() == 1 {
+            fault.advise("to load whole records, use COPY INTO … FROM (SELECT $1 FROM …)", None);
         }
+        fault
     }
 }
 
@@ -134,7 +133,7 @@ impl NdjsonDecoder {
         &self,
         block: &TextBlock,
         json: &TextBlock,
-        failures: &[(usize, String)],
+        failures: &[(usize, Fault)],
         each: &mut EachBatch<'_>,
     ) -> Result<Option<TextBlock>> {
         let bytes = &json.bytes[..];
@@ -169,15 +168,17 @@ impl NdjsonDecoder {
             for (row, problem) in records.problems() {
                 batches.reject(*row, || match problem {
                     Problem::Invalid { column, reason } => {
-                        format!("invalid JSON at byte {column} of the {unit}: {reason}")
+                        Fault::malformed(format!("invalid JSON at byte {column} of the {unit}: {reason}"))
                     }
-                    Problem::NotAnObject if unit == "line" => "expected one object per line".to_owned(),
-                    Problem::NotAnObject => "expected an object".to_owned(),
+                    Problem::NotAnObject if unit == "line" => {
+                        Fault::malformed("expected one object per line")
+                    }
+                    Problem::NotAnObject => Fault::malformed("expected an object"),
                     Problem::Missing(slot) => self.missing_field(*slot),
                 });
             }
             for (row, name) in records.unknown().iter().filter(|(_, name)| !spec.is_omitted(name)) {
-                batches.reject(*row, || errors::unknown_field(name));
+                batches.reject(*row, || Fault::unknown_field(name));
             }
             let cells = |i: usize| JsonCells {
                 bytes,
@@ -234,6 +235,7 @@ fn unknown_field(name: &str, place: &str) -> Error {
         "{place}field '{shown}' is not a column of the table, and was not in any of the records sampled for \
          new columns"
     ))
+    .diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(shown))
     .hint(
         "sample more records with SCHEMA_EVOLUTION = (SAMPLE_FILES = …, SAMPLE_RECORDS_PER_FILE = …, \
          SAMPLE_TOTAL_RECORDS = …), or add the column with ALTER TABLE … ADD COLUMN",

@@ -30,6 +30,17 @@ use crate::text::{EachMemberBlock, MemberBlock};
 /// # Errors
 /// The sheet is missing or damaged, a limit is exceeded, or `each` fails. Earlier rows are emitted first.
 pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>) -> Result<Vec<String>> {
+    split_file(package, "", spec, each)
+}
+
+/// Like [`split`]. Findings call the file `name`.
+#[doc(hidden)]
+pub fn split_file(
+    package: Package,
+    name: &str,
+    spec: &DecodeSpec,
+    each: &mut EachMemberBlock<'_>,
+) -> Result<Vec<String>> {
     let format = &spec.format;
     let above = FileFormat { skip_header: lines::skipped_rows(format), ..format.clone() };
     let mut splitter = BlockSplitter::new(&above, package.limits.text);
@@ -50,8 +61,11 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
 
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);
-    if format.sheet.is_empty() {
-        notes.extend(workbook.other_sheets_note(&sheet).map(|note| note.text));
+    if let Some(others) = workbook.other_sheets_note(&sheet) {
+        if let Some(findings) = &spec.findings {
+            findings.add_unread_parts(name);
+        }
+        notes.extend(format.sheet.is_empty().then_some(others.text));
     }
     Ok(notes)
 }

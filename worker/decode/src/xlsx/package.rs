@@ -8,6 +8,7 @@ use std::io::{BufReader, Cursor, Read};
 
 use quick_xml::Reader;
 use quick_xml::events::Event;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use zip::{ZipArchive, ZipWriter};
 
@@ -93,7 +94,8 @@ impl Package {
         }
         if usage.sheets == 0 {
             return Err(Error::bad_data("it is a ZIP archive or a document, but not an Excel workbook")
-                .hint("if it contains workbooks, extract them first"));
+                .hint("if it contains workbooks, extract them first")
+                .diagnosed(Code::CONTAINER_ERROR));
         }
         let archive = copy.finish().map_err(damaged)?.into_inner();
         let has_merged_cells = usage.has_merged_cells;

@@ -8,6 +8,7 @@ use super::convert::Converter;
 use crate::blocks::TextBlock;
 use crate::blocks::elements::lines;
 use crate::charset::encoding_name;
+use crate::fault::Fault;
 use crate::limits::TextLimits;
 use crate::spec::DecodeSpec;
 use crate::text::ndjson::NdjsonDecoder;
@@ -15,7 +16,7 @@ use crate::text::raw_records::RecordDecoder;
 use crate::text::{BlockDecoder, EachBatch};
 
 /// The rows that could not be converted, by index, with the reason.
-type Failures = Vec<(usize, String)>;
+type Failures = Vec<(usize, Fault)>;
 
 #[derive(Debug)]
 pub(crate) struct XmlDecoder {
@@ -40,14 +41,18 @@ impl XmlDecoder {
             json.extend((0..lines(&block.bytes[counted..start])).map(|_| '\n'));
             counted = start;
             let first = json.len();
-            let written = std::str::from_utf8(&block.bytes[start..end])
-                .map_err(|_| format!("invalid {}", encoding_name(&self.spec.format.encoding)))
+            let (text, encoding) =
+                (std::str::from_utf8(&block.bytes[start..end]), || encoding_name(&self.spec.format.encoding));
+            let written = text
+                .map_err(|_| format!("invalid {}", encoding()))
                 .and_then(|row| converter.write_row(row, &mut json));
             if let Err(reason) = written {
                 let message = format!("invalid XML: {reason}");
                 json.truncate(first);
                 crate::variant::push_escaped(&message, &mut json);
-                failures.push((elements.len(), message));
+                let mut fault = Fault::malformed(message);
+                fault.is_invalid_utf8 = text.is_err() && encoding() == "UTF-8";
+                failures.push((elements.len(), fault));
             }
             if json.len() > TextLimits::LARGEST_RECORD {
                 return Err(Error::exhausted(format!(

@@ -25,7 +25,6 @@ pub async fn is_utf8_beyond_ascii(
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     let Some(Ok(first)) = batches.next().await else { return false };
     let fields = first.batch.column(0).as_list::<i32>().values().as_string::<i32>();
-    let is_damaged = first.errors.iter().any(|error| error.message.contains("UTF-8"))
-        || fields.iter().flatten().any(|field| field.contains(char::REPLACEMENT_CHARACTER));
+    let is_damaged = fields.iter().flatten().any(|field| field.contains(char::REPLACEMENT_CHARACTER));
     !is_damaged && !fields.value_data().is_ascii()
 }

@@ -15,6 +15,7 @@ use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use stevedore_proto::v1::{EncodedBytes, LaneOutput, lane_output};
 use stevedore_storage::buffers::{BufferPool, PooledBuffer};
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -172,8 +173,9 @@ pub(super) fn start(output: &Output, name: &str, buffers: &BufferPool) -> (PartS
             (name.to_owned(), destination, std::future::ready(Ok(())).boxed())
         }
     };
+    let diagnostic = Diagnostic::from(Code::UPLOAD_FAILURE).with_value(path.to_string());
     let context = format!("writing data file '{path}'");
-    let upload = tokio::spawn(async { durable.await.map_err(|e| e.context(context)) });
+    let upload = tokio::spawn(async { durable.await.map_err(|e| e.context(context).diagnosed(diagnostic)) });
     let (buffers, part_bytes) = (buffers.clone(), buffers.buffer_bytes());
     (PartSink { buffer: buffers.take(part_bytes), part_bytes, buffers, destination }, Upload(upload))
 }

@@ -12,6 +12,7 @@ use arrow::compute::take;
 use stevedore_compute::functions::kernel;
 use stevedore_compute::functions::kernel::Cast;
 use stevedore_decode::cast::CastContext;
+use stevedore_decode::fault::Fault;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::CastOptions;
 use stevedore_files::infer::InferredColumn;
@@ -78,7 +79,7 @@ pub enum HivePartitionValues {
     /// The values from the path.
     Present(ArrayRef),
     /// The string cannot be cast to the type. Holds the reason.
-    Invalid(String),
+    Invalid(Box<Fault>),
     /// No directory in the path has this key.
     Absent,
 }
@@ -94,12 +95,10 @@ impl HivePartitionColumn {
     pub fn values(&self, file: &StageFile, rows: usize, cast: &CastOptions) -> Result<HivePartitionValues> {
         let Some(from_path) = self.path_values(file) else { return Ok(HivePartitionValues::Absent) };
         let Cast { values: one, rejects } = self.cast([from_path.value.as_deref()], cast)?;
-        if let Some((_, message)) = rejects.into_iter().next() {
+        if let Some((_, mut fault)) = rejects.into_iter().next() {
             let value = from_path.value.as_deref().unwrap_or_default();
-            return Ok(HivePartitionValues::Invalid(format!(
-                "{message}, in the directory '{}={value}'",
-                from_path.name
-            )));
+            fault.reason += &format!(", in the directory '{}={value}'", from_path.name);
+            return Ok(HivePartitionValues::Invalid(Box::new(fault)));
         }
         Ok(HivePartitionValues::Present(take(&one, &UInt32Array::from(vec![0; rows]), None)?))
     }

@@ -45,6 +45,7 @@ use stevedore_decode::spec::{
 };
 use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
@@ -656,7 +657,8 @@ fn assemble(
             format.kind.unit(),
             error.line,
             error.message
-        )));
+        ))
+        .diagnosed(Diagnostic::from(Code::FILE_ERROR).with_file(&batch.file.name).with_line(error.line)));
     }
     let mut decoded = batch.rows.batch.columns().iter();
     let columns = sources
@@ -668,7 +670,9 @@ fn assemble(
                 match column.values(&batch.file, rows, scan_start_us, cast)? {
                     HivePartitionValues::Present(values) => Ok(values),
                     HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
-                    HivePartitionValues::Invalid(why) => Err(Error::bad_data(why).in_file(&batch.file.name)),
+                    HivePartitionValues::Invalid(why) => Err(Error::bad_data(why.to_string())
+                        .diagnosed(why.diagnostic())
+                        .in_file(&batch.file.name)),
                 }
             }
             StageColumnSource::Decoded(_) => {

@@ -31,6 +31,7 @@ use crate::slice::errors::SkipRule;
 use crate::slice::load_sink::{LoadOutput, LoadSink};
 use crate::slice::rejects::Offsets;
 use crate::slice::sources::segment_of;
+use crate::slice::unreadable::{discard_attempt, for_load};
 use crate::slice::writers::Writers;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing};
 
@@ -134,7 +135,7 @@ impl SliceRunner {
             split: Split::Never,
         };
         let mut files: Vec<LaneFile> = scan.files.iter().map(file).collect();
-        let (store, mut probes) = (&store, Vec::new());
+        let (store, mut probes) = (&for_load(&store, source), Vec::new());
         for (file, task) in files.iter_mut().zip(&scan.files).filter(|_| spec.lane.is_some()) {
             let is_large = (file.range.end - file.range.start) * file.factor > spec.portion_bytes;
             if let Some(version) = is_large.then(|| version_of(task))
@@ -278,7 +279,7 @@ impl Holder<'_> {
         let exact = self.reports.exact_tasks(&portion);
         self.define_segments(&portion, &exact)?;
         let lines_before = exact.first().map_or(0, |task| task.lines_before);
-        let output = output.filter(|output| lines_before == 0 || !output.rejects_name_lines);
+
         let verified = output.and_then(|mut output| {
             output.end = self.reports.verified(&exact, std::mem::take(&mut output.end))?;
             Some(output).filter(|output| !self.reaches_error_limit(&output.end))
@@ -291,6 +292,10 @@ impl Holder<'_> {
             None if exact.is_empty() => TaskEnd::default(),
             None => self.read_directly(&portion, exact).await?,
         };
+        if let Some(report) = self.reports.interrupted(&end) {
+            let name = &self.lane.tasks[portion.first_file()].name;
+            return Err(discard_attempt(name, report.clone(), self.lane.source.skips_unreadable));
+        }
         self.reports.add(&portion, end);
         if let Some(whole) = self.reports.take_back_empty(&portion) {
             let end = self.read_directly(&whole, self.reports.exact_tasks(&whole)).await?;

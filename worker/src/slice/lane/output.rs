@@ -25,8 +25,7 @@ pub(super) struct TaskOutput {
     pub(super) rows: Vec<Spooled>,
     /// Encoded `RejectedRows` messages.
     pub(super) rejects: Vec<Spooled>,
-    /// Whether the message of a rejected row contains a line number, which cannot be corrected.
-    pub(super) rejects_name_lines: bool,
+
     pub(super) end: TaskEnd,
     /// The helper that ran the task; `None` for the holder.
     pub(super) worker: Option<WorkerPeer>,
@@ -55,8 +54,6 @@ impl TaskOutput {
                 }
                 Some(Output::Rows(rows)) => output.rows.push(spool.push(rows.stream).await?),
                 Some(Output::Rejects(rejects)) => {
-                    output.rejects_name_lines |=
-                        rejects.rows.iter().any(|row| row.message.contains("on line "));
                     output.rejects.push(spool.push(rejects.encode_to_vec().into()).await?);
                 }
                 Some(Output::End(end)) if end.error.is_some() => return Ok(Self { end, ..Self::default() }),

@@ -9,7 +9,8 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::file_format::FileFormat;
 
 use super::portions::{Portion, range_of};
-use crate::slice::errors::partial_load_note;
+use crate::slice::errors::mark_incomplete;
+use crate::slice::unreadable::is_reported_unreadable;
 
 pub(super) struct Reports<'a> {
     tasks: &'a [FileTask],
@@ -91,7 +92,9 @@ impl<'a> Reports<'a> {
     /// Converts the result of a task that did not know where the previous part ended to that of `exact`. Returns `None` if the
     /// portion must be read again.
     pub(super) fn verified(&self, exact: &[FileTask], mut end: TaskEnd) -> Option<TaskEnd> {
-        if end.error.is_some() || end.files.len() != exact.len() {
+        // Older helpers do not say what kind of error they found.
+        let is_untyped = |file: &FileReport| file.errors > 0 && file.error_diagnostic.is_none();
+        if end.error.is_some() || end.files.iter().any(is_untyped) || end.files.len() != exact.len() {
             return None;
         }
         let (task, part, report) = (exact.first()?, end.part.as_ref()?, end.files.first_mut()?);
@@ -99,9 +102,8 @@ impl<'a> Reports<'a> {
             return None;
         }
         if task.lines_before > 0 {
-            // Some messages name further lines, and those cannot be corrected.
-            let is_reported = self.open.first_error.is_empty();
-            if !part.read_error.is_empty() || (is_reported && report.first_error.contains("line")) {
+            // The messages of these errors name further lines, and those cannot be corrected.
+            if !part.read_error.is_empty() || report.is_incomplete {
                 return None;
             }
             if report.first_error_line > 0 {
@@ -109,6 +111,13 @@ impl<'a> Reports<'a> {
             }
         }
         Some(end)
+    }
+
+    /// The report of the next portion, if it is an unreadable part of a file whose earlier parts were written.
+    pub(super) fn interrupted<'e>(&self, end: &'e TaskEnd) -> Option<&'e FileReport> {
+        end.files
+            .first()
+            .filter(|report| self.open.rows + self.open.errors > 0 && is_reported_unreadable(report))
     }
 
     /// Adds the result of a portion's [exact tasks](Self::exact_tasks).
@@ -128,11 +137,14 @@ impl<'a> Reports<'a> {
             if report.outcome() == FileOutcome::Loaded {
                 open.outcome = report.outcome;
             }
+            open.is_incomplete |= report.is_incomplete;
+            open.has_unread_parts |= report.has_unread_parts;
             if open.first_error.is_empty() {
+                open.error_diagnostic = report.error_diagnostic;
                 (open.first_error, open.first_error_line) = (report.first_error, report.first_error_line);
             }
-            if open.note.is_empty() {
-                open.note = report.note;
+            if open.note.is_empty() && !report.is_incomplete {
+                (open.note, open.note_diagnostic) = (report.note, report.note_diagnostic);
             }
         }
         if range.end < range_of(task).end {
@@ -141,13 +153,12 @@ impl<'a> Reports<'a> {
         let mut report = FileReport { file: task.file, part: task.part, ..std::mem::take(open) };
         let read_error = std::mem::take(&mut self.read_error);
         report.set_outcome(match report.outcome() {
-            _ if report.rows == 0 && report.errors > 0 => FileOutcome::LeftOut,
+            _ if report.rows == 0 && (report.errors > 0 || !read_error.is_empty()) => FileOutcome::LeftOut,
             FileOutcome::Loaded => FileOutcome::Loaded,
             _ => FileOutcome::Empty,
         });
-        if !read_error.is_empty() && report.rows > 0 {
-            report.note = partial_load_note(&task.name, &read_error);
-            report.is_incomplete = true;
+        if std::mem::take(&mut report.is_incomplete) && (report.rows > 0 || task.parts > 1) {
+            mark_incomplete(&mut report, &task.name, Some(&*read_error).filter(|error| !error.is_empty()));
         }
         report.checksum = (self.checksum_end == task.size).then_some(self.checksum);
         (self.end, self.records, self.checksum, self.checksum_end) = (0, 0, 0, 0);

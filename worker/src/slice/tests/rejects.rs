@@ -41,6 +41,7 @@ async fn rejected_rows_and_files_are_kept_whether_or_not_their_file_is_loaded() 
             fixture.file(4, "a.csv", "1,\"two\nlines\"\nx,bad\n3,c\n\\N,d\n"),
             fixture.file(5, "b.csv", "1,too,many\n"),
             fixture.file(6, "gone.csv", "1,a\n"),
+            fixture.file(7, "cut.csv.gz", b"\x1f\x8b\x08\0\0\0\0\0\0\x03"),
         ];
         std::fs::remove_file(fixture.path().join("in/gone.csv")).unwrap();
         let spec = spec(&fixture, files, on_error, 2);
@@ -52,14 +53,14 @@ async fn rejected_rows_and_files_are_kept_whether_or_not_their_file_is_loaded() 
                 "a.csv 3 2 invalid_value a.csv:2",
                 "a.csv 5 4 null_value a.csv:4",
                 "b.csv 1 1 column_count b.csv:1",
-                "gone.csv NULL NULL file_error gone.csv:0",
+                "cut.csv.gz NULL NULL file_error cut.csv.gz:0",
             ]
         );
         let first = &fixture.rows_in("table/rejects")[0];
         let message = &files[0].first_error;
         let expected = format!("new|a.csv|3|2|id|invalid_value|{message}|x,bad|{job}|1970-01-01T00:00:01");
         assert!(first.starts_with(&expected), "{first}");
-        assert_eq!((totals.rows, totals.errors, totals.data_files), (rows, 4, 1 + rows.min(1)));
+        assert_eq!((totals.rows, totals.errors, totals.data_files), (rows, 5, 1 + rows.min(1)));
         assert!(files.iter().all(|file| !file.note.contains("REJECTS_LIMIT")));
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The column in the message and the load's layout determine which fields can be meant, and the value in the message must
 //! confirm exactly one of them. In doubt, nothing is found.
+//!
+//! It has to read the message, because the released columns of a rejects table have neither the value nor its position.
 
 use std::ops::Range;
 
@@ -26,6 +28,13 @@ pub(super) fn value_in_message(message: &str) -> Option<Range<usize>> {
     let value = parts(message).value.or_else(|| unknown_field(rest))?;
     let start = message.len() - rest.len() + rest.find('\'')? + 1;
     Some(start..start + value.len())
+}
+
+/// For a first error that an older release reported.
+pub(super) fn code_and_column(message: &str) -> (Option<String>, Option<String>) {
+    // That code is the fallback for all other messages, which here include those of expressions and whole files.
+    let code = Some(code_of(message)).filter(|code| *code != RejectCode::MalformedRecord);
+    (code.map(|code| code.name().to_owned()), parts(message).column_name().map(str::to_owned))
 }
 
 fn unknown_field(message: &str) -> Option<&str> {

@@ -14,12 +14,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_coordinator::engine::monitor::load_files::{LoadFile, LoadFileFilter};
 use stevedore_coordinator::engine::monitor::rejects::{RecordLayout, RejectsTable, Unavailable};
-use stevedore_decode::errors::{code_of, parts};
+
 use stevedore_types::ids::JobId;
-use stevedore_types::rejects::RejectCode;
+
 use stevedore_types::{Error, Result};
 
-use self::bad_value::{Locator, value_in_message};
+use self::bad_value::{Locator, code_and_column, value_in_message};
 use crate::user::User;
 
 const DEFAULT_LIMIT: usize = 50;
@@ -147,14 +147,16 @@ async fn first_errors(
 
 fn first_error(file: LoadFile, layout: &RecordLayout) -> Option<RejectedRow> {
     let (message, has_lines) = (file.first_error?, layout.format.kind.is_text());
-    // That code is the fallback for all other messages, which here include those of expressions and whole files.
-    let code = Some(code_of(&message)).filter(|code| *code != RejectCode::MalformedRecord);
+    let (code, column) = match file.diagnostic {
+        Some(found) => (Some(found.code.as_str().to_owned()), found.column),
+        None => code_and_column(&message),
+    };
     Some(RejectedRow {
         file: file.name,
         line: file.first_error_line.filter(|_| has_lines),
         row: file.first_error_line.filter(|_| !has_lines),
-        column: parts(&message).column_name().map(str::to_owned),
-        error_code: code.map(|code| code.name().to_owned()),
+        column,
+        error_code: code,
         message,
         ..RejectedRow::default()
     })

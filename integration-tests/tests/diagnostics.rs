@@ -1,0 +1,129 @@
+//! Errors and notes reach clients with their codes and fields, so no code needs to search their texts.
+
+use std::path::{Path, PathBuf};
+
+use futures::TryStreamExt;
+use stevedore::client::Client;
+use stevedore_integration_tests::files;
+use stevedore_integration_tests::instance::TestInstance;
+use stevedore_proto::v1::GetJobRequest;
+use stevedore_types::diagnostic::{Code, Diagnostic};
+
+const LONG_NAME: &str = "orders-of-the-thirtieth-of-december-000001.csv";
+
+async fn start(table: &str, format: &str) -> (TestInstance, Client) {
+    let instance = TestInstance::start().await;
+    let client = instance.client().await;
+    let url = format!("fs://{}/", instance.files().display());
+    client.query(&format!("CREATE STAGE s URL = '{url}' FILE_FORMAT = (TYPE = {format})")).await.unwrap();
+    client.query(&format!("CREATE TABLE t {table}")).await.unwrap();
+    (instance, client)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_and_notes_of_a_job_keep_their_fields() {
+    let (instance, client) = start(r#"("Q1 (a): score" INT)"#, "CSV").await;
+    let write = |text: &str| files::write(&instance.files().join(LONG_NAME), text);
+    write("1\n1'000\n");
+    let error = client.query("COPY INTO t FROM @s").await.unwrap_err();
+    let found = error.diagnostic().unwrap().clone();
+    assert!(
+        error.message().ends_with(&format!("use {} to read it", found.option.as_ref().unwrap())),
+        "{error}"
+    );
+    let expected = Diagnostic::from(Code::INVALID_VALUE)
+        .with_file(LONG_NAME)
+        .with_line(2)
+        .with_column("Q1 (a): score")
+        .with_value("1'000");
+    assert_eq!(Diagnostic { option: None, ..found }, expected);
+
+    write("1\n");
+    client.query("COPY INTO t FROM @s").await.unwrap();
+    write("2\n\"3\n4\n");
+    let copy = client.prepare("COPY INTO t FROM @s").await.unwrap();
+    client.run(&copy).await.unwrap().batches.try_collect::<Vec<_>>().await.unwrap();
+    let request = GetJobRequest { job_id: copy.job_id.unwrap(), ..Default::default() };
+    let job = client.jobs().get_job(request).await.unwrap().into_inner();
+    let expected =
+        Diagnostic::from(Code::CHANGED_FILE).with_file(LONG_NAME).with_option("ON_CHANGE = REPLACE");
+    assert_eq!(client.job_diagnostics(&job).await.notes[0].diagnostic, expected);
+
+    let error =
+        client.query("COPY INTO t FROM @s ON_ERROR = CONTINUE ON_CHANGE = REPLACE").await.unwrap_err();
+    assert_eq!(error.diagnostic(), Some(&Diagnostic::from(Code::INCOMPLETE_FILE).with_file(LONG_NAME)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_many_new_columns_are_blamed_on_their_file() {
+    let (instance, client) = start("(a INT) ENABLE_SCHEMA_EVOLUTION = TRUE", "NDJSON").await;
+    for (name, keys) in [("a", 1), ("b", 2), ("c", 3000), ("d", 3), ("e", 1)] {
+        let fields: Vec<String> = (0..keys).map(|key| format!("\"key{key}\":1")).collect();
+        files::write(&instance.files().join(name), format!("{{{}}}\n", fields.join(",")));
+    }
+    let error = client.query("COPY INTO t FROM @s").await.unwrap_err();
+    assert_eq!(error.diagnostic(), Some(&Diagnostic::from(Code::TOO_MANY_COLUMNS).with_file("c")), "{error}");
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+#[test]
+fn every_code_is_documented() {
+    let read = |path| std::fs::read_to_string(root().join(path)).unwrap();
+    let (codes, guide) = (read("common/types/src/diagnostic/codes.rs"), read("docs/guide/errors.md"));
+    for code in codes.split('"').skip(1).step_by(2) {
+        assert!(guide.contains(&format!("`{code}`")), "{code}");
+    }
+}
+
+fn product_sources(path: PathBuf) -> Vec<PathBuf> {
+    match path.file_stem().unwrap().to_str().unwrap() {
+        name if name.ends_with("tests") || name == "conformance" => Vec::new(),
+        _ if path.is_dir() => {
+            path.read_dir().unwrap().flat_map(|entry| product_sources(entry.unwrap().path())).collect()
+        }
+        _ => Vec::from_iter(path.extension().is_some_and(|extension| extension == "rs").then_some(path)),
+    }
+}
+
+/// It recognizes texts by the usual names of their variables and accessors.
+#[test]
+fn product_code_does_not_search_messages() {
+    const ALLOWED: [&str; 7] = [
+        // Texts of released versions and interfaces.
+        "older_releases.rs",
+        "decode/src/released_messages.rs",
+        "rejected_rows/bad_value.rs",
+        // Texts of other software.
+        "commands/server.rs",
+        "iceberg/request.rs",
+        "parser/src/query/mod.rs",
+        "rest_client/http.rs",
+    ];
+    let texts = [
+        "message",
+        "message()",
+        "message_with_context()",
+        "hint",
+        "note",
+        "note.text",
+        "first_error",
+        "error.to_string()",
+    ];
+    let methods = ["contains", "starts_with", "ends_with", "strip_", "split", "rsplit", "find", "rfind"];
+    let mut found = Vec::new();
+    for path in
+        ["cli", "common", "coordinator", "worker"].iter().flat_map(|top| product_sources(root().join(top)))
+    {
+        if !ALLOWED.iter().any(|allowed| path.ends_with(allowed)) {
+            let source = std::fs::read_to_string(&path).unwrap();
+            let product = source.split("mod tests {").next().unwrap();
+            found.extend(
+                search.find_iter(product).map(|call| format!("{}: {}", path.display(), call.as_str())),
+            );
+        }
+    }
+    assert!(found.is_empty(), "use the diagnostic instead:\n{}", found.join("\n"));
+}

@@ -1,0 +1,258 @@
+//! Why a row is rejected, as fields. Its message is rendered from them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast};
+use stevedore_types::rejects::RejectCode;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+
+use crate::errors::cut;
+use crate::spec::{DecodeSpec, DecodedBatch, RowError};
+
+/// The key of a batch's faults in the metadata of its schema. The released [`DecodedBatch`] cannot gain a field.
+const FAULTS_KEY: &str = "stevedore.faults";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FaultKind {
+    /// One of very many errors in a block.
+    #[default]
+    Undescribed,
+    InvalidValue,
+    InvalidEncoding,
+    NullValue,
+    TooFewFields,
+    TooManyFields,
+    MissingField,
+    UnknownField,
+    Quotes,
+    Malformed,
+    Expression,
+    /// Neither the file nor its path has a Hive partition column.
+    MissingPartition,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: FaultKind,
+    /// The 1-based number and the name.
+    pub column: Option<(usize, String)>,
+    /// The type that the value should have.
+    ty: String,
+    /// As the message shows it.
+    pub value: Option<String>,
+    pub reason: String,
+    /// The option that the reason or the advice suggests.
+    pub option: Option<String>,
+    /// Remedies, which follow the reason.
+    advice: Vec<String>,
+    /// Whether the last remedy is a guess from a single line.
+    pub has_line_advice: bool,
+    pub is_invalid_utf8: bool,
+    /// Whether the record has absorbed an unknown number of rows.
+    pub swallows_rows: bool,
+}
+
+impl Fault {
+    pub fn new(kind: FaultKind, reason: impl Into<String>) -> Self {
+        Self { kind, reason: reason.into(), ..Self::default() }
+    }
+
+    pub fn invalid_value(value: &str, ty: &impl fmt::Display, reason: &str) -> Self {
+        Self {
+            value: Some(cut(value).into_owned()),
+            ty: ty.to_string(),
+            ..Self::new(FaultKind::InvalidValue, reason)
+        }
+    }
+
+    pub fn null_value(number: usize, name: &str, ty: &SqlType) -> Self {
+        Self::new(FaultKind::NullValue, "NULL is not allowed").in_column(number, name, ty)
+    }
+
+    pub(crate) fn malformed(reason: impl Into<String>) -> Self {
+        Self::new(FaultKind::Malformed, reason)
+    }
+
+    pub(crate) fn missing_field(field: &str) -> Self {
+        Self::new(FaultKind::MissingField, format!("missing field '{}'", cut(field)))
+    }
+
+    pub(crate) fn unknown_field(field: &str) -> Self {
+        Self::new(FaultKind::UnknownField, format!("field '{}' matches no column of the table", cut(field)))
+    }
+
+    pub(crate) fn column_count(expected: usize, found: usize) -> Self {
+        let kind = if found < expected { FaultKind::TooFewFields } else { FaultKind::TooManyFields };
+        Self::new(
+            kind,
+            format!("expected {expected} column{}, found {found}", if expected == 1 { "" } else { "s" }),
+        )
+    }
+
+    /// The error of an expression whose cast has this fault.
+    pub fn to_cast_error(&self) -> Error {
+        let cast = Some(Box::new(FailedCast { to: self.ty.clone(), reason: self.reason.clone() }));
+        Error::invalid(self.to_string()).diagnosed(Diagnostic { cast, ..self.diagnostic() })
+    }
+
+    /// The inverse of [`Fault::to_cast_error`]. Any other error becomes the reason.
+    pub fn of_expression(error: &Error) -> Self {
+        let text = error.message_with_context();
+        match error.diagnostic().filter(|_| text.len() == error.message().len()).cloned() {
+            Some(Diagnostic { cast: Some(cast), value, option, .. }) => {
+                Self { ty: cast.to, value, option, ..Self::new(FaultKind::InvalidValue, cast.reason) }
+            }
+            _ => Self::new(FaultKind::Expression, text),
+        }
+    }
+
+    /// A failed cast keeps its own type.
+    #[must_use]
+    pub fn in_column(mut self, number: usize, name: &str, ty: &SqlType) -> Self {
+        if self.ty.is_empty() {
+            self.ty = ty.to_string();
+        }
+        Self { column: Some((number, name.to_owned())), ..self }
+    }
+
+    pub fn column_name(&self) -> Option<&str> {
+        self.column.as_ref().map(|(_, name)| name.as_str())
+    }
+
+    /// Adds a remedy, which replaces a guess from a single line.
+    pub fn advise(&mut self, text: impl Into<String>, option: Option<&str>) {
+        if std::mem::take(&mut self.has_line_advice) {
+            self.advice.pop();
+            self.option = None;
+        }
+        self.advice.push(text.into());
+        self.option = option.map(str::to_owned).or(self.option.take());
+    }
+
+    /// The reason and the remedies.
+    pub fn explanation(&self) -> String {
+        match self.kind {
+            FaultKind::Undescribed => self.to_string(),
+            _ => self.advice.iter().fold(self.reason.clone(), |text, advice| text + "; " + advice),
+        }
+    }
+
+    pub fn code(&self) -> RejectCode {
+        match self.kind {
+            FaultKind::InvalidValue => RejectCode::InvalidValue,
+            FaultKind::InvalidEncoding => RejectCode::InvalidEncoding,
+            FaultKind::NullValue => RejectCode::NullValue,
+            FaultKind::TooFewFields | FaultKind::TooManyFields => RejectCode::ColumnCount,
+            FaultKind::MissingField | FaultKind::MissingPartition => RejectCode::MissingField,
+            FaultKind::UnknownField => RejectCode::UnknownField,
+            FaultKind::Undescribed | FaultKind::Quotes | FaultKind::Malformed => RejectCode::MalformedRecord,
+            FaultKind::Expression => RejectCode::ExpressionError,
+        }
+    }
+
+    /// What to do if the fault fails a load and has no remedy of its own.
+    pub fn hint(&self) -> Option<&'static str> {
+        self.hint_and_option().map(|(hint, _)| hint)
+    }
+
+    fn hint_and_option(&self) -> Option<(&'static str, &'static str)> {
+        const ANY_COUNT: &str = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE";
+        match self.kind {
+            _ if !self.advice.is_empty() => None,
+            FaultKind::MissingField => Some((
+                "to load records that lack fields, set MISSING_FIELD_AS = FIELD_DEFAULT",
+                "MISSING_FIELD_AS = FIELD_DEFAULT",
+            )),
+            FaultKind::TooFewFields => Some((
+                "to load rows with missing or extra fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE, or \
+                 skip a footer with SKIP_FOOTER",
+                ANY_COUNT,
+            )),
+            FaultKind::TooManyFields => Some((
+                "to load rows with missing or extra fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
+                ANY_COUNT,
+            )),
+            _ => None,
+        }
+    }
+
+    pub fn diagnostic(&self) -> Diagnostic {
+        let found = Diagnostic { value: self.value.clone(), ..Code::new(self.code().name()).into() };
+        let found = self.column_name().into_iter().fold(found, Diagnostic::with_column);
+        let option = self.option.as_deref().or(self.hint_and_option().map(|(_, option)| option));
+        option.into_iter().fold(found, Diagnostic::with_option)
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { ty, reason, .. } = self;
+        match (self.kind, &self.value, &self.column) {
+            (FaultKind::Undescribed, ..) => {
+                f.write_str("invalid row; too many errors nearby to describe each")
+            }
+            (_, Some(value), Some((number, name))) => {
+                write!(f, "invalid value '{value}' for column {number} ({name} {ty}): {reason}")
+            }
+            (_, Some(value), None) => write!(f, "invalid value '{value}' for {ty}: {reason}"),
+            (FaultKind::NullValue, _, Some((number, name))) => {
+                write!(f, "{reason} for column {number} ({name} {ty} NOT NULL)")
+            }
+            (FaultKind::MissingField, _, Some((number, name))) => {
+                write!(f, "{reason} for column {number} ({name} {ty})")
+            }
+            (_, None, Some((number, name))) => write!(f, "column {number} ({name} {ty}): {reason}"),
+            (_, None, None) => f.write_str(reason),
+        }?;
+        self.advice.iter().try_for_each(|advice| write!(f, "; {advice}"))
+    }
+}
+
+/// The typed form of a [`RowError`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RowFault {
+    pub line: u64,
+    pub row: u64,
+    pub fault: Fault,
+}
+
+impl DecodedBatch {
+    /// Sets the rejected rows.
+    pub(crate) fn with_faults(mut self, faults: &[RowFault], spec: &DecodeSpec) -> Result<Self> {
+        let error = |RowFault { line, row, fault }: &RowFault| RowError {
+            line: *line,
+            row: *row,
+            message: fault.to_string(),
+        };
+        self.errors = faults.iter().map(error).collect();
+        if spec.keeps_faults && !faults.is_empty() {
+            let described: Vec<_> = faults
+                .iter()
+                .map(|row| Some(&row.fault).filter(|fault| **fault != Fault::default()))
+                .collect();
+            let json = serde_json::to_string(&described)
+                .map_err(|e| Error::internal(format!("encoding row errors: {e}")))?;
+            self.batch.schema_metadata_mut().insert(FAULTS_KEY.to_owned(), json);
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn fault_bytes(&self) -> usize {
+        self.batch.schema_ref().metadata().get(FAULTS_KEY).map_or(0, String::len)
+    }
+
+    /// One for each of `errors`. Without [`DecodeSpec::keeps_faults`], each has only its message.
+    #[doc(hidden)]
+    pub fn faults(&self) -> Vec<RowFault> {
+        let json = self.batch.schema_ref().metadata().get(FAULTS_KEY);
+        let kept: Option<Vec<Option<Fault>>> = json.and_then(|json| serde_json::from_str(json).ok());
+        let mut kept = kept.filter(|kept| kept.len() == self.errors.len()).into_iter().flatten();
+        let typed = |RowError { line, row, message }: &RowError| {
+            let fault = kept.next().map_or_else(|| Fault::malformed(message), Option::unwrap_or_default);
+            RowFault { line: *line, row: *row, fault }
+        };
+        self.errors.iter().map(typed).collect()
+    }
+}
