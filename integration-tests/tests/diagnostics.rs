@@ -119,10 +119,15 @@ fn product_code_does_not_search_messages() {
     {
         if !ALLOWED.iter().any(|allowed| path.ends_with(allowed)) {
             let source = std::fs::read_to_string(&path).unwrap();
-            let product = source.split("mod tests {").next().unwrap();
-            found.extend(
-                search.find_iter(product).map(|call| format!("{}: {}", path.display(), call.as_str())),
-            );
+            let product: String =
+                source.split("mod tests {").next().unwrap().lines().map(str::trim).collect();
+            for (at, _) in product.match_indices('.') {
+                if let Some(method) = methods.iter().find(|method| product[at + 1..].starts_with(**method))
+                    && let Some(text) = texts.iter().find(|text| product[..at].ends_with(**text))
+                {
+                    found.push(format!("{}: {text}.{method}", path.display()));
+                }
+            }
         }
     }
     assert!(found.is_empty(), "use the diagnostic instead:\n{}", found.join("\n"));

@@ -1,4 +1,4 @@
-//! How a load reads its source files. Errors of the store get the code `unreadable_file`, which tells them from errors in the
+//! How a load reads its source files. Errors of the store get their own codes, which tell them from errors in the
 //! content. A load that can skip such files also stops waiting for them early.
 //!
 //! A slow read is not abandoned for being slow. It only triggers a request for one byte, and the file is given up if that fails
@@ -47,11 +47,13 @@ impl Store {
 
 fn unreadable(error: Error) -> Error {
     use ErrorKind::{Conflict, NotFound, PermissionDenied, Storage, Unavailable, Unsupported};
-    if !matches!(error.kind(), NotFound | Conflict | PermissionDenied | Storage | Unavailable | Unsupported) {
-        return error;
-    }
+    let code = match error.kind() {
+        NotFound | Conflict | PermissionDenied | Unsupported => Code::UNREADABLE_FILE,
+        Storage | Unavailable => Code::STORE_UNAVAILABLE,
+        _ => return error,
+    };
     let known = error.diagnostic().cloned().unwrap_or_default();
-    error.diagnosed(Diagnostic { code: Code::UNREADABLE_FILE, ..known })
+    error.diagnosed(Diagnostic { code, ..known })
 }
 
 /// Counts only the time during which the caller is polled, because its request makes no progress otherwise.
@@ -277,7 +279,7 @@ mod tests {
         let read = async |path| source.open(path, &version).await?.read(0..2).await;
         let (stalled, slow) = tokio::join!(read("a"), read("slow"));
         let error = stalled.unwrap_err();
-        assert!(error.has_code(&Code::UNREADABLE_FILE) && !error.is_retryable());
+        assert!(error.has_code(&Code::STORE_UNAVAILABLE) && !error.is_retryable());
         slow.unwrap();
         assert_eq!(read("b").now_or_never(), Some(Err(error)));
     }

@@ -82,6 +82,11 @@ impl Code {
         }
     }
 
+    /// Whether a file failed because of its store, and not because of its content.
+    pub fn is_of_store(&self) -> bool {
+        *self == Self::UNREADABLE_FILE || *self == Self::STORE_UNAVAILABLE
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -403,7 +403,8 @@ impl SliceRunner {
         sink.flush().await?;
         let mut end = end_of(&states, &scan.files);
         if let Some(transforms) = &input.transforms {
-            for (report, task) in end.files.iter_mut().zip(&scan.files) {
+            for ((report, task), read) in end.files.iter_mut().zip(&scan.files).zip(&*input.files) {
+                report.is_pruned = task.size > 0 && read.size == 0;
                 report.has_unread_parts = transforms.rules.has_unread_parts(&task.name);
                 if report.has_unread_parts && !report.is_incomplete && !report.note.is_empty() {
                     set_note(report, Note::new(Code::UNREAD_PARTS, report.note.clone()));

@@ -9,7 +9,7 @@ use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
 use super::copy::try_again;
-use super::unreadable::{discard_attempt, is_unreadable};
+use super::unreadable::{discard_attempt, is_unreadable, store_code};
 use crate::transform::BadRow;
 
 /// Counts errors across the files of a slice, and fails the slice when there are too many.
@@ -119,7 +119,7 @@ impl FileError {
 
     fn of_file(error: &Error) -> Self {
         let diagnostic = match error.diagnostic() {
-            _ if is_unreadable(error) => Code::UNREADABLE_FILE.into(),
+            _ if let Some(code) = store_code(error) => code.into(),
             Some(diagnostic) => diagnostic.clone(),
             None => Code::FILE_ERROR.into(),
         };

@@ -160,6 +160,7 @@ mod tests {
             note: "column \"y\" is not in the table".into(),
             checksum: Some(u64::MAX),
             is_incomplete: true,
+            ..FileReport::default()
         };
         let text = serde_json::to_string(&file.first_error).unwrap();
         assert_eq!(json_bytes(&file.first_error), text.len() + 1);

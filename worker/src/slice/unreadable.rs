@@ -2,6 +2,7 @@
 
 use stevedore_files::read::version_of;
 use stevedore_proto::v1::{CopySource, FileOutcome, FileReport};
+use stevedore_status::diagnostic_of;
 use stevedore_storage::Store;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind};
@@ -17,22 +18,25 @@ pub(super) fn for_load(store: &Store, source: &CopySource) -> Store {
 }
 
 pub(super) fn is_unreadable(error: &Error) -> bool {
+    store_code(error).is_some()
+}
+
+pub(super) fn store_code(error: &Error) -> Option<Code> {
+    let code = error.diagnostic().map(|found| found.code.clone()).filter(Code::is_of_store);
     // Reads from the page cache bypass the store, and report a changed file themselves.
-    error.has_code(&Code::UNREADABLE_FILE) || error.kind() == ErrorKind::Conflict
+    code.or((error.kind() == ErrorKind::Conflict).then_some(Code::UNREADABLE_FILE))
 }
 
 pub(super) fn is_reported_unreadable(report: &FileReport) -> bool {
-    report
-        .error_diagnostic
-        .as_ref()
-        .is_some_and(|diagnostic| diagnostic.code == Code::UNREADABLE_FILE.as_str())
+    report.error_diagnostic.as_ref().is_some_and(|diagnostic| diagnostic_of(diagnostic).code.is_of_store())
 }
 
 /// Discards an attempt that has written a part of an unreadable file. The next attempt finds the file missing from its start, or
 /// reads all of it. A pipe's batch fails instead, so that the pipe sets the file aside.
 pub(super) fn discard_attempt(name: &str, report: FileReport, skips_unreadable: bool) -> SliceFailure {
+    let diagnostic = report.error_diagnostic.as_ref().map(diagnostic_of).unwrap_or_default();
     SliceFailure {
-        error: Error::storage(&report.first_error).diagnosed(Code::UNREADABLE_FILE).in_file(name),
+        error: Error::storage(&report.first_error).diagnosed(diagnostic).in_file(name),
         permanent: skips_unreadable,
         file: Some(FileReport { outcome: FileOutcome::LeftOut.into(), rows: 0, ..report }),
     }

@@ -1,7 +1,7 @@
 //! The codes and fields of a job's notes and file errors. They are stored beside the texts, from feature level 3 on.
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::diagnostic::{Code, Diagnostic, Note, older_releases};
+use stevedore_types::diagnostic::{Diagnostic, Note, older_releases};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 
@@ -86,5 +86,5 @@ pub fn file_diagnostic(view: &dyn ReadView, job: JobId, file: FileIndex) -> Resu
 #[doc(hidden)]
 pub fn is_unreadable(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<bool> {
     let parts: Vec<FilePart> = keys::read_all(view, &keys::file_parts(job, file))?;
-    Ok(parts.into_iter().filter_map(|part| part.diagnostic).any(|found| found.code == Code::UNREADABLE_FILE))
+    Ok(parts.into_iter().filter_map(|part| part.diagnostic).any(|found| found.code.is_of_store()))
 }

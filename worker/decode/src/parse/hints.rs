@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     fn of(text: &str, ty: SqlType, reason: &str, kind: FormatKind) -> String {
-        hint(text.as_bytes(), &ty, reason, &Notation::of(&FileFormat::defaults(kind))).unwrap_or_default()
+        hint(text.as_bytes(), &ty, reason, &Notation::of(&FileFormat::defaults(kind))).unwrap_or_default().0
     }
 
     #[test]

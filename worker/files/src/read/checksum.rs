@@ -7,12 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
 use stevedore_types::Result;
 use stevedore_types::checksum::Checksum;
 
 use super::ahead::Sequential;
 use super::open::open;
-use super::{FileJob, FileTotals};
+use super::{FileJob, FileTotals, WorkerResources, version_of};
 
 /// Which files get a [`FileTotals::checksum`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -72,6 +74,22 @@ impl RangeChecksum {
         }
         (missing == 0).then(|| checksum.value())
     }
+}
+
+/// Reads a whole file only for its checksum.
+#[doc(hidden)]
+pub async fn file_checksum(task: &FileTask, store: &Store, resources: &WorkerResources) -> Result<u64> {
+    let file = store.open(&task.path, &version_of(task)).await?;
+    let mut chunks = Sequential::new(store, resources).chunks(file, 0..task.size);
+    let mut checksum = Checksum::default();
+    while let Some(chunk) = chunks.try_next().await? {
+        let add = move || {
+            checksum.update(&chunk);
+            Ok(checksum)
+        };
+        checksum = resources.cpu.run(add).await?;
+    }
+    Ok(checksum.value())
 }
 
 type Chunks = BoxStream<'static, Result<Bytes>>;

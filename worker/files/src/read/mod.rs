@@ -41,6 +41,8 @@ use std::time::Instant;
 use bytes::Bytes;
 pub use checksum::Checksums;
 #[doc(hidden)]
+pub use checksum::file_checksum;
+#[doc(hidden)]
 pub use columnar::filters_in_memory;
 pub use columnar::{parquet_columns, parquet_footer};
 use futures::stream::{BoxStream, StreamExt};

@@ -188,7 +188,10 @@ mod tests {
         let HivePartitionValues::Present(months) = values("month", SqlType::Variant) else { panic!() };
         assert_eq!(months.as_string::<i32>().value(2), "\"01\"");
         let HivePartitionValues::Invalid(why) = values("year", SqlType::Int32) else { panic!() };
-        assert!(why.contains("'x'") && why.contains("the directory 'year=x'"), "{why}");
+        assert!(
+            why.to_string().contains("'x'") && why.to_string().contains("the directory 'year=x'"),
+            "{why}"
+        );
         assert!(matches!(values("day", SqlType::Int32), HivePartitionValues::Absent));
     }
 }

@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use stevedore_decode::blocks::has_quoted_line_breaks;
-use stevedore_files::read::{count_lines, version_of};
+use stevedore_files::read::{count_lines, file_checksum, version_of};
 use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
@@ -229,7 +229,7 @@ impl Holder<'_> {
     /// Loads a slice that is not shared.
     async fn load_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
         self.read(Portion::Files(0..self.lane.tasks.len()), None).await?;
-        Ok(self.finish())
+        Ok(self.finish().await?)
     }
 
     async fn accept_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
@@ -244,7 +244,7 @@ impl Holder<'_> {
                 Step::Run(Work::Read(portion)) => self.read(portion, None).await?,
                 Step::Accept(Work::Merge(merge), output) => self.merge(merge, Some(*output)).await?,
                 Step::Run(Work::Merge(merge)) => self.merge(merge, None).await?,
-                Step::Drained if self.round.is_empty() => return Ok(self.finish()),
+                Step::Drained if self.round.is_empty() => return Ok(self.finish().await?),
                 Step::Drained => {}
             }
             if is_drained || self.round.is_full() {
@@ -253,12 +253,23 @@ impl Holder<'_> {
         }
     }
 
-    fn finish(self) -> Vec<FileReport> {
-        let mut files = self.reports.finish();
+    async fn finish(self) -> Result<Vec<FileReport>> {
+        let (mut files, Lane { runner, source, tasks, has_sources, .. }) = (self.reports.finish(), self.lane);
+        // The checksum of a truncated file lets a later load recognize its completed upload.
+        for (report, task) in files.iter_mut().zip(*tasks).filter(|(_, task)| *has_sources && task.parts <= 1)
+        {
+            if report.is_incomplete
+                && report.checksum.is_none()
+                && let Some(scan) = &source.scan
+            {
+                let store = for_load(&runner.source_of(scan)?.0, source);
+                report.checksum = file_checksum(task, &store, &runner.resources).boxed().await.ok();
+            }
+        }
         if let Some(rejects) = &self.writers.rejects {
             rejects.note_limit(&mut files);
         }
-        files
+        Ok(files)
     }
 
     /// Defines the segments of the next portion, now that the records before it are counted.

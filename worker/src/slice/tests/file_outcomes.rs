@@ -1,5 +1,6 @@
 //! Files that are read in part or not at all.
 
+use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::Code;
 
 use super::*;
@@ -24,7 +25,7 @@ async fn swallowed_rows_make_a_file_incomplete() {
     .enumerate()
     {
         let fixture = Fixture::new();
-        let files = vec![fixture.file(0, "a", text)];
+        let files = vec![fixture.file(0, "a", &text)];
         let load = |mode: ErrorMode| {
             fixture.load(files.clone(), kind, |copy| {
                 copy.on_error = Some(OnError { mode: mode.into(), limit: 10 })
@@ -32,6 +33,7 @@ async fn swallowed_rows_make_a_file_incomplete() {
         };
         let whole = fixture.run(load(ErrorMode::Continue)).await.unwrap().files;
         assert_eq!((whole[0].errors, whole[0].is_incomplete), (1, is_incomplete), "{case}");
+        assert_eq!(whole[0].checksum, Some(Checksum::of(text.as_bytes())), "{case}");
         let in_parts = fixture.run(fixture.in_parts(load(ErrorMode::Continue)).await).await.unwrap().files;
         assert_eq!((in_parts[0].is_incomplete, &in_parts[0].note), (is_incomplete, &whole[0].note), "{case}");
         for mode in [ErrorMode::SkipFileN, ErrorMode::SkipFilePercent] {
