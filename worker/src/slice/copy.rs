@@ -24,7 +24,7 @@ use stevedore_files::read::{
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
-use stevedore_proto::v1::{CopySource, FileReport, FileTask, StageScan, TableTarget, TaskEnd};
+use stevedore_proto::v1::{CopySource, FileOutcome, FileReport, FileTask, StageScan, TableTarget, TaskEnd};
 use stevedore_query::scans::hive_partitions::columns_of;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_query::session::QueryEngine;
@@ -403,8 +403,15 @@ impl SliceRunner {
         sink.flush().await?;
         let mut end = end_of(&states, &scan.files);
         if let Some(transforms) = &input.transforms {
-            for ((report, task), read) in end.files.iter_mut().zip(&scan.files).zip(&*input.files) {
-                report.is_pruned = task.size > 0 && read.size == 0;
+            for (index, (report, task)) in end.files.iter_mut().zip(&scan.files).enumerate() {
+                report.is_pruned = task.size > 0
+                    && report.rows + report.errors == 0
+                    && states[index].whole
+                    && !source.takes_all
+                    && (input.files[index].size == 0 || input.transform.excludes_path(&input.names[index]));
+                if report.is_pruned {
+                    report.set_outcome(FileOutcome::Empty);
+                }
                 report.has_unread_parts = transforms.rules.has_unread_parts(&task.name);
                 if report.has_unread_parts && !report.is_incomplete && !report.note.is_empty() {
                     set_note(report, Note::new(Code::UNREAD_PARTS, report.note.clone()));

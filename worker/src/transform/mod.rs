@@ -201,6 +201,27 @@ impl Transform {
         wanted_files(self.filter.as_ref()?, &self.input, &columns, files, &self.cast)
     }
 
+    /// Whether the WHERE excludes the partition values in a file's path. Unlike [`Self::wanted_files`], it includes the columns
+    /// for which a record can have its own value, so it only explains why a file that was read gave no rows.
+    pub(crate) fn excludes_path(&self, file: &Arc<StageFile>) -> bool {
+        let of_path =
+            (self.spec.columns.len()..).zip(&self.file_columns).filter_map(|(index, column)| match column {
+                FileColumn::Folder(folder) => Some((index, folder)),
+                FileColumn::Metadata(_) => None,
+            });
+        let columns: Vec<(usize, FileColumn)> = of_path
+            .chain(self.path_fallbacks.iter().map(|fallback| (fallback.column, &fallback.folder)))
+            .filter(|(_, folder)| {
+                matches!(folder.values(file, 0, &self.cast), Ok(HivePartitionValues::Present(_)))
+            })
+            .map(|(index, folder)| (index, FileColumn::Folder(folder.clone())))
+            .collect();
+        let columns: Vec<_> = columns.iter().map(|(index, column)| (*index, column)).collect();
+        let wanted =
+            |filter| wanted_files(filter, &self.input, &columns, std::slice::from_ref(file), &self.cast);
+        self.filter.as_ref().and_then(wanted).is_some_and(|wanted| wanted == [false])
+    }
+
     /// A filter that the decoder may use to skip rows. The WHERE is still evaluated on the remaining rows.
     pub fn row_filter(&self) -> Option<&Arc<dyn RowFilter>> {
         self.row_filter.as_ref()

@@ -111,7 +111,8 @@ impl TableLedger {
 
     /// Like [`Self::unread`], but also recognizes a truncated load of an older release while its job is recorded.
     pub fn unread_of(self, view: &dyn ReadView, load: &LoadedBy) -> Result<Option<Unread>> {
-        let unread = self.unread(view, load.id())?;
+        // For a loaded file, `All` is the report of one of its byte ranges.
+        let unread = self.unread(view, load.id())?.filter(|unread| *unread != Unread::All);
         if unread.is_some() || load.errors == 0 {
             // Without an error, `Rest` is from an attempt that was discarded.
             return Ok(unread.filter(|unread| *unread != Unread::Rest || load.errors > 0));

@@ -138,6 +138,7 @@ impl<'a> Reports<'a> {
                 open.outcome = report.outcome;
             }
             open.is_incomplete |= report.is_incomplete;
+            open.is_pruned |= report.is_pruned;
             open.has_unread_parts |= report.has_unread_parts;
             if open.first_error.is_empty() {
                 open.error_diagnostic = report.error_diagnostic;
