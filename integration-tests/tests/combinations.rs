@@ -1,5 +1,6 @@
 //! Pipes, corrections and table changes in combination, one scenario each. The model test draws such histories at random.
 
+mod adoption;
 mod bad_files;
 mod corrections;
 mod overwrites;
@@ -7,6 +8,7 @@ mod purge;
 mod reloads;
 mod selection;
 mod store_faults;
+mod warnings;
 
 use stevedore_integration_tests::files;
 

@@ -159,6 +159,19 @@ DROP STAGE landing
 until state = 'STOPPED_STAGE_DROPPED'
 CREATE STAGE landing URL = 'fs://{F}/numbered/' FILE_FORMAT = (TYPE = CSV) COPY_OPTIONS = (SETTLE_TIME = 0)
 until loaded_files = 7
+CREATE OR REPLACE TABLE piped AS SELECT * FROM piped
+until state = 'STOPPED_WOULD_RELOAD'
+ALTER PIPE polled ADOPT HISTORY
+CREATE PIPE filtered AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO piped FROM (SELECT $1, $2, $3 FROM @raw/days/ WHERE day = 1) SETTLE_TIME = 0
+until name = 'filtered' AND loaded_files = 1
+ALTER PIPE filtered ADOPT FILES
+CREATE STAGE feed FILE_FORMAT = (TYPE = CSV) COPY_OPTIONS = (PURGE = TRUE ON_ERROR = CONTINUE)
+COPY INTO @feed/a.csv FROM (SELECT '1' a, 1 b, 2 c UNION ALL SELECT 'bad', 1, 2) SINGLE = TRUE USE_RAW_PATH = TRUE INCLUDE_QUERY_ID = FALSE
+COPY INTO piped FROM @feed
+COPY INTO @feed/a.csv FROM (SELECT 2 a, 1 b, 2 c) SINGLE = TRUE USE_RAW_PATH = TRUE INCLUDE_QUERY_ID = FALSE OVERWRITE = TRUE
+CREATE PIPE fed AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO piped FROM @feed
+until name = 'fed' AND last_warning IS NOT NULL
+REVERT FILE 'a.csv' IN piped ALL DELIVERIES
 ALTER PIPE polled SET PIPE_EXECUTION_PAUSED = TRUE
 CREATE ROLE pipe_operator
 GRANT OPERATE, MONITOR ON PIPE polled TO ROLE pipe_operator
@@ -184,6 +197,7 @@ fn write_files(folder: &Path) {
     }
     for file in 0..6 {
         files::write(&folder.join(format!("numbered/{file}.csv")), files::numbered_csv(file, 3));
+        files::write(&folder.join(format!("days/day={file}/a.csv")), files::numbered_csv(file + 30, 3));
         files::write(&folder.join(format!("purged/{file}.csv")), files::numbered_csv(file + 10, 3));
         files::write(&folder.join(format!("lossless/{file}.csv")), files::numbered_csv(file + 20, 3));
     }

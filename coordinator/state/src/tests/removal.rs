@@ -110,3 +110,24 @@ fn loads_and_removals_outlive_their_jobs() {
     assert_eq!(read::jobs(&world.state, None, 10).unwrap(), []);
     assert_eq!(loads(&world), expected);
 }
+
+#[test]
+fn a_reused_name_reads_only_its_marked_loads() {
+    let (mut world, table) = loaded_table();
+    for number in 2..20 {
+        let job = world.copy_with(number.into(), table, |spec| spec.force = true);
+        world.claim_files(job, vec![listed("a", number)]);
+        world.load(job);
+    }
+    let revert = world.revert(20, table);
+    world.remove(revert, 1, Removal::Reverted, 0);
+    world.commit_with(world.commit_command(revert));
+    let copy = world.copy(21, table);
+    assert_eq!(world.claim(copy, &["a"]), [ClaimOutcome::Reverted]);
+
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
+    let ledger = &crate::ledger::StoreLedger::all(&world.state, &record).unwrap()[0];
+    let loads = ledger.deciding_loads(&world.state, &listed("a", 1).path).unwrap();
+    // The last load is not finalized, so the entry still has the one before it.
+    assert_eq!(loads.iter().map(|load| load.by.job).collect::<Vec<_>>(), [18, 1, 19].map(job_id));
+}
