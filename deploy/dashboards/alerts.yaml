@@ -121,6 +121,13 @@ groups:
         annotations:
           summary: Pipe {{ $labels.pipe }} has {{ $value | humanize }} failed files
           description: system.pipe_files shows the errors. Correct the files, or fix the table and run ALTER PIPE … RETRY.
+      - alert: StevedorePipeSkipsFiles
+        expr: max by (namespace, job, pipe) (stevedore_pipe_skipped_files) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Pipe {{ $labels.pipe }} skips {{ $value | humanize }} files that changed after they were loaded
+          description: system.pipe_files names them. Set ON_CHANGE, or run REVERT FILE so that the new version loads.
       - alert: StevedorePipeIdle
         expr: >-
           max by (namespace, job, pipe) (stevedore_pipe_idle) == 1
