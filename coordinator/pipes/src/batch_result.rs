@@ -76,7 +76,11 @@ impl BatchResult {
                 _ if !job.phase.is_committed() => match &job.error {
                     Some(error) if error.file() == Some(pipe.scope.name_of(&entry.path)) => {
                         result.is_fault_of_file = true;
-                        transition.failed(error)
+                        transition.failed(
+                            &error
+                                .clone()
+                                .retryable(error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE)),
+                        )
                     }
                     Some(error) if result.size == 1 => transition.failed(&error.clone().retryable(true)),
                     _ => continue,

@@ -1,5 +1,7 @@
 //! Examines the files of a pipe that are due, and selects those that a batch can load.
 
+use std::time::Duration;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
@@ -22,6 +24,8 @@ use crate::transitions::Transition;
 use crate::warnings::warn;
 
 const HEAD_CONCURRENCY: usize = 64;
+/// Ends the retries for one file, so that it does not delay its batch.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the version from a listing is used without asking the store again.
 const LISTED_VERSION_MS: i64 = 120_000;
 /// A batch takes no further file once it has this size, so that a backlog of large files is committed in steps.
@@ -183,7 +187,13 @@ impl Inspection {
         {
             return Ok(listed.clone());
         }
-        let mut found = source.store.head(&file.path).await?.version;
+        // A retried file is in a batch of its own kind, and may take longer.
+        let limit = HEAD_TIMEOUT * (1 + file.attempts.min(2));
+        let head = tokio::time::timeout(limit, source.store.head(&file.path)).await.map_err(|_| {
+            Error::storage("the store keeps failing or does not respond when the file is requested")
+                .retryable(true)
+        });
+        let mut found = head??.version;
         // Listings have no version ids. They and events must agree that a repeated upload has the same content.
         if found.etag.is_some() && !purges {
             found.version = None;

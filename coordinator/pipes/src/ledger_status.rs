@@ -58,7 +58,9 @@ impl<'a> PipeLedger<'a> {
         Ok(if matches!(verdict.status, VersionStatus::Loaded | VersionStatus::Reverted) {
             LedgerStatus::Done
         } else if version.size == 0 || self.was_empty(path, version)? {
-            let keeps_old_rows = is_changed && on_change == Some(OnChange::Replace);
+            // With a SELECT, the file may be in a partition that the pipe does not load.
+            let is_empty = version.size == 0 || self.bound.transform.is_none();
+            let keeps_old_rows = is_empty && is_changed && on_change == Some(OnChange::Replace);
             if keeps_old_rows { LedgerStatus::Emptied } else { LedgerStatus::Done }
         } else if let Some(claim) = verdict.entry.claims.first() {
             LedgerStatus::ClaimedBy(claim.job)

@@ -67,11 +67,9 @@ impl<'a> EarlierLoads<'a> {
             store: scope.store.clone(),
             folder: scope.folder.clone(),
         };
-        // A new pipe has no earlier targets. A truncated table has no rows of the tables before it.
+        // A new pipe has no earlier targets.
         for replaced in pipes::replaced_tables(view, table)? {
-            if table.ledger_generation == 0
-                && earlier.histories.iter().all(|(history, _)| history.table == table.id)
-            {
+            if earlier.histories.iter().all(|(history, _)| history.table == table.id) {
                 earlier.add(
                     LoadHistory {
                         table: replaced.id,

@@ -79,6 +79,8 @@ async fn corrections_report_their_side_effects() {
     assert_eq!(codes(&site, "INSERT INTO t FROM @s").await, ["temporary_name"]);
     assert_eq!(codes(&site, "INSERT INTO t FROM @s/b.csv").await, ["reloaded_file"]);
     assert_eq!(site.ids().await, [2, 4, 4]);
+    site.run("CREATE OR REPLACE TABLE t AS SELECT * FROM t").await;
+    assert_eq!(codes(&site, "COPY INTO t FROM @s/b.csv").await, ["possible_duplicate"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ use stevedore_state::ledger::{
     VersionStatus,
 };
 use stevedore_state::result::ClaimOutcome;
-use stevedore_storage::FileTally;
+use stevedore_storage::{FileTally, Store};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
@@ -120,6 +120,8 @@ pub struct Screening<'a> {
     readiness: Option<Readiness>,
     /// Buckets of the same name at other endpoints, from which the table has loaded files.
     namesakes: Vec<Namesake>,
+    /// The ledger of the table that this one has replaced, if it may have a copy of its rows.
+    replaced: Option<Verdicts>,
     tallies: Tallies,
 }
 
@@ -157,6 +159,8 @@ impl<'a> Screening<'a> {
         }
         let (has_rejections, has_unread) =
             (verdicts.ledger().has_rejections(view)?, TableLedger::of(table).has_unread(view)?);
+        let replaced =
+            if options.pipe.is_none() { SourceLedger::of_replaced_table(view, table, source)? } else { None };
         drop(state);
         let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
         Ok(Self {
@@ -172,6 +176,7 @@ impl<'a> Screening<'a> {
             uploads,
             readiness: Readiness::of(source, options, replica.clock()),
             namesakes,
+            replaced,
             tallies: Tallies::default(),
         })
     }
@@ -234,10 +239,18 @@ impl<'a> Screening<'a> {
         Ok(screened)
     }
 
+    /// A pipe does not wait for one file that the store fails to deliver.
+    fn store_of(&self, file: &FileEntry) -> Store {
+        self.source.store.for_load(self.options.pipe.map(|_| vec![(file.path.clone(), file.version.clone())]))
+    }
+
     /// Reads a file only to recognize a reverted version, or if the statement has ON_CHANGE.
     async fn compare(&self, file: &FileEntry, verdict: &mut Verdict) -> Result<Vec<(LoadId, Comparison)>> {
         let on_change = self.options.on_change;
-        if verdict.status == VersionStatus::Loaded || !self.rule.needs_status(on_change) {
+        if verdict.loads.is_empty()
+            || verdict.status == VersionStatus::Loaded
+            || !self.rule.needs_status(on_change)
+        {
             return Ok(Vec::new());
         }
         let current = verdict
@@ -250,7 +263,7 @@ impl<'a> Screening<'a> {
             .filter(|load| load.is_excluded() || Some(load.by.id()) == current)
             .collect();
         let comparisons =
-            content::compare(self.replica, self.table, (&self.source.store, file), compared).await?;
+            content::compare(self.replica, self.table, (&self.store_of(file), file), compared).await?;
         verdict.status = VersionStatus::of(&verdict.loads, &file.version);
         Ok(comparisons)
     }
@@ -267,7 +280,8 @@ impl<'a> Screening<'a> {
             && !self.options.on_change.is_some_and(OnChange::loads)
             && self.replica.level()? >= 3
             && self.was_left_by_purge(&file.path, &load.by)?
-            && !content::may_continue(self.replica, self.table, (&self.source.store, file), &load.by).await?;
+            && !content::may_continue(self.replica, self.table, (&self.store_of(file), file), &load.by)
+                .await?;
         Ok(is_new.then(|| load.by.id()))
     }
 
@@ -351,6 +365,11 @@ impl<'a> Screening<'a> {
                 .is_some_and(|loaded| !self.rule.force && loaded.version.same_content(&file.version))
         {
             self.tallies.signed_again.add(&file.path);
+        }
+        if let Some(replaced) = &self.replaced
+            && replaced.of(&*self.replica.local(), &file.path, &file.version)?.status == VersionStatus::Loaded
+        {
+            self.tallies.of_replaced_table.add(&file.path);
         }
         for namesake in &mut self.namesakes {
             let theirs = namesake.verdicts.of(&*self.replica.local(), &file.path, &file.version)?;

@@ -2,6 +2,7 @@
 
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{StoreLedger, Verdicts, known_stores};
+use stevedore_state::pipes::{first_query, replaced_tables};
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
@@ -33,6 +34,21 @@ impl SourceLedger {
             }
         }
         Ok(Self { verdicts, aliases, namesakes })
+    }
+
+    /// The ledger of the last dropped table of this name, if a query has since filled the new one.
+    pub(super) fn of_replaced_table(
+        view: &dyn ReadView,
+        table: &Table,
+        source: &ResolvedSource,
+    ) -> Result<Option<Verdicts>> {
+        if table.num_rows == 0 || first_query(view, table)?.is_none() {
+            return Ok(None);
+        }
+        replaced_tables(view, table)?
+            .first()
+            .map(|old| Ok(Self::open(view, old, source)?.verdicts))
+            .transpose()
     }
 }
 

@@ -147,7 +147,7 @@ pub async fn check_reports(
     job: JobId,
     reports: &mut [v1::FileReport],
 ) -> Result<Option<Error>> {
-    let is_empty = |report: &v1::FileReport| report.outcome() == v1::FileOutcome::Empty;
+    let is_empty = |report: &v1::FileReport| report.outcome() == v1::FileOutcome::Empty && !report.is_pruned;
     let indexes = |is_wanted: fn(&v1::FileReport) -> bool| {
         reports.iter().filter(|report| is_wanted(report)).map(|report| FileIndex(report.file)).collect()
     };

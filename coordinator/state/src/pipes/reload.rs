@@ -30,9 +30,12 @@ pub fn earlier_targets(view: &dyn ReadView, pipe: &Pipe) -> Result<Vec<EarlierTa
     Ok(read(view, &keys::earlier_targets(&pipe.name))?.unwrap_or_default())
 }
 
-/// The dropped tables that had a table's name, newest first.
+/// The dropped tables that had a table's name, newest first. None count once it has been truncated.
 pub fn replaced_tables(view: &dyn ReadView, table: &Table) -> Result<Vec<Table>> {
     let mut found = Vec::new();
+    if table.ledger_generation > 1 {
+        return Ok(found);
+    }
     for (key, value) in view.scan(&dropped_tables(table.database, &table.name), None, MAX_EARLIER)? {
         found.extend(catalog::table_by_id(view, decode(&key, &value)?)?);
     }

@@ -8,6 +8,7 @@ use super::NOW_EMPTY;
 
 const FORCED: &str =
     "loaded again because of FORCE, the default of INSERT from files (the earlier rows stay)";
+const OF_REPLACED_TABLE: &str = "counted as new, although loaded into the table that this one replaced (if its rows were copied, REVERT JOB removes the duplicates)";
 const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
                                REVERT FILE … OF JOB removes the earlier rows)";
 const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE loads another selection)";
@@ -19,6 +20,7 @@ pub(super) struct Tallies {
     pub(super) rejected: FileTally,
     pub(super) reverted: FileTally,
     pub(super) emptied: FileTally,
+    pub(super) of_replaced_table: FileTally,
     pub(super) forced: FileTally,
     pub(super) delivered_again: FileTally,
     pub(super) unread_parts: FileTally,
@@ -49,6 +51,7 @@ impl Tallies {
             (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
             (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
             (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
+            (&self.of_replaced_table, Code::POSSIBLE_DUPLICATE.into(), OF_REPLACED_TABLE),
             (&self.forced, Code::RELOADED_FILE.into(), FORCED),
             (&self.delivered_again, Code::REUSED_NAME.into(), DELIVERED_AGAIN),
             (
