@@ -1,19 +1,17 @@
 //! ALTER PIPE … ADOPT: which of a pipe's files its table already has.
 
 use stevedore_cluster::replica::Replica;
-use stevedore_state::catalog::Table;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::ledger::{Adoption, JobFacts, LoadStep};
-use stevedore_state::pipes::{self, Pipe, PipeChange};
-use stevedore_state::view::ReadView;
-use stevedore_types::clock::{Clock, UnixMillis};
+use stevedore_state::pipes::{Pipe, PipeChange};
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use crate::bound::{Binder, BoundPipe};
-use crate::reload::{EarlierLoads, Evidence};
+use crate::reload::{EarlierLoads, Evidence, begun_ms};
 
 /// Binds a pipe and records its scope, which its loader may not have done yet.
 pub async fn bind_now(replica: &Replica, binder: &dyn Binder, pipe: &mut Pipe) -> Result<BoundPipe> {
@@ -28,8 +26,9 @@ pub async fn bind_now(replica: &Replica, binder: &dyn Binder, pipe: &mut Pipe) -
 }
 
 /// ADOPT FILES. Without a time, it covers all files of the listing.
-pub fn of_files(before_ms: Option<UnixMillis>) -> Adoption {
+pub fn of_files(pipe: &Pipe, before_ms: Option<UnixMillis>) -> Adoption {
     Adoption {
+        pipe: pipe.id,
         from: Vec::new(),
         before_ms: before_ms.unwrap_or(UnixMillis::MAX),
         is_strict: false,
@@ -62,24 +61,16 @@ pub async fn of_history(
             pipe.name
         ))
         .hint(
-            "copy the rows first; ADOPT FILES marks the existing files as loaded regardless of any history",
+            "the rows must be in the table, and TRUNCATE or a restore must not have lost the history; ADOPT FILES needs none",
         ));
     }
     Ok(Adoption {
+        pipe: pipe.id,
         from,
         before_ms: before_ms.unwrap_or(begun_ms(view, replica.clock(), &bound.table)?),
         is_strict: before_ms.is_none(),
         includes_purged: bound.on_change == Some(OnChange::Replace),
     })
-}
-
-/// The earliest time at which a table can have read the rows of another one.
-pub(crate) fn begun_ms(view: &dyn ReadView, clock: &dyn Clock, table: &Table) -> Result<UnixMillis> {
-    let id = pipes::first_query(view, table)?.map_or(table.uuid, |job| job.0);
-    Ok(id.get_timestamp().map_or(table.created_on_ms, |time| {
-        let (seconds, nanos) = time.to_unix();
-        clock.to_clock_ms(seconds.cast_signed() * 1_000 + i64::from(nanos / 1_000_000))
-    }))
 }
 
 /// The command that creates the job of an adoption. `statement` is its text in the job history.

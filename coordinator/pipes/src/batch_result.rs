@@ -95,6 +95,7 @@ impl BatchResult {
                         ledger.status(path, version)?,
                         ledger.has_failed(path, version)?,
                         bound.on_change,
+                        bound.purges,
                     )
                 }
                 (None, None) => continue,

@@ -2,6 +2,8 @@
 //! files have a new address. A pipe stops before it loads such a file, until its owner decides with ALTER PIPE … ADOPT.
 
 use stevedore_jobs::planner::source_ledger::SourceLedger;
+use stevedore_jobs::webhooks::timestamp;
+use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LoadHistory, Verdicts, VersionStatus};
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, EarlierTarget, Pipe};
@@ -19,7 +21,7 @@ pub(crate) enum Evidence {
     Paths(Verdicts),
     /// Another location: only an identical file counts.
     Copies(Verdicts),
-    /// TRUNCATE has cleared the history. The pipe last loaded a file at this real time.
+    /// TRUNCATE or a restore has lost the history. Files up to this real time may have been loaded.
     Age(UnixMillis),
 }
 
@@ -27,6 +29,8 @@ pub(crate) struct EarlierLoads<'a> {
     view: &'a dyn ReadView,
     bound: &'a BoundPipe,
     own: Verdicts,
+    /// In real time.
+    begun_ms: UnixMillis,
     /// Newest first.
     pub(crate) histories: Vec<(LoadHistory, Evidence)>,
 }
@@ -35,13 +39,22 @@ pub(crate) struct EarlierLoads<'a> {
 #[derive(Clone)]
 pub(crate) struct Reload {
     pub(crate) file: FileEntry,
-    /// Completes "was loaded".
-    how: &'static str,
+    /// A predicate for the file.
+    finding: String,
     has_history: bool,
     /// The table cannot have its rows.
     pub(crate) is_safe: bool,
     /// That will no longer be evident once the first files are loaded.
     pub(crate) needs_decision: bool,
+}
+
+/// The earliest time at which a table can have read the rows of another one.
+pub(crate) fn begun_ms(view: &dyn ReadView, clock: &dyn Clock, table: &Table) -> Result<UnixMillis> {
+    let id = pipes::first_query(view, table)?.map_or(table.uuid, |job| job.0);
+    Ok(id.get_timestamp().map_or(table.created_on_ms, |time| {
+        let (seconds, nanos) = time.to_unix();
+        clock.to_clock_ms(seconds.cast_signed() * 1_000 + i64::from(nanos / 1_000_000))
+    }))
 }
 
 impl<'a> EarlierLoads<'a> {
@@ -53,7 +66,13 @@ impl<'a> EarlierLoads<'a> {
     ) -> Result<Self> {
         let BoundPipe { table, scope, source, .. } = bound;
         let SourceLedger { verdicts, namesakes, .. } = SourceLedger::open(view, table, source)?;
-        let mut earlier = Self { view, bound, own: verdicts, histories: Vec::new() };
+        let mut earlier = Self {
+            view,
+            bound,
+            own: verdicts,
+            begun_ms: clock.to_real_ms(begun_ms(view, clock, table)?),
+            histories: Vec::new(),
+        };
         for EarlierTarget { history, last_load_ms } in pipes::earlier_targets(view, pipe)? {
             let last_load_ms = last_load_ms.map(|ms| clock.to_real_ms(ms));
             // The stage's URL may have changed while the files stayed where they were.
@@ -103,6 +122,9 @@ impl<'a> EarlierLoads<'a> {
             return Ok(());
         }
         let evidence = match history.open(self.view)? {
+            _ if history.is_outdated(self.view)? => {
+                is_here.then_some(Evidence::Age(self.begun_ms.max(last_load_ms.unwrap_or(0))))
+            }
             Some(verdicts) if verdicts.is_empty() => None,
             Some(verdicts) if is_here => Some(Evidence::Paths(verdicts)),
             Some(verdicts) => Some(Evidence::Copies(verdicts)),
@@ -163,14 +185,17 @@ impl Reload {
                 {
                     let (is_own, has_history) =
                         (earlier.is_of_own_ledger(history), !matches!(evidence, Evidence::Age(_)));
-                    let how = match (is_own, has_history) {
-                        (true, _) => "from another endpoint or location",
-                        (false, true) => "into an earlier table",
-                        (false, false) => "before a TRUNCATE, judging by its age",
+                    let finding = match evidence {
+                        Evidence::Age(ms) => format!(
+                            "may be in a load history that TRUNCATE or a restore has lost, which ended at about {}",
+                            timestamp(Some(clock.to_clock_ms(*ms))).as_str().unwrap_or_default()
+                        ),
+                        _ if is_own => "was loaded from another endpoint or location".to_owned(),
+                        _ => "was loaded into an earlier table".to_owned(),
                     };
                     let (is_safe, needs_decision) =
                         (earlier.lacks_rows_of(history)?, is_own || bound.is_external);
-                    found.push(Self { file: file.clone(), how, has_history, is_safe, needs_decision });
+                    found.push(Self { file: file.clone(), finding, has_history, is_safe, needs_decision });
                     break;
                 }
             }
@@ -181,18 +206,22 @@ impl Reload {
     pub(crate) fn warning(&self, pipe: &Pipe) -> Note {
         let name = pipe.scope.name_of(&self.file.path);
         let text =
-            format!("loading files again because the table was empty: '{name}' was loaded {}", self.how);
+            format!("loading files again because the table lacks their rows: '{name}' {}", self.finding);
         Note::new(Diagnostic::from(Code::RELOADED_FILE).with_file(name), text)
     }
 
     pub(crate) fn reason(&self, pipe: &Pipe) -> String {
         format!(
-            "the table already has rows, and the pipe would load files again: '{}' was loaded {}; if the table has the rows of \
+            "the table already has rows, and the pipe would load files again: '{}' {}; if the table has the rows of \
              those files, run ALTER PIPE {} ADOPT {}; to load them again, use ADOPT NOTHING",
             pipe.scope.name_of(&self.file.path),
-            self.how,
+            self.finding,
             stevedore_parser::quote::name(&pipe.name),
-            if self.has_history { "HISTORY" } else { "FILES BEFORE '<time of the last load>'" },
+            if self.has_history {
+                "HISTORY"
+            } else {
+                "FILES BEFORE '<the time up to which it has all files>'"
+            },
         )
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stevedore_jobs::planner::screening::NOW_EMPTY;
+use stevedore_jobs::planner::screening::{CHANGED_UNDER_PURGE, NOW_EMPTY};
 use stevedore_state::pipes::{FileState, FileUpdate, Origin, PipeFile};
 use stevedore_types::Error;
 use stevedore_types::backoff::Backoff;
@@ -116,8 +116,13 @@ impl Transition {
         status: LedgerStatus,
         has_failed: bool,
         on_change: Option<OnChange>,
+        purges: bool,
     ) -> FileUpdate {
-        let changed = "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";
+        let changed = if purges {
+            CHANGED_UNDER_PURGE
+        } else {
+            "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)"
+        };
         match status {
             LedgerStatus::Done => self.done(),
             LedgerStatus::Changed => {
@@ -210,8 +215,12 @@ mod tests {
     #[test]
     fn a_changed_file_loads_once_the_ledger_allows_it() {
         for on_change in [None, Some(OnChange::Error)] {
-            let held =
-                when_due(announced(Origin::Event).not_claimed(LedgerStatus::Changed, false, on_change));
+            let held = when_due(announced(Origin::Event).not_claimed(
+                LedgerStatus::Changed,
+                false,
+                on_change,
+                false,
+            ));
             assert!(when_due(held.obstacle(LedgerStatus::Changed, 0, None).unwrap()).file.state.is_final());
             assert_eq!(held.obstacle(LedgerStatus::New, 0, None), None);
         }

@@ -480,7 +480,10 @@ pub(crate) fn load_marks(table: TableId, generation: u64) -> Key {
 
 /// The round in which a job has committed its removal of loads.
 pub(crate) fn committed_removal(table: TableId, generation: u64, job: JobId) -> Key {
-    ledger_annex(table, generation).u8(b'x').job(job)
+    committed_removals(table, generation).job(job)
+}
+pub(crate) fn committed_removals(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'x')
 }
 
 /// The commit number of the last job that may have dropped the sources of rows.
@@ -498,6 +501,10 @@ pub(crate) fn job_facts(table: TableId, generation: u64, job: JobId) -> Key {
 /// Files that were not read in full, by job and file index.
 pub(crate) fn unread_files(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'g')
+}
+/// A restore has dropped the table, whose ledger is therefore as old as the backup.
+pub(crate) fn outdated_ledger(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'o')
 }
 pub(crate) fn first_query_job(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'q')

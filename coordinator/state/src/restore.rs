@@ -219,6 +219,9 @@ pub fn rename_table(
 pub fn drop_table(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         let record = require(writes.view(), table)?;
+        if writes.level()? >= 3 {
+            writes.put(keys::outdated_ledger(table, record.ledger_generation), &())?;
+        }
         tables::drop_table(writes, record, "was dropped")
     })
 }

@@ -95,12 +95,13 @@ async fn loads_after_the_copy_are_not_adopted() {
     site.run("CREATE TABLE copy AS SELECT * FROM t").await;
     site.deliver("b.csv", [2]);
     site.settle().await;
+    site.run("INSERT INTO copy VALUES (9, 'x')").await;
     stop_with(&site, &SWAP).await;
     let refusal = site.try_run("ALTER PIPE p ADOPT HISTORY").await.unwrap_err();
     assert_contains(&refusal, "may lack the rows of 'b.csv'");
     let time = refusal.hint_text().unwrap().split('\'').nth(1).unwrap();
     assert_eq!(adopt(&site, &format!("HISTORY BEFORE '{time}'")).await, "1");
-    assert_eq!(site.ids().await, [1, 2]);
+    assert_eq!(site.ids().await, [1, 2, 9]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,4 +151,31 @@ async fn moved_files_keep_their_loads() {
     adopt(&site, "HISTORY").await;
     assert_eq!(site.ids().await, [1, 2, 3]);
     assert_eq!(site.verify().await, ["a.csv: ok", "b.csv: ok"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_with_a_revert_after_the_copy_is_not_adopted() {
+    let site = loaded("").await;
+    stop_with(&site, &["CREATE TABLE copy AS SELECT * FROM t", "REVERT FILE 'a.csv' IN t", SWAP[0], SWAP[1]])
+        .await;
+    assert_contains(
+        site.try_run("ALTER PIPE p ADOPT HISTORY").await.unwrap_err(),
+        "has since reverted or replaced",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_that_a_restore_has_lost_still_stops_the_pipe() {
+    let site = Site::start().await;
+    site.put("bad.csv", "x,x\n");
+    site.pipe("").await;
+    site.back_up().await;
+    site.deliver("a.csv", [1]);
+    site.settle().await;
+    site.run(REBUILD).await;
+    site.restore().await;
+    assert_contains(stop_with(&site, &[]).await, "ADOPT FILES");
+    assert_eq!(adopt(&site, "FILES").await, "1");
+    assert_eq!(site.pipe_files().await, ["bad.csv: failed"]);
+    assert_eq!(site.ids().await, [1]);
 }

@@ -38,7 +38,7 @@ impl Engine {
             if !self.job_exists(handle).await? {
                 let adopted = match adopt.adopted {
                     Adopted::History => adoption::of_history(&self.replica, &pipe, &bound, before_ms).await?,
-                    _ => adoption::of_files(before_ms),
+                    _ => adoption::of_files(&pipe, before_ms),
                 };
                 let create = adoption::job(&binder, &pipe, id, recorded_text(&handle.sql), adopted).await?;
                 self.replica.propose(create).await?;

@@ -57,9 +57,10 @@ impl Targets {
                 .ok_or_else(|| Error::not_found("the table no longer exists"))?;
             let mut selection = Selection::open(view, &table)?;
             let loads = select(&mut selection)?;
+            let mut names = BTreeSet::new();
             let (mut purged, mut replacements) = (FileTally::default(), FileTally::default());
             for (id, (name, load)) in loads.iter().filter(|(_, (_, load))| load.is_live()) {
-                if selection.is_delivery(load)? {
+                if selection.is_delivery(load)? && names.insert(name) {
                     purged.add(name);
                 }
                 if TableLedger::of(&table).has_removed_loads(view, id.job)? {
@@ -196,7 +197,7 @@ impl RemovalPlan {
 
     /// Also adds the notes of the COPY.
     pub(crate) fn check_replace(&mut self, targets: &Targets) -> Result<()> {
-        self.check_sources("replace", "run REVERT FILE … FORGET ON_UNKNOWN = KEEP and load the file again")?;
+        self.check_sources("replace", "run REVERT FILE … FORGET ON_UNKNOWN = KEEP and load the file again (in a pipe, with ALTER PIPE … RETRY)")?;
         let what = "replaced, although loaded with PURGE (if unrelated deliveries share a name, do not use ON_CHANGE = REPLACE)";
         self.notes.extend(targets.purged.noted(Code::REUSED_NAME, what, str::to_owned));
         let replaced = self.describe(|load| load.deleted).map(|rows| format!("replaced {rows}"));

@@ -14,6 +14,7 @@ use stevedore_state::ledger::{
     AdoptedFile, Adoption, FileLoad, LedgerChange, LoadHistory, LoadOutcome, LoadStep, LoadedBy, TableLedger,
     Verdicts,
 };
+use stevedore_state::pipes;
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
@@ -34,6 +35,8 @@ pub(crate) async fn run(replica: &Replica, source: &ResolvedSource, job: JobId) 
     let Some(histories) = Histories::open(&*replica.local(), source, &record)?.map(Arc::new) else {
         return Ok(false);
     };
+    let (view, checked) = (replica.local(), histories.clone());
+    blocking(move || checked.check_removals(&*view)).await??;
     let mut claims = Claims { replica, source, job, chunk: 0, files: Vec::new(), bytes: 0 };
     for (index, earlier) in histories.all.iter().enumerate().filter(|(_, earlier)| !earlier.has_moved) {
         match earlier.is_own {
@@ -98,6 +101,19 @@ impl Histories {
             all.push(Earlier { history: history.clone(), verdicts, is_own, has_moved });
         }
         Ok(Some(Self { adoption, all, folder, prefix: source.prefix.clone() }))
+    }
+
+    /// The ledger does not show what a history was before its loads were removed.
+    fn check_removals(&self, view: &dyn ReadView) -> Result<()> {
+        for earlier in self.all.iter().filter(|earlier| !earlier.is_own) {
+            if let Some(job) = earlier.history.removal_since(view, self.adoption.before_ms)? {
+                return Err(Error::invalid(format!(
+                    "the table may have rows that job {job} has since reverted or replaced in the earlier table"
+                ))
+                .hint("copy the rows again; if they were copied after that job, give that time as BEFORE"));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the rows of another table's load count as copied.
@@ -229,7 +245,11 @@ impl Claims<'_> {
             let found = histories.find(&*self.replica.local(), &file.path, &file.version)?;
             match found {
                 None if histories.all.is_empty() && file.version.last_modified_ms < before_ms => {
-                    self.add(file).await?
+                    // A file that the pipe has failed to load stays in its list.
+                    let record = pipes::file(&*self.replica.local(), histories.adoption.pipe, &file.path)?;
+                    if record.is_none_or(|record| record.attempts == 0) {
+                        self.add(file).await?;
+                    }
                 }
                 Some((earlier, load)) if earlier.is_own => {
                     findings.add_load(&file.path, LoadedBy { version: file.version, ..load.by });

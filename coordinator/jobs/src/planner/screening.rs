@@ -35,6 +35,9 @@ use super::source_ledger::SourceLedger;
 pub const NOW_EMPTY: &str =
     "not replaced because the new version is empty (REVERT FILE removes the old rows)";
 
+/// It does not suggest ON_CHANGE = REPLACE, which would also remove the purged deliveries of the name.
+pub const CHANGED_UNDER_PURGE: &str = "skipped, although changed since the last load (it loads after REVERT FILE … OF JOB has removed the rows of that load)";
+
 /// A digest of everything, other than a file's content, that determines whether its rows are rejected.
 ///
 /// # Errors
@@ -292,6 +295,8 @@ impl<'a> Screening<'a> {
     }
 
     fn tally(&mut self, path: &str, screened: &Screened, current: Option<&FileLoad>) -> Result<()> {
+        let changed = current.filter(|_| screened.skip == Some(SkipReason::Changed));
+        let had_purge = changed.map_or(Ok(false), |load| self.was_left_by_purge(path, &load.by))?;
         let (tallies, replaces) = (&mut self.tallies, self.options.on_change == Some(OnChange::Replace));
         match (screened.skip, screened.status) {
             (None, _) if screened.superseded.is_some() => tallies.delivered_again.add(path),
@@ -300,7 +305,9 @@ impl<'a> Screening<'a> {
             (Some(SkipReason::Reverted), _) => tallies.reverted.add(path),
             (Some(SkipReason::Empty), VersionStatus::Changed) if replaces => tallies.emptied.add(path),
             // An upload's path includes a hash of its content: only the time of the upload has changed.
-            (Some(SkipReason::Changed), _) if !path.starts_with(UPLOAD_FOLDER) => tallies.changed.add(path),
+            (Some(SkipReason::Changed), _) if path.starts_with(UPLOAD_FOLDER) => {}
+            (Some(SkipReason::Changed), _) if had_purge => tallies.changed_under_purge.add(path),
+            (Some(SkipReason::Changed), _) => tallies.changed.add(path),
             _ => {}
         }
         if let (Some(SkipReason::AlreadyLoaded | SkipReason::Changed), Some(load)) = (screened.skip, current)

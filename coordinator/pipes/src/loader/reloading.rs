@@ -7,9 +7,8 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 
 use super::Loader;
-use crate::adoption::begun_ms;
 use crate::bound::BoundPipe;
-use crate::reload::{EarlierLoads, Reload};
+use crate::reload::{EarlierLoads, Reload, begun_ms};
 use crate::warnings::warn;
 
 impl Loader {

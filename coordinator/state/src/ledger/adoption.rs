@@ -6,19 +6,22 @@
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::StoreIdentity;
-use stevedore_types::ids::{Attempt, FileIndex, SliceIndex, SliceKey, TableId};
+use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::location::aliases::is_same_bucket;
 use stevedore_types::{Error, Result};
+use uuid::Uuid;
 
 use super::{Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts};
 use crate::jobs::create::{put, wrong_phase};
 use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, SliceState, lease, plan};
+use crate::pipes::PipeId;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
-use crate::{catalog, keys};
+use crate::{catalog, jobs, keys};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
+    pub pipe: PipeId,
     /// The histories whose loads are adopted, newest first. If there are none, the listed files are.
     pub from: Vec<LoadHistory>,
     /// Only loads, or files, from before this time.
@@ -46,6 +49,23 @@ impl LoadHistory {
             return Ok(None);
         };
         Verdicts::open(view, StoreLedger::open(view, &table, std::slice::from_ref(&self.store))?).map(Some)
+    }
+
+    /// Whether it lacks the loads since a backup, because its table was dropped before the restore.
+    pub fn is_outdated(&self, view: &dyn ReadView) -> Result<bool> {
+        Ok(view.get(&keys::outdated_ledger(self.table, self.generation))?.is_some()
+            && catalog::table_by_id(view, self.table)?.is_none_or(|table| table.dropped_on_ms.is_some()))
+    }
+
+    /// A recorded job that has reverted or replaced loads since a time.
+    pub fn removal_since(&self, view: &dyn ReadView, since_ms: UnixMillis) -> Result<Option<JobId>> {
+        for (key, _) in keys::scan_all(view, &keys::committed_removals(self.table, self.generation))? {
+            let Some(id) = key.last_chunk().map(|id| JobId(Uuid::from_bytes(*id))) else { continue };
+            if jobs::job(view, id)?.is_some_and(|job| job.ended_on_ms >= Some(since_ms)) {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether the files have the same bucket and paths there, whatever the endpoint.

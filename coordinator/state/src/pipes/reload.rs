@@ -84,14 +84,14 @@ pub(crate) fn after_commit(
 ) -> Result<()> {
     let Some(table) = catalog::table_by_id(writes.view(), ledger.table)? else { return Ok(()) };
     let (key, options) =
-        (filled_by_pipes(table.id, ledger.generation), jobs::load_options(writes.view(), job.id)?);
+        (filled_by_pipes(table.id, table.ledger_generation), jobs::load_options(writes.view(), job.id)?);
     let adds_rows = job.rows > 0 && matches!(job.kind, JobKind::Copy | JobKind::Insert | JobKind::Merge);
     let (is_first, is_filled) =
         (table.num_rows == job.rows && !table.is_external(), writes.view().get(&key)?.is_some());
     if matches!(job.kind, JobKind::Insert | JobKind::CreateTableAs)
         && first_query(writes.view(), &table)?.is_none()
     {
-        writes.put(first_query_job(table.id, ledger.generation), &job.id)?;
+        writes.put(first_query_job(table.id, table.ledger_generation), &job.id)?;
     }
     if job.kind == JobKind::Revert {
         // Files that were skipped as changed can load now.

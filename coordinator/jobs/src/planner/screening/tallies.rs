@@ -4,7 +4,7 @@ use stevedore_state::jobs::LoadOptions;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
-use super::NOW_EMPTY;
+use super::{CHANGED_UNDER_PURGE, NOW_EMPTY};
 
 const FORCED: &str =
     "loaded again because of FORCE, the default of INSERT from files (the earlier rows stay)";
@@ -17,6 +17,7 @@ const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all 
 pub(super) struct Tallies {
     pub(super) partial: FileTally,
     pub(super) changed: FileTally,
+    pub(super) changed_under_purge: FileTally,
     pub(super) rejected: FileTally,
     pub(super) reverted: FileTally,
     pub(super) emptied: FileTally,
@@ -48,6 +49,7 @@ impl Tallies {
                 Diagnostic::from(Code::CHANGED_FILE).with_option("ON_CHANGE = REPLACE"),
                 SKIPPED_CHANGED,
             ),
+            (&self.changed_under_purge, Code::CHANGED_FILE.into(), CHANGED_UNDER_PURGE),
             (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
             (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
             (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
