@@ -91,9 +91,10 @@ fn product_sources(path: PathBuf) -> Vec<PathBuf> {
 /// It recognizes texts by the usual names of their variables and accessors.
 #[test]
 fn product_code_does_not_search_messages() {
-    const ALLOWED: [&str; 7] = [
+    const ALLOWED: [&str; 8] = [
         // Texts of released versions and interfaces.
         "older_releases.rs",
+        "older_servers.rs",
         "decode/src/released_messages.rs",
         "rejected_rows/bad_value.rs",
         // Texts of other software.

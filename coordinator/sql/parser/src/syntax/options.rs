@@ -171,7 +171,7 @@ impl<'a> Parser<'a> {
         Ok(FileFormatRef::Inline(Box::new(self.inline_file_format(&pairs, open)?)))
     }
 
-    /// Builds the format for `TYPE = … options`. An error points at the option that it names.
+    /// Builds the format for `TYPE = … options`. An error points at the option that causes it.
     pub(crate) fn inline_file_format(
         &self,
         pairs: &[OptionPair<'a>],
@@ -180,13 +180,16 @@ impl<'a> Parser<'a> {
         let options: Vec<(String, OptionValue)> =
             pairs.iter().map(|pair| (pair.name.clone(), pair.value.clone())).collect();
         FileFormat::from_options(&options).map_err(|error| {
-            let words: Vec<String> = error
-                .message()
-                .split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
-                .map(str::to_owned)
-                .collect();
-            // Search from the end, so that "given twice" points at the second occurrence.
-            let culprit = pairs.iter().rev().find(|pair| words.contains(&pair.name));
+            // Find the fewest leading options that, with TYPE, give the same error.
+            let is_too_few = |count: &usize| {
+                let kept = options.iter().enumerate().filter(|(at, (name, _))| at < count || name == "TYPE");
+                let kept: Vec<_> = kept.map(|(_, option)| option.clone()).collect();
+                FileFormat::from_options(&kept).err().as_ref() != Some(&error)
+            };
+            let culprit = match Vec::from_iter(0..pairs.len()).partition_point(is_too_few) {
+                0 => pairs.iter().rfind(|pair| pair.name == "TYPE"),
+                count => pairs.get(count - 1),
+            };
             self.at_token(error, culprit.map(|pair| pair.token).or(otherwise))
         })
     }
