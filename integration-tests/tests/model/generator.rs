@@ -235,9 +235,12 @@ impl Generator {
             (if self.has_markers { 0.7 } else { 0.0 }, &[Marker]),
             (filtered, &[FirstDay, FirstDay, RowFilter, Pattern]),
         ];
-        groups
-            .into_iter()
-            .filter_map(|(probability, group)| self.chance(probability).then(|| self.pick(group)))
-            .collect()
+        let mut options = Options::new();
+        for (probability, group) in groups {
+            if self.chance(probability) {
+                options.push(self.pick(group));
+            }
+        }
+        options
     }
 }

@@ -30,6 +30,8 @@ pub struct Delivery {
     /// The producer has overwritten or deleted it.
     pub is_withdrawn: bool,
     pub is_purged: bool,
+    /// It may have been loaded before the table was emptied, so ADOPT HISTORY may mark it.
+    pub is_in_cleared_history: bool,
     /// A statement may have removed its rows before they were seen.
     pub may_be_removed: bool,
     /// It had a reason to fail since the last RETRY.
@@ -137,6 +139,7 @@ impl Oracle {
             version,
             is_withdrawn: false,
             is_purged: false,
+            is_in_cleared_history: false,
             may_be_removed: false,
             may_stay_failed: false,
             earlier_alerts,

@@ -144,6 +144,8 @@ impl Oracle {
 
     fn clear_history(&mut self) {
         for delivery in &mut self.deliveries {
+            delivery.is_in_cleared_history |=
+                delivery.state != State::New || self.step.setting != Setting::Calm;
             (delivery.state, delivery.load, delivery.may_be_removed) = (State::New, None, true);
         }
     }
@@ -163,11 +165,12 @@ impl Oracle {
     fn adopt(&mut self, adoption: Adoption) {
         let pipe = Loader { route: None, options: self.pipe().unwrap().clone() };
         self.step.has_adopted = true;
-        self.has_unknown_sources |= adoption == Adoption::Files;
+        self.has_unknown_sources |= adoption != Adoption::Nothing;
         for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.version.is_some()) {
             delivery.state = match (adoption, delivery.state) {
                 (Adoption::Nothing, State::Forgotten) => State::Undecided,
                 (Adoption::History, State::Forgotten) if self.lost_histories == 1 => State::Loaded,
+                (Adoption::History, State::New) if delivery.is_in_cleared_history => State::Undecided,
                 (Adoption::Files, State::New) if delivery.exists() && pipe.lists(delivery) => {
                     State::Undecided
                 }

@@ -65,7 +65,8 @@ impl Oracle {
     }
 
     fn may_stop(&self) -> bool {
-        self.lost_histories > 0 && !self.rows.is_empty() && !self.step.has_adopted
+        let was_cleared = self.deliveries.iter().any(|file| file.is_in_cleared_history);
+        (self.lost_histories > 0 || was_cleared) && !self.rows.is_empty() && !self.step.has_adopted
     }
 
     fn is_intact(&self, file: &Delivery) -> bool {
