@@ -18,7 +18,7 @@ use crate::transitions::Transition;
 pub(crate) struct BatchResult {
     /// The number of files in the batch.
     pub(crate) size: usize,
-    /// The job failed because of one file, which is now set aside.
+    /// The job failed because of one file.
     pub(crate) is_fault_of_file: bool,
     pub(crate) updates: Vec<FileUpdate>,
     /// The files that had no records.
@@ -62,26 +62,25 @@ impl BatchResult {
             if let Some(loaded) = loaded {
                 result.count(loaded, record.as_ref());
             }
+            let is_at_fault =
+                job.error.as_ref().and_then(Error::file) == Some(pipe.scope.name_of(&entry.path));
+            result.is_fault_of_file |= is_at_fault;
             let Some(file) = record.filter(|record| record.revision == revision) else { continue };
             let transition = Transition { file, now_ms }.observe(&entry.version).attempted();
             let update = match (status, bound.zip(ledger.as_ref())) {
                 _ if loaded.is_some() => transition.done(),
                 _ if !is_current => continue,
                 (Some(file), _) if file.status == FileStatusKind::Failed => {
-                    result.is_fault_of_file = true;
                     let diagnostic = jobs::file_diagnostic(view, job.id, file.file)?;
                     let is_transient = diagnostic.is_some_and(|known| known.code == Code::STORE_UNAVAILABLE);
                     transition.failed(&error_of(file).retryable(is_transient))
                 }
                 _ if !job.phase.is_committed() => match &job.error {
-                    Some(error) if error.file() == Some(pipe.scope.name_of(&entry.path)) => {
-                        result.is_fault_of_file = true;
-                        transition.failed(
-                            &error
-                                .clone()
-                                .retryable(error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE)),
-                        )
-                    }
+                    Some(error) if is_at_fault => transition.failed(
+                        &error
+                            .clone()
+                            .retryable(error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE)),
+                    ),
                     Some(error) if result.size == 1 => transition.failed(&error.clone().retryable(true)),
                     _ => continue,
                 },

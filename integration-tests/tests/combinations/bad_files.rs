@@ -1,8 +1,9 @@
 //! A bad file fails alone, and does not stall its pipe.
 
-use stevedore_integration_tests::site::Site;
+use stevedore_integration_tests::objectstore::Operation;
+use stevedore_integration_tests::site::{Site, create_pipe};
 
-use super::truncated_gzip;
+use super::{assert_contains, truncated_gzip};
 
 async fn assert_only_failure(site: &Site, name: &str) {
     site.advance_until("a file fails", async || site.status().await["failed_files"] != "0").await;
@@ -33,4 +34,24 @@ async fn record_with_too_many_new_fields_fails() {
     assert_only_failure(&site, "a.json").await;
     assert_eq!(site.ids().await, [2]);
     assert_eq!(site.run("DESC TABLE t").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_that_is_announced_again_while_it_fails_stalls_nothing() {
+    let site = Site::start().await;
+    site.deliver("a.csv", [1]);
+    site.run(&create_pipe(
+        "INTEGRATION = 'events'",
+        "COPY INTO t FROM @s ON_CHANGE = REPLACE ON_ERROR = CONTINUE",
+    ))
+    .await;
+    site.settle().await;
+    site.s3.hold_next(Operation::Write, ".parquet");
+    site.put("a.csv", "2,x\n3,\"x\n4,x\n5,x\n");
+    site.announce("a.csv").await;
+    site.s3.wait_until_held(1).await;
+    site.announce("a.csv").await;
+    site.s3.release();
+    site.advance_until("an alert arrives", async || !site.alerts().is_empty()).await;
+    assert_contains(&site.alerts()[0], "INGEST_FAILED_FILE");
 }
