@@ -188,7 +188,7 @@ impl Inspection {
             return Ok(listed.clone());
         }
         // A retried file is in a batch of its own kind, and may take longer.
-        let limit = HEAD_TIMEOUT * (1 + file.attempts.min(2));
+        let limit = HEAD_TIMEOUT * (1 + file.attempts.min(3));
         let head = tokio::time::timeout(limit, source.store.head(&file.path)).await.map_err(|_| {
             Error::storage("the store keeps failing or does not respond when the file is requested")
                 .retryable(true)
