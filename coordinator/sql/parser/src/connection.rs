@@ -235,7 +235,7 @@ pub fn masked_params<'a>(
         params.iter().map(|(k, v)| (k.as_str(), display_value(k, v))).collect();
     shown.extend(secret_keys.into_iter().map(|key| (key.as_str(), MASK.to_owned())));
     let parts: Vec<String> =
-        shown.iter().map(|(key, value)| format!("{key} = '{}'", value.replace('\'', "''"))).collect();
+        shown.iter().map(|(key, value)| format!("{key} = {}", crate::quote::literal(value))).collect();
     parts.join(" ")
 }
 
