@@ -179,7 +179,7 @@ impl Transform {
         self
     }
 
-    /// Makes [`TableRows::rejected`] return each row's raw record .
+    /// Makes [`TableRows::rejected`] return each row's raw record.
     #[must_use]
     pub(crate) fn with_raw_records(mut self) -> Self {
         self.spec.keeps_records = true;
