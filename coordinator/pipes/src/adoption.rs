@@ -1,10 +1,12 @@
 //! ALTER PIPE … ADOPT: which of a pipe's files its table already has.
 
 use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::blocking;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{JobSpec, LoadOptions};
-use stevedore_state::ledger::{Adoption, JobFacts, LoadStep};
+use stevedore_state::ledger::{Adoption, JobFacts, LoadHistory, LoadOutcome, LoadStep};
 use stevedore_state::pipes::{Pipe, PipeChange};
+use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
@@ -12,6 +14,9 @@ use stevedore_types::{Error, Result};
 
 use crate::bound::{Binder, BoundPipe};
 use crate::reload::{EarlierLoads, Evidence, begun_ms};
+
+/// Paths read from a ledger at a time.
+const PAGE: usize = 1000;
 
 /// Binds a pipe and records its scope, which its loader may not have done yet.
 pub async fn bind_now(replica: &Replica, binder: &dyn Binder, pipe: &mut Pipe) -> Result<BoundPipe> {
@@ -73,8 +78,30 @@ pub async fn of_history(
     })
 }
 
+/// Whether every load of the histories had PURGE. Otherwise the next version of an adopted file may be a correction, which
+/// must not load as a new delivery.
+fn all_had_purge(view: &dyn ReadView, histories: &[LoadHistory]) -> Result<bool> {
+    for history in histories {
+        let Some(verdicts) = history.open(view)? else { continue };
+        let ledger = verdicts.ledger();
+        let mut paths = ledger.paths(view, &history.folder, None, PAGE)?;
+        while let Some(last) = paths.last() {
+            for path in &paths {
+                for load in ledger.loads(view, path)? {
+                    if load.outcome == LoadOutcome::Loaded && !ledger.table().had_purge(view, &load.by)? {
+                        return Ok(false);
+                    }
+                }
+            }
+            paths = ledger.paths(view, &history.folder, Some(last), PAGE)?;
+        }
+    }
+    Ok(true)
+}
+
 /// The command that creates the job of an adoption. `statement` is its text in the job history.
 pub async fn job(
+    replica: &Replica,
     binder: &dyn Binder,
     pipe: &Pipe,
     job: JobId,
@@ -82,8 +109,10 @@ pub async fn job(
     adoption: Adoption,
 ) -> Result<Command> {
     let (spec, options) = binder.bind_job(pipe, job).await?;
+    let (view, histories) = (replica.local(), adoption.from.clone());
+    let purges = spec.purge && blocking(move || all_had_purge(&*view, &histories)).await??;
     let step = LoadStep::CreateAdoption {
-        facts: JobFacts { purges: spec.purge, adoption: Some(adoption) },
+        facts: JobFacts { purges, adoption: Some(adoption) },
         spec: Box::new(JobSpec { statement, purge: false, ..spec }),
         options: Box::new(LoadOptions { naming: options.naming, ..LoadOptions::default() }),
     };

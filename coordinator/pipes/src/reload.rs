@@ -138,21 +138,23 @@ impl<'a> EarlierLoads<'a> {
     /// Whether loading a file could add rows that the pipe would not have added with that history.
     fn was_loaded(&self, history: &LoadHistory, evidence: &Evidence, file: &FileEntry) -> Result<bool> {
         let BoundPipe { scope, on_change, purges, .. } = self.bound;
-        let verdict = match evidence {
+        let verdicts = match evidence {
             Evidence::Age(last_load_ms) => return Ok(file.version.last_modified_ms <= *last_load_ms),
-            Evidence::Paths(verdicts) | Evidence::Copies(verdicts) => {
-                verdicts.of(self.view, &history.path_of(&scope.folder, &file.path), &file.version)?
-            }
+            Evidence::Paths(verdicts) | Evidence::Copies(verdicts) => verdicts,
         };
+        let verdict = verdicts.of(self.view, &history.path_of(&scope.folder, &file.path), &file.version)?;
         Ok(match verdict.status {
             _ if verdict.original_of(&file.version).is_some() => true,
             _ if matches!(evidence, Evidence::Copies(_)) => false,
             VersionStatus::Loaded | VersionStatus::Reverted => true,
             _ if *on_change == Some(OnChange::Replace) => verdict.current().is_some(),
             // A copy in another store may have another ETag.
-            VersionStatus::Changed => {
-                history.store != scope.store || !(*purges || *on_change == Some(OnChange::Append))
-            }
+            VersionStatus::Changed if history.store != scope.store => true,
+            VersionStatus::Changed if *on_change == Some(OnChange::Append) => false,
+            VersionStatus::Changed => match verdict.current() {
+                Some(load) if *purges => !verdicts.ledger().table().had_purge(self.view, &load.by)?,
+                _ => !purges,
+            },
             VersionStatus::New => false,
         })
     }

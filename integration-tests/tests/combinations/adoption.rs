@@ -45,6 +45,18 @@ async fn adopt_nothing_reloads_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn change_of_a_file_loaded_without_purge_stays_a_change_after_a_rebuild() {
+    let site = loaded("").await;
+    site.deliver("a.csv", [2, 1]);
+    site.pipe("PURGE = TRUE").await;
+    stop_with(&site, &[REBUILD]).await;
+    assert_eq!(adopt(&site, "HISTORY").await, "1");
+    site.run("ALTER PIPE p RETRY").await;
+    site.settle().await;
+    assert_eq!(site.ids().await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn empty_table_is_reloaded_in_several_batches_with_a_warning() {
     let site = loaded("").await;
     site.deliver("b.csv", [2]);

@@ -40,7 +40,9 @@ impl Engine {
                     Adopted::History => adoption::of_history(&self.replica, &pipe, &bound, before_ms).await?,
                     _ => adoption::of_files(&pipe, before_ms),
                 };
-                let create = adoption::job(&binder, &pipe, id, recorded_text(&handle.sql), adopted).await?;
+                let create =
+                    adoption::job(&self.replica, &binder, &pipe, id, recorded_text(&handle.sql), adopted)
+                        .await?;
                 self.replica.propose(create).await?;
             }
             let job = self.job_result(id).await?;

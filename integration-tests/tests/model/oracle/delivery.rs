@@ -47,7 +47,8 @@ pub struct Load {
     pub job: Option<String>,
     /// One of these did it.
     pub loaders: Vec<Loader>,
-    pub met_faults: bool,
+    /// It met faults, or was adopted by another table, so its PURGE may not count.
+    pub is_disturbed: bool,
 }
 
 impl Delivery {
@@ -69,7 +70,7 @@ impl Delivery {
 
     /// Whether the next file of this name is a new delivery, rather than a change.
     fn frees_its_name(&self) -> bool {
-        let is_undisturbed = self.load.as_ref().is_some_and(|load| !load.met_faults);
+        let is_undisturbed = self.load.as_ref().is_some_and(|load| !load.is_disturbed);
         self.state == State::Loaded
             && (self.is_purged
                 || (self.surely_loaded_with(Opt::Purge) && self.content.is_complete() && is_undisturbed))

@@ -166,7 +166,12 @@ impl Oracle {
         let pipe = Loader { route: None, options: self.pipe().unwrap().clone() };
         self.step.has_adopted = true;
         self.has_unknown_sources |= adoption != Adoption::Nothing;
+        let keeps_purge = pipe.has(Opt::Purge)
+            && self.deliveries.iter().all(|file| file.load.is_none() || file.surely_loaded_with(Opt::Purge));
         for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.version.is_some()) {
+            if let Some(load) = &mut delivery.load {
+                load.is_disturbed |= adoption == Adoption::History && !keeps_purge;
+            }
             delivery.state = match (adoption, delivery.state) {
                 (Adoption::Nothing, State::Forgotten) => State::Undecided,
                 (Adoption::History, State::Forgotten) if self.lost_histories == 1 => State::Loaded,

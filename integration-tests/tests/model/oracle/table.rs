@@ -116,7 +116,7 @@ impl Oracle {
             tokens: rows.iter().map(|row| row["token"].clone()).collect(),
             job: Some(rows[0]["job"].clone()).filter(|job| job != "NULL"),
             loaders,
-            met_faults: self.step.setting == Setting::Faults,
+            is_disturbed: self.step.setting == Setting::Faults,
         });
         Ok(())
     }
