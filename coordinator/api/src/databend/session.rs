@@ -14,6 +14,7 @@ use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_state::transactions::{self, TransactionPhase};
 use stevedore_state::view::ReadView;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};
 
@@ -153,6 +154,7 @@ impl Session {
             return Err(Error::not_found(
                 "transaction of this session was not found; the statement did not run",
             )
+            .diagnosed(Code::MISSING_TRANSACTION)
             .hint("ROLLBACK and begin again; a driver must send back the whole session that it was given"));
         }
         Ok(record.map(|record| TransactionRef { id: record.id, named: false }))
