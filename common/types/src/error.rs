@@ -214,6 +214,17 @@ impl Error {
         self
     }
 
+    /// Takes the diagnostic of the error that a library has wrapped in `cause`, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn caused_by(self, cause: &(dyn std::error::Error + 'static)) -> Self {
+        let mut causes = std::iter::successors(Some(cause), |cause| cause.source());
+        match causes.find_map(|cause| cause.downcast_ref::<Self>()?.diagnostic()) {
+            Some(diagnostic) => self.diagnosed(diagnostic.clone()),
+            None => self,
+        }
+    }
+
     #[doc(hidden)]
     pub fn diagnostic(&self) -> Option<&Diagnostic> {
         self.0.diagnostic.0.as_ref()
@@ -393,7 +404,7 @@ impl From<object_store::Error> for Error {
                 Self::conflict(format!("object '{path}' changed while it was being read"))
             }
             E::AlreadyExists { path, .. } => Self::already_exists(format!("object '{path}' already exists")),
-            _ => Self::storage(e.to_string()).retryable(true),
+            _ => Self::storage(e.to_string()).retryable(true).caused_by(&e),
         }
     }
 }
@@ -401,6 +412,15 @@ impl From<object_store::Error> for Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn diagnostic_survives_the_wrappers_of_libraries() {
+        use arrow_schema::ArrowError::ExternalError;
+        let own = Error::storage("timeout").diagnosed(Code::STORE_FAILURE);
+        let wrapped = ExternalError(Box::new(ExternalError(Box::new(own))));
+        assert!(Error::storage("reading").caused_by(&wrapped).has_code(&Code::STORE_FAILURE));
+        assert_eq!(Error::storage("reading").caused_by(&fmt::Error).diagnostic(), None);
+    }
 
     #[test]
     fn an_error_reads_from_the_outside_in_and_ends_with_what_to_do() {

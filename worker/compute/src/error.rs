@@ -38,8 +38,11 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
         },
         DataFusionError::ArrowError(inner, _) => from_arrow(inner),
         DataFusionError::ParquetError(inner) => match inner.as_ref() {
-            parquet::errors::ParquetError::External(source) => from_source(source.as_ref())
-                .unwrap_or_else(|| Error::storage(source.to_string()).retryable(true)),
+            parquet::errors::ParquetError::External(source) => {
+                from_source(source.as_ref()).unwrap_or_else(|| {
+                    Error::storage(source.to_string()).retryable(true).caused_by(source.as_ref())
+                })
+            }
             other => Error::bad_data(other.to_string()),
         },
         DataFusionError::ObjectStore(inner) => from_object_store(inner),
@@ -142,7 +145,7 @@ fn from_object_store(error: &object_store::Error) -> Error {
         E::Precondition { path, .. } => {
             Error::conflict(format!("object '{path}' changed while it was being read"))
         }
-        other => Error::storage(other.to_string()).retryable(true),
+        other => Error::storage(other.to_string()).retryable(true).caused_by(other),
     }
 }
 

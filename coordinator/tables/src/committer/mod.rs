@@ -369,7 +369,7 @@ fn is_own(metadata: &TableMetadata, file: &str) -> bool {
 /// Converts an error of the iceberg crate, adding what was being done. Its storage errors do not distinguish a network
 /// failure from a missing file, so all of them are retryable.
 fn failed(what: &str, error: iceberg::Error) -> Error {
-    let error = match error.kind() {
+    let converted = match error.kind() {
         iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),
         iceberg::ErrorKind::FeatureUnsupported => Error::not_supported(format!("{error}")),
         _ => match std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>()) {
@@ -377,7 +377,7 @@ fn failed(what: &str, error: iceberg::Error) -> Error {
             None => Error::storage(format!("iceberg: {error}")).retryable(true),
         },
     };
-    error.context(what)
+    converted.caused_by(&error).context(what)
 }
 
 #[cfg(test)]

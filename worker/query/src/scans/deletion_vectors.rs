@@ -26,7 +26,9 @@ pub(super) async fn read(files: &ParquetFiles, vector: &DataFile) -> Result<(Str
     }
     let mut reader = files.open(vector.file_path(), vector.file_size_in_bytes())?;
     let blob = reader.get_bytes(start..start + length).await;
-    let blob = blob.map_err(|e| Error::storage(format!("reading a deletion vector: {e}")).retryable(true))?;
+    let blob = blob.map_err(|e| {
+        Error::storage(format!("reading a deletion vector: {e}")).retryable(true).caused_by(&e)
+    })?;
     match decode(&blob) {
         Some(positions) if positions.len() == vector.record_count() => Ok((data_file, positions)),
         _ => Err(damaged("is damaged")),
