@@ -190,6 +190,7 @@ async fn maintain_once(replica: &Replica, scheduler: &Scheduler) -> Result<()> {
             .set(f64::from(progress.stall.is_some() || progress.listing_error().is_some() || lacks_workers));
         metrics::gauge!("stevedore_pipe_paused", &labels).set(f64::from(pipe.definition.is_paused));
         metrics::gauge!("stevedore_pipe_idle", &labels).set(f64::from(is_idle));
+        crate::warnings::register_counters(&pipe);
         if is_idle && !progress.is_idle_reported {
             replica.propose(pipe.change(PipeChange::ReportIdle)).await?;
         }
