@@ -29,7 +29,7 @@ pub fn reason_of(message: &str) -> &str {
 }
 
 /// Adds the column to the error of an expression that computes its value. If the message has a value and a type, the result
-/// looks like [`invalid_value`]. Otherwise the column precedes the reason: `column 2 (b INT): division by zero`.
+/// looks like [`crate::errors::invalid_value`]. Otherwise the column precedes the reason: `column 2 (b INT): division by zero`.
 pub fn for_column(message: &str, number: usize, name: &str, ty: &SqlType) -> String {
     match parts(message) {
         Parts { column: Some(_), .. } => message.to_owned(),

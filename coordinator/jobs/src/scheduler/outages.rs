@@ -83,7 +83,7 @@ impl Outages {
         let waiting = self.waiting.lock();
         let Waiting { error, .. } =
             waiting.get(&job.id).filter(|waiting| waiting.progress == (job.phase, job.accepted_slices))?;
-        let what = if is_outage(error) { "catalog" } else { "warehouse" };
+        let what = unavailable_service(error);
         Some(error.clone().context(format!("job {} is waiting for the {what}", job.id)))
     }
 
@@ -95,6 +95,10 @@ impl Outages {
     pub(super) fn retain(&self, is_live: impl Fn(&JobId) -> bool) {
         self.waiting.lock().retain(|job, _| is_live(job));
     }
+}
+
+fn unavailable_service(error: &Error) -> &'static str {
+    if is_outage(error) { "catalog" } else { "warehouse" }
 }
 
 fn decide(
@@ -114,7 +118,7 @@ fn decide(
     if waited < max_wait {
         return Verdict::Retry(Backoff::new(MIN_PAUSE, MAX_PAUSE).proportional(waited, 4));
     }
-    let what = if is_outage(error) { "catalog" } else { "warehouse" };
+    let what = unavailable_service(error);
     let error = error.clone().context(format!("the {what} has been unavailable for {} s", waited.as_secs()));
     Verdict::GiveUp(error.hint("nothing was changed; check `stevedore status`, then run the statement again"))
 }
