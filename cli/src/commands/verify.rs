@@ -13,7 +13,7 @@ use stevedore_types::{Error, Result};
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::load::environment::Connection;
-use crate::load::{counted, rows_of, table_name, without_position};
+use crate::load::{counted, rows_of, table_name};
 use crate::shell::{self, Options};
 use crate::source::FileSource;
 
@@ -59,7 +59,7 @@ pub(super) async fn run(args: VerifyArgs) -> Result<()> {
     );
     let folders = source.local.into_iter().filter(|folder| folder.is_dir()).collect();
     let verified = args.server.run(folders, async |client| verify(&client, &sql).await).await;
-    verified.map_err(|error| connection.masked(without_position(error)))
+    verified.map_err(|error| connection.masked(error.without_position()))
 }
 
 async fn verify(client: &Client, sql: &str) -> Result<()> {

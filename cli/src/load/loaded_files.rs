@@ -9,7 +9,7 @@ use stevedore_types::uploaded_file::{UPLOAD_FOLDER, upload_path, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};
 use tonic::Code;
 
-use super::{rows_of, without_position};
+use super::rows_of;
 use crate::client::Client;
 
 /// How many of the newest files in a table's history are searched on a server without LedgerService.
@@ -92,6 +92,6 @@ async fn uploads_in_history(client: &Client, table: &str) -> Result<BTreeSet<Str
         Ok(batches) => Ok(rows_of(&batches)?.into_iter().flatten().collect()),
         // The history is too long to read. The ledger still skips the files once they are uploaded.
         Err(error) if error.kind() == ErrorKind::ResourceExhausted => Ok(BTreeSet::new()),
-        Err(error) => Err(without_position(error)),
+        Err(error) => Err(error.without_position()),
     }
 }

@@ -180,11 +180,6 @@ pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> 
     Ok(format!("{database}.{name}"))
 }
 
-/// Removes the position from the error of a statement that the user did not write.
-pub(crate) fn without_position(error: Error) -> Error {
-    error.without_position()
-}
-
 /// Returns the existing local directories that contain the files.
 ///
 /// # Errors

@@ -21,7 +21,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::interrupt::Interrupt;
 use super::older_servers;
 use super::upload::Ready;
-use super::{blocking, counted, job, print_note, rejects_file, without_position};
+use super::{blocking, counted, job, print_note, rejects_file};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -44,7 +44,7 @@ impl Rejects<'_> {
             Err(error) if older_servers::lacks(&error, MODE) => {
                 Err(Error::not_supported("--rejects with a server older than 0.3.0"))
             }
-            Err(error) => Err(without_position(error)),
+            Err(error) => Err(error.without_position()),
         }
     }
 

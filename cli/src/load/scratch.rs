@@ -9,14 +9,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use arrow::array::RecordBatch;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::literal;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::environment::Connection;
 use super::job::is_lost;
-use super::{rows_of, without_position};
+use super::rows_of;
 use crate::client::Client;
 
 /// The prefix of their names.
@@ -77,7 +77,10 @@ impl<'a> Scratch<'a> {
     async fn make(&self, kind: &'static str, definition: &str) -> Result<String> {
         let name = format!("{PREFIX}{}", Uuid::now_v7().simple());
         self.made.lock().unwrap_or_else(PoisonError::into_inner).push((kind, name.clone()));
-        self.client.query(&format!("CREATE {kind} {name} {definition}")).await.map_err(without_position)?;
+        self.client
+            .query(&format!("CREATE {kind} {name} {definition}"))
+            .await
+            .map_err(Error::without_position)?;
         Ok(name)
     }
 
@@ -106,7 +109,7 @@ impl<'a> Scratch<'a> {
             "SELECT 'STAGE' AS kind, name FROM system.stages WHERE name LIKE '{PREFIX}%' \
              UNION ALL SELECT 'FILE FORMAT', name FROM system.file_formats WHERE name LIKE '{PREFIX}%'"
         );
-        for object in rows_of(&self.client.query(&left).await.map_err(without_position)?)? {
+        for object in rows_of(&self.client.query(&left).await.map_err(Error::without_position)?)? {
             if let [kind, name] = object.as_slice()
                 && is_abandoned(name, SystemTime::now())
             {
@@ -118,7 +121,10 @@ impl<'a> Scratch<'a> {
 
     async fn drop_object(&self, kind: &str, name: &str) -> Result<()> {
         let dropped = self.client.query(&format!("DROP {kind} IF EXISTS {name}")).await;
-        dropped.map(drop).map_err(without_position).context(|| format!("dropping temporary object {name}"))
+        dropped
+            .map(drop)
+            .map_err(Error::without_position)
+            .context(|| format!("dropping temporary object {name}"))
     }
 }
 

@@ -27,7 +27,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::changes::{ChangeRule, changed_error};
 use super::job::is_lost;
 use super::loaded_files::LoadedFiles;
-use super::{rows_of, without_position};
+use super::rows_of;
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::transfer::{self, Progress, Upload};
@@ -234,7 +234,7 @@ impl<'a> Uploads<'a> {
         let old = format!(
             "SELECT name FROM list_stage(location => '@~/{FOLDER}') WHERE last_modified < now() - INTERVAL '1 day'"
         );
-        let old = rows_of(&self.client.query(&old).await.map_err(without_position)?)?;
+        let old = rows_of(&self.client.query(&old).await.map_err(Error::without_position)?)?;
         let old = old.into_iter().flatten().filter_map(|name| name.strip_prefix(FOLDER).map(str::to_owned));
         let all: Vec<String> = brought.into_iter().chain(old).map(|name| regex::escape(&name)).collect();
         let mut rest = all.as_slice();
@@ -250,7 +250,7 @@ impl<'a> Uploads<'a> {
             self.client
                 .query(&format!("REMOVE '@~/{FOLDER}' PATTERN = {pattern}"))
                 .await
-                .map_err(without_position)?;
+                .map_err(Error::without_position)?;
             rest = later;
         }
         Ok(())

@@ -30,7 +30,7 @@ use super::selection::Exclusions;
 use super::sources::Sources;
 use super::upload::Uploads;
 use super::work::Work;
-use super::{Load, blocking, counted, job, print_note, rejects_file, table_name, without_position};
+use super::{Load, blocking, counted, job, print_note, rejects_file, table_name};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{Options, print_message};
@@ -76,7 +76,7 @@ pub(crate) async fn run(
     .await?;
     // Only the table can be created, not its database.
     match client.query(&format!("DESC TABLE {table}")).await {
-        Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(without_position(error)),
+        Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(error.without_position()),
         Err(_) if !load.create => return Err(load.missing_table()),
         _ => {}
     }
@@ -113,11 +113,11 @@ fn check_options(load: &Load) -> Result<()> {
     load.check()?;
     if let Some(mode) = &load.on_error {
         stevedore_sql::parse(&format!("COPY INTO t FROM @s ON_ERROR = {}", literal(mode)))
-            .map_err(|error| without_position(error).context("--on-error"))?;
+            .map_err(|error| error.without_position().context("--on-error"))?;
     }
     let Some(text) = &load.format_options else { return Ok(()) };
     let check_as = |kind| match FormatOptions::parse(text, load.format.or(Some(kind)))? {
-        Some(format) => format.check().map_err(|error| without_position(error).context("--format-options")),
+        Some(format) => format.check().map_err(|error| error.without_position().context("--format-options")),
         None => Ok(()),
     };
     // Without --format, the files decide the type.

@@ -35,7 +35,7 @@ use super::upload::{Ready, Uploads};
 use super::widen::Widening;
 use super::{
     Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_message,
-    print_note, rejects_file, rows_of, without_position,
+    print_note, rejects_file, rows_of,
 };
 use crate::client::Client;
 use crate::local_files::LocalFile;
@@ -272,7 +272,7 @@ impl<'a> Work<'a> {
                 ready,
                 options: self.options,
             };
-            return self.unless_interrupted(dry_run.print(out)).await.map_err(without_position);
+            return self.unless_interrupted(dry_run.print(out)).await.map_err(Error::without_position);
         }
         if let Some(sql) = create_table {
             // The table may have been dropped during the upload.
@@ -289,7 +289,7 @@ impl<'a> Work<'a> {
                     plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
                     plan::print(&plan, false);
                 }
-                Err(error) => return Err(without_position(error)),
+                Err(error) => return Err(error.without_position()),
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_note(&format!(
@@ -416,9 +416,9 @@ impl<'a> Work<'a> {
             // Another load with this key submitted its job first.
             Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
                 Some(job) => job.job_id,
-                None => return Err(without_position(error)),
+                None => return Err(error.without_position()),
             },
-            Err(error) => return Err(without_position(error)),
+            Err(error) => return Err(error.without_position()),
         };
         self.interrupt.begins(&job_id);
         // The job has copied what it needs from the temporary objects, including credentials. Only a retry and the
