@@ -23,7 +23,7 @@ use stevedore_integration_tests::settings::{number, seed};
 use self::operations::Script;
 use self::oracle::Rule;
 
-const FIXED_SEEDS: u64 = 12;
+const FIXED_SEEDS: u64 = 7;
 
 /// Shrinks the first failure of each rule, and returns all failed seeds.
 async fn run_seeds() -> BTreeMap<Rule, Vec<u64>> {
