@@ -8,7 +8,6 @@ use stevedore_state::ledger::{Adoption, JobFacts, LoadHistory, LoadOutcome, Load
 use stevedore_state::pipes::{Pipe, PipeChange};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
@@ -37,7 +36,6 @@ pub fn of_files(pipe: &Pipe, before_ms: Option<UnixMillis>) -> Adoption {
         from: Vec::new(),
         before_ms: before_ms.unwrap_or(UnixMillis::MAX),
         is_strict: false,
-        includes_purged: false,
     }
 }
 
@@ -74,7 +72,6 @@ pub async fn of_history(
         from,
         before_ms: before_ms.unwrap_or(begun_ms(view, replica.clock(), &bound.table)?),
         is_strict: before_ms.is_none(),
-        includes_purged: bound.on_change == Some(OnChange::Replace),
     })
 }
 

@@ -69,7 +69,8 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
                 version: file.version,
                 rows: file.rows,
                 errors: file.errors,
-                purged: spec.purge && file.status == FileStatusKind::Loaded,
+                purged: spec.purge && file.status == FileStatusKind::Loaded
+                    || file.purge.is_some_and(jobs::PurgeOutcome::is_gone),
             };
             match file.status {
                 FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {

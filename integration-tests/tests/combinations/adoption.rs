@@ -191,3 +191,22 @@ async fn history_that_a_restore_has_lost_still_stops_the_pipe() {
     assert_eq!(site.pipe_files().await, ["bad.csv: failed"]);
     assert_eq!(site.ids().await, [1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopted_history_keeps_purged_files_after_a_restore() {
+    let site = loaded("").await;
+    site.pipe("PURGE = TRUE").await;
+    site.deliver("b.csv", [2]);
+    site.settle().await;
+    assert!(!site.has_file("b.csv"));
+    site.back_up().await;
+    stop_with(&site, &[REBUILD]).await;
+    assert_eq!(adopt(&site, "HISTORY").await, "2");
+    assert_eq!(site.verify().await, ["a.csv: uncounted", "b.csv: uncounted"]);
+    site.restore().await;
+    assert_eq!(site.verify().await, ["a.csv: uncounted", "b.csv: uncounted"]);
+
+    site.deliver("b.csv", [3]);
+    site.settle().await;
+    assert_eq!(site.ids().await, [1, 2, 3]);
+}

@@ -144,7 +144,7 @@ impl Histories {
         loads.sort_by_key(|load| load.by.commit_number);
         for load in loads.into_iter().rev().filter(|load| load.outcome == LoadOutcome::Loaded) {
             if self.is_in_time(path, &load)? {
-                return Ok((self.adoption.includes_purged || !load.by.purged).then_some(load));
+                return Ok(Some(load));
             }
         }
         Ok(None)
@@ -207,6 +207,7 @@ impl Histories {
             checksum: ledger.checksum(view, load.by.id())?,
             unread: ledger.unread_of(view, &load.by)?,
             is_reverted: load.is_reverted,
+            is_purged: load.by.purged,
         })
     }
 }

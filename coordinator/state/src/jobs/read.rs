@@ -208,7 +208,7 @@ impl SliceLookup<'_> {
             }
         }
         // Only committed jobs purge, so skip the lookup for the others.
-        let purge = match self.may_have_purged && self.job.phase.is_committed() {
+        let purge = match self.may_have_purged {
             true => keys::read(self.view, &keys::purged_file(self.job.id, index))?,
             false => None,
         };

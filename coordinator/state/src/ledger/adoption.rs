@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts};
 use crate::jobs::create::{put, wrong_phase};
-use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, SliceState, lease, plan};
+use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, PurgeOutcome, SliceState, lease, plan};
 use crate::pipes::PipeId;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -28,8 +28,6 @@ pub struct Adoption {
     pub before_ms: UnixMillis,
     /// The user has not chosen that time, so a later load is an error.
     pub is_strict: bool,
-    /// Purged files matter only to ON_CHANGE = REPLACE.
-    pub includes_purged: bool,
 }
 
 /// What a table has loaded from a directory.
@@ -87,6 +85,7 @@ pub struct AdoptedFile {
     pub checksum: Option<u64>,
     pub unread: Option<Unread>,
     pub is_reverted: bool,
+    pub is_purged: bool,
 }
 
 pub(super) fn accept(
@@ -135,6 +134,9 @@ pub(super) fn accept(
         writes.put(keys::file_part(job.id, file, 0), &part)?;
         checksums.extend(adopted.checksum.map(|checksum| (file.0, checksum)));
         ledger.put_unread(writes, job.id, adopted.unread.map(|unread| (file, unread)).as_slice())?;
+        if adopted.is_purged {
+            writes.put(keys::purged_file(job.id, file), &PurgeOutcome::Gone)?;
+        }
         if adopted.is_reverted {
             ledger.mark(writes, LoadId { job: job.id, file }, |marks| {
                 marks.removal = Some(Removal::Reverted)
