@@ -20,7 +20,7 @@ use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{AggregateUDF, Expr, LogicalPlan, ScalarUDF, Sort, SortExpr};
+use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Sort, SortExpr};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, AnalyzerRule};
 use datafusion::prelude::SessionConfig;
@@ -47,12 +47,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
 use crate::planning::float_order::FloatOrder;
-use crate::planning::not_in::NotIn;
 use crate::planning::optimizer::optimizes_scans;
-use crate::planning::scalar_subqueries::ScalarSubqueries;
-use crate::planning::simplifier_guards::SimplifierGuards;
 use crate::planning::variant_coercion::VariantCoercion;
-use crate::planning::{CATALOG, SCHEMA, analyze, batch_rows, optimizer, row_parameters, run};
+use crate::planning::{
+    CATALOG, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, row_parameters, run,
+};
 use crate::scans::manifests::MetadataReader;
 use crate::scans::origins::Origins;
 use crate::scans::plain_scan;
@@ -406,26 +405,21 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let (coercion, flatten) = (Arc::new(coercion), Arc::new(flatten));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
-    rules.push(Arc::new(ScalarSubqueries::default()));
-    rules.push(Arc::new(NotIn));
-    rules.push(Arc::new(SimplifierGuards));
+    rules.extend(relational::rules());
     rules.push(Arc::new(FloatOrder));
     let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![coercion, Arc::clone(&flatten) as _];
     planners.extend(base.expr_planners().iter().cloned());
     let mut scalars: Vec<Arc<ScalarUDF>> = base.scalar_functions().values().cloned().collect();
     scalars.extend(ours);
     let scalars = scalars.into_iter().map(functions::bounded).collect();
-    let mut aggregates: Vec<Arc<AggregateUDF>> = base.aggregate_functions().values().cloned().collect();
-    aggregates.extend(functions::aggregates().into_iter().map(Arc::new));
-    let state = optimizer::configure(SessionStateBuilder::new_from_existing(base), optimizes_scans(settings))
-        .with_session_id(uuid::Uuid::new_v4().to_string())
-        .with_analyzer_rules(rules)
-        .with_expr_planners(planners)
-        .with_relation_planners(vec![flatten])
-        .with_scalar_functions(scalars)
-        .with_aggregate_functions(aggregates)
-        .build();
-    Ok(functions::list::added_to(state))
+    let session =
+        optimizer::configure(SessionStateBuilder::new_from_existing(base), optimizes_scans(settings))
+            .with_session_id(uuid::Uuid::new_v4().to_string())
+            .with_analyzer_rules(rules)
+            .with_expr_planners(planners)
+            .with_relation_planners(vec![flatten])
+            .with_scalar_functions(scalars);
+    Ok(functions::list::added_to(grouping::configure(session).build()))
 }
 
 /// The sorted names of all functions that a query may call.

@@ -3,16 +3,21 @@
 //! Takes a statement's settings and returns scalar functions to register in its session. `stevedore_decode` computes casts,
 //! VARIANT paths and vectors, so that queries, transforms and decoders agree on every value.
 
+#[doc(hidden)]
+pub mod aggregates;
 mod arithmetic;
 mod bounded;
 mod call;
-mod cast;
+#[doc(hidden)]
+pub mod cast;
 mod chain;
 mod checked;
-mod dates;
+#[doc(hidden)]
+pub mod dates;
 mod definition;
 mod hashes;
-mod json;
+#[doc(hidden)]
+pub mod json;
 #[doc(hidden)]
 pub mod kernel;
 #[doc(hidden)]
@@ -20,14 +25,17 @@ pub mod list;
 mod map;
 mod nested;
 mod now;
-mod numbers;
+#[doc(hidden)]
+pub mod numbers;
 mod regexp;
 #[doc(hidden)]
 pub mod single_value;
 mod sum;
-mod text;
+#[doc(hidden)]
+pub mod text;
 mod types;
-mod variant;
+#[doc(hidden)]
+pub mod variant;
 mod vector;
 
 use std::collections::HashMap;
@@ -57,7 +65,7 @@ pub use chain::type_of;
 #[doc(hidden)]
 pub use checked::Arithmetic;
 use chrono::{DateTime, Utc};
-use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
+use datafusion::logical_expr::ScalarUDF;
 #[doc(hidden)]
 pub use dates::LOCAL_TIME;
 #[doc(hidden)]
@@ -115,12 +123,6 @@ pub fn all(options: &CastOptions) -> Vec<ScalarUDF> {
     definitions.extend(types::definitions());
     functions.extend(definitions.iter().flat_map(|definition| definition.functions(options)));
     functions
-}
-
-/// Every aggregate to register.
-#[doc(hidden)]
-pub fn aggregates() -> Vec<AggregateUDF> {
-    vec![sum::function()]
 }
 
 /// `now()` for a statement that started at `start`. It has the same value everywhere in the statement, wherever it is evaluated.

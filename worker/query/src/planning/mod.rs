@@ -3,13 +3,16 @@
 pub(crate) mod batch_rows;
 pub(crate) mod float_order;
 pub(crate) mod group_by_all;
+pub(crate) mod grouping;
 pub(crate) mod hidden_columns;
 pub(crate) mod limits;
 pub mod names;
 pub(crate) mod not_in;
 pub mod optimizer;
+mod parsing;
 pub(crate) mod recursive_cte;
 mod references;
+pub(crate) mod relational;
 pub(crate) mod rewriting;
 pub(crate) mod row_parameters;
 pub(crate) mod scalar_subqueries;
@@ -37,8 +40,7 @@ use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskCon
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_planner::PhysicalPlanner;
-use datafusion::sql::parser::{DFParserBuilder, Statement as DfStatement};
-use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::execution::control::Control;
 use stevedore_compute::execution::interrupts::interruptible;
@@ -51,6 +53,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::{self, FlattenExec};
 use crate::planning::names::Relations;
+pub use crate::planning::parsing::parse;
 use crate::planning::spelling::Spelling;
 use crate::scans::extremes;
 use crate::scans::origins::Origins;
@@ -103,8 +106,8 @@ pub(crate) async fn analyze(
     let mut state = with_tables(state, schema)?;
     names::resolve(&mut statement, &relations);
     spelling.aliases(&statement);
-    group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
-    recursive_cte::name_columns(&mut statement)?;
+    grouping::prepare(&mut statement, &mut state, &spec.settings)?;
+    relational::prepare(&mut statement, &state, &relations)?;
     if !mentions.source_columns.is_empty() {
         hidden_columns::bind(&mut statement, &relations, &hidden)?;
     }
@@ -188,61 +191,12 @@ pub fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Res
     Ok(state)
 }
 
-/// Parses one SELECT, or EXPLAIN of one.
-///
-/// # Errors
-/// Returns invalid input for a malformed query, not supported for any other statement, and resource exhausted beyond the
-/// [`limits`].
-pub fn parse(sql: &str) -> Result<Statement> {
-    let statement = parse_query(sql)?;
-    limits::check(&statement)?;
-    Ok(statement)
-}
-
-fn parse_query(sql: &str) -> Result<Statement> {
-    let error = |e| from_datafusion(&e);
-    let mut statements =
-        DFParserBuilder::new(sql).build().map_err(error)?.parse_statements().map_err(error)?;
-    let (Some(statement), true) = (statements.pop_front(), statements.is_empty()) else {
-        return Err(Error::invalid("a query must be one statement"));
-    };
-    match statement {
-        DfStatement::Statement(statement)
-            if matches!(*statement, Statement::Query(_) | Statement::Explain { .. }) =>
-        {
-            Ok(*statement)
-        }
-        // DataFusion's parser has its own statement type for EXPLAIN.
-        DfStatement::Explain(explain) if explain.format.is_none() => match *explain.statement {
-            DfStatement::Statement(query) if matches!(*query, Statement::Query(_)) => {
-                Ok(Statement::Explain {
-                    describe_alias: DescribeAlias::Explain,
-                    analyze: explain.analyze,
-                    verbose: explain.verbose,
-                    query_plan: false,
-                    estimate: false,
-                    statement: query,
-                    format: None,
-                    options: None,
-                })
-            }
-            _ => Err(Error::not_supported("EXPLAIN of anything but a query")),
-        },
-        DfStatement::Explain(_) => Err(Error::not_supported_yet("EXPLAIN with a format")),
-        other => {
-            let text = other.to_string();
-            let first = text.split_whitespace().next().unwrap_or("").to_ascii_uppercase();
-            Err(Error::not_supported(format!("{first} as a query: workers only run SELECT")))
-        }
-    }
-}
-
 async fn logical_plan(
     state: &SessionState,
     statement: Statement,
     parameters: Option<RecordBatch>,
 ) -> datafusion::error::Result<LogicalPlan> {
-    let plan = state.statement_to_plan(DfStatement::Statement(Box::new(statement))).await?;
+    let plan = relational::plan(state, statement).await?;
     let plan = match parameters {
         // The query is only being described. The values arrive when it is executed.
         None if plan.get_parameter_names().is_ok_and(|names| !names.is_empty()) => return Ok(plan),
