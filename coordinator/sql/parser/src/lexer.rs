@@ -82,8 +82,8 @@ pub(crate) struct LexError {
 /// Operators and punctuation, longest first.
 const SYMBOLS: &[&str] = &[
     "<=>", "->>", "#>>", "!~*", "::", ":=", "=>", ">=", "<=", "<>", "!=", "==", "||", "->", "#>", "@>", "<@",
-    "!~", "~*", "<<", ">>", "&&", "(", ")", "[", "]", "{", "}", ",", ";", ".", ":", "+", "-", "*", "/", "%",
-    "=", "<", ">", "~", "^", "&", "|", "!", "#",
+    "!~", "~*", "<<", ">>", "&&", "//", "(", ")", "[", "]", "{", "}", ",", ";", ".", ":", "+", "-", "*", "/",
+    "%", "=", "<", ">", "~", "^", "&", "|", "!", "#",
 ];
 
 struct Lexer<'a> {
@@ -117,6 +117,7 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Box<LexError>> {
             return fail(failed, at, tokens);
         }
         if lexer.rest().is_empty() {
+            mark_key_operators(&mut tokens);
             return Ok(tokens);
         }
         let at = (lexer.pos, lexer.line, lexer.column);
@@ -124,6 +125,66 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Box<LexError>> {
             Ok(tok) => tokens.push(Token { tok, start: at.0, end: lexer.pos, line: at.1, column: at.2 }),
             Err(failed) => return fail(failed, at, tokens),
         }
+    }
+}
+
+/// Words after which an expression begins, so that `[` there opens an array.
+pub(crate) fn precedes_expression(word: &str) -> bool {
+    const WORDS: &[&str] = &[
+        "SELECT", "DISTINCT", "ALL", "WHERE", "AND", "OR", "NOT", "IN", "LIKE", "ILIKE", "RLIKE", "REGEXP",
+        "BETWEEN", "CASE", "WHEN", "THEN", "ELSE", "BY", "HAVING", "ON", "VALUES", "ARRAY", "IS", "FROM",
+        "LIMIT", "OFFSET", "INTERVAL", "USING", "ESCAPE", "QUALIFY", "AS", "DIV", "XOR", "SIMILAR", "TO",
+        "DEFAULT", "ANY", "SOME",
+    ];
+    WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
+}
+
+/// A `?` between two operands is the operator of `v ? 'key'`. Anywhere else it is a parameter.
+fn mark_key_operators(tokens: &mut [Token]) {
+    for index in 1..tokens.len() {
+        if let (before, [mark, after, ..]) = tokens.split_at_mut(index)
+            && mark.tok == Tok::Param
+            && ends_operand(before)
+            && begins_operand(after)
+        {
+            mark.tok = Tok::Sym("?");
+        }
+    }
+}
+
+fn ends_operand(tokens: &[Token]) -> bool {
+    /// Keywords that a parameter may follow, but that are also valid as names.
+    const KEYWORDS: &[&str] = &[
+        "BOTH",
+        "DATE",
+        "DATETIME",
+        "FIRST",
+        "FOR",
+        "GROUPS",
+        "LEADING",
+        "NEXT",
+        "PLACING",
+        "RANGE",
+        "ROWS",
+        "TIME",
+        "TIMESTAMP",
+        "TRAILING",
+        "ZONE",
+    ];
+    let [before @ .., last] = tokens else { return false };
+    match &last.tok {
+        Tok::Word(_) if before.last().is_some_and(|mark| mark.is_sym(".") || mark.is_sym(":")) => true,
+        Tok::Word(word) => !precedes_expression(word) && !KEYWORDS.iter().any(|known| last.is_word(known)),
+        Tok::Sym(symbol) => matches!(*symbol, ")" | "]" | "}"),
+        _ => true,
+    }
+}
+
+fn begins_operand(token: &Token) -> bool {
+    match &token.tok {
+        Tok::Word(word) => token.is_word("CASE") || !precedes_expression(word),
+        Tok::Sym(symbol) => matches!(*symbol, "(" | ":"),
+        _ => true,
     }
 }
 
@@ -598,6 +659,20 @@ mod tests {
             let at = AtPath { name: "s".into(), quoted: false, path: String::new() };
             [Tok::Uri("fs:///tmp/*.csv".into()), Tok::At(at)]
         });
+    }
+
+    #[test]
+    fn a_question_mark_between_operands_is_not_a_parameter() {
+        for (text, parameters) in [
+            ("v ? 'a' AND $1:from ? k AND f(v) ? (k) AND v -> 0 ? 'a'", 0),
+            ("v ? ? AND ? ? 'a'", 2),
+            ("SELECT ? a, ? b FROM t WHERE c LIKE ? ORDER BY 1 LIMIT ? OFFSET ?", 5),
+            ("CASE ? WHEN ? THEN ? ELSE ? END + INTERVAL ? DAY", 5),
+            ("trim(BOTH ? FROM ?), substring(a FROM ? FOR ?), ROWS ? PRECEDING", 5),
+            ("SELECT DISTINCT ON (a) ? AS b", 1),
+        ] {
+            assert_eq!(toks(text).iter().filter(|tok| **tok == Tok::Param).count(), parameters, "{text}");
+        }
     }
 
     #[test]

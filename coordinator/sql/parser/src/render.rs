@@ -32,6 +32,9 @@
 //! - `__flatten(input, 'path', outer, recursive, 'mode')` in FROM is FLATTEN. It always has an alias, and its options are
 //!   literals. Like `UNNEST` in FROM, it may refer to the relations before it, also in a transform.
 //!
+//! # Operators
+//! Operands are parenthesised as the generic dialect requires. `DIV`, `//`, `^`, `RLIKE`, `->`, `->>` and `?` become calls.
+//!
 //! # Literals and parameters
 //! String literals are standard SQL (`''` for a quote, no other escapes). Parameters are `$1` … `$n` placeholders, numbered in
 //! the order of their `?`.

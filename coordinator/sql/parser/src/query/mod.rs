@@ -4,8 +4,8 @@
 //! The `sqlparser` syntax tree never leaves this module. Errors have positions in the user's text and never contain generated
 //! names.
 
+mod dialect;
 mod flatten;
-mod metered;
 mod mutation;
 mod names;
 mod numbers;
@@ -21,7 +21,7 @@ mod values;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use metered::Metered;
+use dialect::QueryDialect;
 pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
 use prepare::{Prepared, prepare};
 use rewrite::Rewriter;
@@ -239,7 +239,7 @@ fn parse_with<T>(
     prepared: &Prepared,
     parse: impl FnOnce(&mut LibParser<'_>) -> std::result::Result<T, ParserError>,
 ) -> Result<T> {
-    let dialect = Metered::new(tokens.len());
+    let dialect = QueryDialect::new(tokens.len());
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let mut parser = LibParser::new(&dialect)
             .with_recursion_limit(MAX_NESTING)

@@ -19,7 +19,7 @@ use stevedore_types::{Error, Result};
 use super::mutation::TARGET;
 use super::suffix::{self, FoundSuffix, Suffix};
 use crate::ast::StageSource;
-use crate::lexer::{Tok, Token, at_of_string};
+use crate::lexer::{Tok, Token, at_of_string, precedes_expression};
 use crate::syntax;
 
 /// The maximum depth that an expression may reach by chaining operators.
@@ -142,17 +142,6 @@ fn error_at(error: Error, token: Option<&Token>) -> Error {
         Some(token) => error.at(token.line, token.column),
         None => error,
     }
-}
-
-/// Words after which an expression begins, so that `[` there opens an array.
-fn precedes_expression(word: &str) -> bool {
-    const WORDS: &[&str] = &[
-        "SELECT", "DISTINCT", "ALL", "WHERE", "AND", "OR", "NOT", "IN", "LIKE", "ILIKE", "RLIKE", "REGEXP",
-        "BETWEEN", "CASE", "WHEN", "THEN", "ELSE", "BY", "HAVING", "ON", "VALUES", "ARRAY", "IS", "FROM",
-        "LIMIT", "OFFSET", "INTERVAL", "USING", "ESCAPE", "QUALIFY", "AS", "DIV", "XOR", "SIMILAR", "TO",
-        "DEFAULT", "ANY", "SOME",
-    ];
-    WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
 }
 
 impl<'a> Walk<'a> {
@@ -666,6 +655,8 @@ fn library_symbol(symbol: &str) -> Option<LibToken> {
         "-" => LibToken::Minus,
         "*" => LibToken::Mul,
         "/" => LibToken::Div,
+        "//" => LibToken::DuckIntDiv,
+        "?" => LibToken::Question,
         "%" => LibToken::Mod,
         "||" => LibToken::StringConcat,
         "->" => LibToken::Arrow,

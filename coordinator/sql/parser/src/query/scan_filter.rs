@@ -11,7 +11,7 @@ use sqlparser::ast::{
 use sqlparser::parser::Parser;
 use stevedore_walk::walk;
 
-use super::metered::Metered;
+use super::dialect::QueryDialect;
 use super::repeatable::is_volatile;
 use super::row_by_row::is_row_by_row;
 
@@ -32,7 +32,7 @@ impl ScanFilter {
     /// The filter of a relation in a rendered query. It is empty unless exactly one SELECT reads the relation, without a
     /// join.
     pub fn of(sql: &str, relation: &str) -> Self {
-        let dialect = Metered::new(sql.len());
+        let dialect = QueryDialect::new(sql.len());
         let parsed = Parser::new(&dialect).try_with_sql(sql).and_then(|mut parser| parser.parse_query());
         let Ok(query) = parsed else { return Self::default() };
         let mut search = Search { relation, mentions: 0, filter: Self::default() };

@@ -5,16 +5,16 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg as LibArg, FunctionArgExpr,
+    AccessExpr, CastKind, DataType, Expr, Function, FunctionArg as LibArg, FunctionArgExpr,
     FunctionArgumentList, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr,
-    TableFactor, UnaryOperator, Value, ValueWithSpan, Visitor, WindowType,
+    TableFactor, Value, ValueWithSpan, Visitor, WindowType,
 };
 use sqlparser::tokenizer::Span;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::relations::STREAM_STATUS;
-use super::{Rewriter, functions};
+use super::{Rewriter, functions, operators};
 use crate::ast::{RelationRef, RelationTarget, TableFunction};
 use crate::query::names::{fold, is_rendered, line_and_column_of, quoted};
 use crate::query::prepare::{PATH, TYPE};
@@ -54,6 +54,7 @@ impl Rewriter {
 
     /// Applies the changes that must happen before an expression's operands are rewritten.
     pub(super) fn before_operands(&mut self, expr: &mut Expr) -> Result<()> {
+        operators::check(expr)?;
         if let Some(decimal) = numbers::exact(expr) {
             *expr = decimal;
         }
@@ -95,7 +96,7 @@ impl Rewriter {
                 if format.is_some() || *array {
                     return Err(Error::not_supported("CAST with FORMAT or ARRAY"));
                 }
-                let inner = std::mem::replace(inner.as_mut(), Expr::Identifier(Ident::new("")));
+                let inner = take(inner);
                 *expr = self.cast(kind, inner, data_type)?;
             }
             Expr::TypedString(typed) => {
@@ -103,17 +104,6 @@ impl Rewriter {
                     let value = Expr::Value(typed.value.clone());
                     *expr = call("__cast", vec![value, string(&ty.to_string())]);
                 }
-            }
-            Expr::RLike { negated, expr: value, pattern, .. } => {
-                let [value, pattern] = [value, pattern]
-                    .map(|operand| std::mem::replace(operand.as_mut(), Expr::Identifier(Ident::new(""))));
-                let matches = call("regexp_like", vec![value, pattern]);
-                *expr = if *negated { not(matches) } else { matches };
-            }
-            Expr::BinaryOp { left, op: BinaryOperator::MyIntegerDivide, right } => {
-                let [left, right] = [left, right]
-                    .map(|operand| std::mem::replace(operand.as_mut(), Expr::Identifier(Ident::new(""))));
-                *expr = call("__div", vec![left, right]);
             }
             Expr::Function(function) => {
                 if let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() {
@@ -129,7 +119,11 @@ impl Rewriter {
                     None => {}
                 }
             }
-            _ => {}
+            _ => {
+                if let Some(other) = operators::replacement(expr) {
+                    *expr = other;
+                }
+            }
         }
         Ok(())
     }
@@ -305,7 +299,7 @@ fn merge_root(root: &mut Expr, chain: &mut Vec<AccessExpr>) {
 /// Rewrites the access chain after an operand into nested accesses. Subscripts are left to the engine, and names become field
 /// lookups.
 fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
-    let mut value = std::mem::replace(root, Expr::Identifier(Ident::new("")));
+    let mut value = take(root);
     for access in chain.drain(..) {
         value = match access {
             AccessExpr::Dot(Expr::Identifier(name)) => {
@@ -339,8 +333,9 @@ pub(super) fn literal(text: &str) -> Value {
     }
 }
 
-fn not(expr: Expr) -> Expr {
-    Expr::Nested(Box::new(Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) }))
+/// Moves an expression out of its parent.
+pub(super) fn take(expr: &mut Expr) -> Expr {
+    std::mem::replace(expr, Expr::value(Value::Null))
 }
 
 pub(in crate::query) fn string(text: &str) -> Expr {

@@ -21,11 +21,14 @@ const OTHER_NAMES: &[(&str, &str)] = &[
     ("endswith", "ends_with"),
     ("gen_random_uuid", "uuid"),
     ("lcase", "lower"),
+    ("len", "length"),
+    ("md5_hex", "md5"),
     ("rand", "random"),
     ("sign", "signum"),
     ("startswith", "starts_with"),
     ("truncate", "trunc"),
     ("ucase", "upper"),
+    ("uuid_string", "uuid"),
 ];
 const OTHER_AGGREGATE_NAMES: &[(&str, &str)] = &[
     ("any", "first_value"),
@@ -65,8 +68,22 @@ const UNIT_ARGUMENTS: &[(&str, usize)] = &[
 ];
 
 /// The other functions that [`replacement`] handles.
-const SCALARS: &[&str] =
-    &["if", "iff", "is_not_null", "is_null", "isnotnull", "isnull", "mod", "to_decimal", "try_to_decimal"];
+const SCALARS: &[&str] = &[
+    "equal_null",
+    "if",
+    "iff",
+    "is_not_null",
+    "is_null",
+    "isnotnull",
+    "isnull",
+    "mod",
+    "to_decimal",
+    "to_number",
+    "to_numeric",
+    "try_to_decimal",
+    "try_to_number",
+    "try_to_numeric",
+];
 const AGGREGATES: &[&str] = &[
     "arg_max",
     "arg_min",
@@ -141,7 +158,10 @@ pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
         "is_null" | "isnull" => one(&name, function).map(|value| Some(Expr::IsNull(value))),
         "is_not_null" | "isnotnull" => one(&name, function).map(|value| Some(Expr::IsNotNull(value))),
         "mod" => two(&name, function).map(|(left, right)| Some(remainder(left, right))),
-        "to_decimal" | "try_to_decimal" => decimal(&name, function).map(Some),
+        "equal_null" => two(&name, function).map(|(a, b)| Some(Expr::IsNotDistinctFrom(a.into(), b.into()))),
+        "to_decimal" | "to_number" | "to_numeric" | "try_to_decimal" | "try_to_number" | "try_to_numeric" => {
+            decimal(&name, function).map(Some)
+        }
         "count_if" | "countif" => match <[Expr; 1]>::try_from(arguments(function)) {
             Ok([condition]) => filtered_aggregate("count", None, condition, &name, function),
             Err(_) => Err(wrong_arguments(&format!("{name}(condition)"))),
@@ -274,19 +294,26 @@ fn decode(arguments: Vec<Expr>) -> Result<Expr> {
 }
 
 fn remainder(left: Expr, right: Expr) -> Expr {
-    Expr::Nested(Box::new(Expr::BinaryOp {
-        left: Box::new(Expr::Nested(Box::new(left))),
-        op: BinaryOperator::Modulo,
-        right: Box::new(Expr::Nested(Box::new(right))),
-    }))
+    Expr::BinaryOp { left: Box::new(left), op: BinaryOperator::Modulo, right: Box::new(right) }
 }
 
-/// `to_decimal(precision, scale)(value)`.
+/// `to_decimal(value[, precision[, scale]])` or `to_decimal(precision, scale)(value)`.
 fn decimal(name: &str, function: &Function) -> Result<Expr> {
-    let form = || wrong_arguments(&format!("{name}(precision, scale)(value)"));
-    let FunctionArguments::List(list) = &function.parameters else { return Err(form()) };
-    let parameters: Vec<String> = list.args.iter().map(ToString::to_string).collect();
-    let value = *one(name, function).map_err(|_| form())?;
+    let form = format!("{name}(value, precision, scale)");
+    let mut rest = arguments(function).into_iter();
+    let value = rest.next().ok_or_else(|| wrong_arguments(&form))?;
+    let parameters: Vec<String> = match (&function.parameters, rest.len()) {
+        (FunctionArguments::List(list), 0) => list.args.iter().map(ToString::to_string).collect(),
+        (FunctionArguments::None, 0) => vec!["38".to_owned(), "0".to_owned()],
+        (FunctionArguments::None, 1 | 2) => {
+            rest.map(|size| size.to_string()).chain(["0".to_owned()]).take(2).collect()
+        }
+        _ => return Err(wrong_arguments(&form)),
+    };
+    if parameters.iter().any(|size| size.parse::<u64>().is_err()) {
+        let error = Error::invalid(format!("the precision and scale of {name} must be integer literals"));
+        return Err(error.hint(format!("write {form}; a format is not supported")));
+    }
     let ty = SqlType::parse(&format!("DECIMAL({})", parameters.join(", ")))?;
     let cast = if name.starts_with("try_") { "__try_cast" } else { "__cast" };
     Ok(call(cast, vec![value, string(&ty.to_string())]))

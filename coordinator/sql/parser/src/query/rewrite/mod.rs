@@ -1,10 +1,12 @@
 //! Rewrites a query's tree into the SQL that a worker runs, as specified in [`crate::render`].
 //!
 //! This module walks the tree and rewrites queries and SELECTs. [`relations`] handles tables and table functions,
-//! [`expressions`] handles columns and casts, and [`functions`] handles function calls.
+//! [`expressions`] handles columns and casts, [`functions`] handles function calls, and [`operators`] handles operators.
 
 mod expressions;
 mod functions;
+mod operators;
+mod parentheses;
 pub(super) mod relations;
 mod subqueries;
 
@@ -98,7 +100,10 @@ impl Rewriter {
     /// Rewrites a tree in place.
     pub(super) fn run(&mut self, tree: &mut impl VisitMut) -> Result<()> {
         match walk_mut(tree, self) {
-            ControlFlow::Continue(()) => Ok(()),
+            ControlFlow::Continue(()) => {
+                parentheses::add(tree);
+                Ok(())
+            }
             ControlFlow::Break(()) => {
                 Err(self.error.take().unwrap_or_else(|| Error::internal("a query was only partly rewritten")))
             }

@@ -1,4 +1,4 @@
-//! A `sqlparser` dialect that limits the work spent on one text.
+//! A `sqlparser` dialect with our operators and their precedence, which also limits the work spent on one text.
 //!
 //! The library tries two parses for some prefixes (`CAST(`, `CASE`, …), so the time to reject invalid text doubles with each
 //! level of nesting. Every attempt to parse an expression passes through this dialect. Once the budget is spent, each attempt
@@ -7,23 +7,27 @@
 use std::any::TypeId;
 use std::cell::Cell;
 
-use sqlparser::ast::{BinaryOperator, Expr};
-use sqlparser::dialect::{Dialect, GenericDialect};
+use sqlparser::ast::{BinaryOperator, Expr, Interval, UnaryOperator};
+use sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
 
 /// The number of expression parse attempts that every text is allowed.
 const BASE_ATTEMPTS: usize = 20_000;
 /// Additional attempts per token. Valid text needs only a few.
 const ATTEMPTS_PER_TOKEN: usize = 32;
 
-/// [`GenericDialect`] with a counter of attempts.
+/// The precedence of `->`, `->>` and `?`: above arithmetic and `||`, below `::`.
+const JSON_PRECEDENCE: u8 = 45;
+
+/// [`GenericDialect`] without lambdas, whose arrow is our JSON operator.
 #[derive(Debug)]
-pub(super) struct Metered {
+pub(super) struct QueryDialect {
     left: Cell<usize>,
 }
 
-impl Metered {
+impl QueryDialect {
     pub(super) fn new(tokens: usize) -> Self {
         Self { left: Cell::new(BASE_ATTEMPTS + ATTEMPTS_PER_TOKEN * tokens) }
     }
@@ -34,6 +38,32 @@ impl Metered {
     }
 }
 
+fn is_json_operator(token: &Token) -> bool {
+    matches!(token, Token::Arrow | Token::LongArrow | Token::Question)
+}
+
+/// `INTERVAL expression unit`.
+fn interval(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let value = Box::new(parser.parse_expr()?);
+    if !parser.next_token_is_temporal_unit() {
+        return parser.expected("a unit", parser.peek_token());
+    }
+    Ok(Expr::Interval(Interval {
+        value,
+        leading_field: Some(parser.parse_date_time_field()?),
+        leading_precision: None,
+        last_field: None,
+        fractional_seconds_precision: None,
+    }))
+}
+
+/// The index in `v -> -1 -> 'a'`, whose sign must not apply to the rest of the path.
+fn negative_index(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    Ok(Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(Expr::Value(parser.parse_value()?)) })
+}
+
 macro_rules! as_generic {
     ($($question:ident,)*) => {$(
         fn $question(&self) -> bool {
@@ -42,40 +72,61 @@ macro_rules! as_generic {
     )*};
 }
 
-impl Dialect for Metered {
+impl Dialect for QueryDialect {
     fn dialect(&self) -> TypeId {
         GenericDialect.dialect()
     }
 
-    fn parse_prefix(&self, _: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        match self.left.get().checked_sub(1) {
-            Some(left) if left > 0 => {
-                self.left.set(left);
-                None
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        self.left.set(self.left.get().saturating_sub(1));
+        if self.is_exhausted() {
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        }
+        match parser.peek_tokens_ref().map(|next| &next.token) {
+            // A string may contain its own unit.
+            [_, Token::SingleQuotedString(_), _] => None,
+            [Token::Word(word), ..] if word.keyword == Keyword::INTERVAL => {
+                parser.maybe_parse(interval).transpose()
             }
-            _ => {
-                self.left.set(0);
-                Some(Err(ParserError::RecursionLimitExceeded))
-            }
+            [Token::Minus, Token::Number(..), next] if is_json_operator(next) => Some(negative_index(parser)),
+            _ => None,
         }
     }
 
-    /// Parses `a DIV b`, which the library supports only for MySQL.
+    /// The library supports DIV only for MySQL, and extends the right operand of IS DISTINCT FROM over AND and OR.
     fn parse_infix(
         &self,
         parser: &mut Parser<'_>,
         left: &Expr,
         precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
-        if !parser.parse_keyword(Keyword::DIV) {
+        use Keyword::{DISTINCT, DIV, FROM, IS, NOT};
+        let operation: fn(Box<Expr>, Box<Expr>) -> Expr = if parser.parse_keyword(DIV) {
+            |left, right| Expr::BinaryOp { left, op: BinaryOperator::MyIntegerDivide, right }
+        } else if parser.parse_keywords(&[IS, DISTINCT, FROM]) {
+            Expr::IsDistinctFrom
+        } else if parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]) {
+            Expr::IsNotDistinctFrom
+        } else {
             return None;
+        };
+        Some(parser.parse_subexpr(precedence).map(|right| operation(Box::new(left.clone()), Box::new(right))))
+    }
+
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        match &parser.peek_token_ref().token {
+            Token::Caret => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
+            token => is_json_operator(token).then_some(Ok(JSON_PRECEDENCE)),
         }
-        let right = parser.parse_subexpr(precedence);
-        Some(right.map(|right| Expr::BinaryOp {
-            left: Box::new(left.clone()),
-            op: BinaryOperator::MyIntegerDivide,
-            right: Box::new(right),
-        }))
+    }
+
+    /// As in Databend, LIKE binds like a comparison, `&` like `|`, and shifts more tightly than both.
+    fn prec_value(&self, precedence: Precedence) -> u8 {
+        GenericDialect.prec_value(match precedence {
+            Precedence::Like => Precedence::Eq,
+            Precedence::Ampersand | Precedence::PgOther => Precedence::Pipe,
+            other => other,
+        })
     }
 
     fn is_delimited_identifier_start(&self, ch: char) -> bool {
@@ -137,7 +188,6 @@ impl Dialect for Metered {
         supports_data_type_signed_suffix,
         supports_interval_options,
         supports_quote_delimited_string,
-        supports_lambda_functions,
         supports_select_wildcard_replace,
         supports_select_wildcard_ilike,
         supports_select_wildcard_rename,
