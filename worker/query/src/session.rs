@@ -36,7 +36,6 @@ use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::execution::runtime::{CpuRuntime, CpuThreads};
 use stevedore_compute::functions;
 use stevedore_compute::normalize::natural_batch;
-use stevedore_decode::parse::datetime::Zone;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use stevedore_storage::Stores;
@@ -46,9 +45,9 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
+use crate::planning::coercion::Coercion;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
-use crate::planning::variant_coercion::VariantCoercion;
 use crate::planning::{
     CATALOG, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, row_parameters, run,
 };
@@ -398,26 +397,24 @@ fn sessions(base: SessionState) -> Box<Sessions> {
 fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Result<SessionState> {
     let options = functions::cast_options(settings)?;
     let ours: Vec<Arc<ScalarUDF>> = functions::all(&options).into_iter().map(Arc::new).collect();
-    let is_utc = Zone::parse(&options.timezone).is_ok_and(|zone| zone == Zone::Utc);
-    let (coercion, flatten) = VariantCoercion::new(&ours, is_utc)
-        .zip(FlattenPlanner::new(&ours))
+    let flatten = FlattenPlanner::new(&ours)
+        .map(Arc::new)
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
-    let (coercion, flatten) = (Arc::new(coercion), Arc::new(flatten));
+    let scalars: Vec<_> =
+        base.scalar_functions().values().cloned().chain(ours).map(functions::bounded).collect();
+    let coercion = Arc::new(Coercion::new(&scalars, options));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.extend(relational::rules());
     rules.push(Arc::new(FloatOrder));
-    let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![coercion, Arc::clone(&flatten) as _];
+    let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![Arc::clone(&coercion) as _, Arc::clone(&flatten) as _];
     planners.extend(base.expr_planners().iter().cloned());
-    let mut scalars: Vec<Arc<ScalarUDF>> = base.scalar_functions().values().cloned().collect();
-    scalars.extend(ours);
-    let scalars = scalars.into_iter().map(functions::bounded).collect();
     let session =
         optimizer::configure(SessionStateBuilder::new_from_existing(base), optimizes_scans(settings))
             .with_session_id(uuid::Uuid::new_v4().to_string())
             .with_analyzer_rules(rules)
             .with_expr_planners(planners)
-            .with_relation_planners(vec![flatten])
+            .with_relation_planners(vec![flatten, coercion])
             .with_scalar_functions(scalars);
     Ok(functions::list::added_to(grouping::configure(session).build()))
 }

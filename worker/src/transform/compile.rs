@@ -29,10 +29,11 @@ use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
 use stevedore_query::flatten::{paths, syntax};
+use stevedore_query::planning::coercion;
+use stevedore_query::planning::coercion::text::of_text_file;
 use stevedore_query::planning::names::{RelationColumns, Relations};
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::planning::spelling::planned_names;
-use stevedore_query::planning::text_coercion::of_text_file;
 use stevedore_query::planning::{names, parse, with_tables};
 use stevedore_query::scans::file_columns::{FileColumn, Metadata};
 use stevedore_query::scans::hive_partitions::{HivePartitionColumn, is_same_name};
@@ -625,8 +626,9 @@ async fn analyzed(
     let table = Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))));
     tables.register_table(request.relation.to_owned(), table).map_err(error)?;
     let state = with_tables(state.clone(), tables)?;
-    let plan =
-        state.statement_to_plan(DfStatement::Statement(Box::new(statement.clone()))).await.map_err(error)?;
+    let mut marked = Box::new(statement.clone());
+    coercion::prepare(marked.as_mut());
+    let plan = state.statement_to_plan(DfStatement::Statement(marked)).await.map_err(error)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).map_err(error)?;
     Select::of(&plan).map_err(error)
 }

@@ -3,7 +3,7 @@
 //!
 //! This module defines the result types. For integers it is the next wider type, up to BIGINT, and it is signed if an operand
 //! is signed or the operation subtracts. For decimals it is DataFusion's. DataFusion still handles all other types (dates,
-//! intervals, floating point). `variant_coercion` of the planner replaces the operators with these functions.
+//! intervals, floating point). The typing pass of the planner replaces the operators with these functions.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! The steps from a query's text to its running operators. They never yield, so they run on a dedicated thread.
 
 pub(crate) mod batch_rows;
+pub mod coercion;
 pub(crate) mod float_order;
 pub(crate) mod group_by_all;
 pub(crate) mod grouping;
@@ -18,8 +19,6 @@ pub(crate) mod row_parameters;
 pub(crate) mod scalar_subqueries;
 pub(crate) mod simplifier_guards;
 pub mod spelling;
-pub mod text_coercion;
-pub(crate) mod variant_coercion;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -112,6 +111,7 @@ pub(crate) async fn analyze(
         hidden_columns::bind(&mut statement, &relations, &hidden)?;
     }
     flatten::syntax::lower(&mut statement, false);
+    coercion::prepare(&mut statement);
     let rows = parameters(&spec.parameters)?;
     let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
     let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;

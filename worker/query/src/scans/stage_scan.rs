@@ -58,9 +58,9 @@ use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_n
 use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
+use crate::planning::coercion::text::of_text_file;
 use crate::planning::names::RelationColumns;
 use crate::planning::spelling::planned_names;
-use crate::planning::text_coercion::of_text_file;
 
 /// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
 const MAX_DISPLAYED: usize = 10_000;

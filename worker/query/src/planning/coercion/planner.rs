@@ -1,0 +1,263 @@
+//! Types expressions and relations while DataFusion plans the SQL.
+//!
+//! DataFusion shows the types of operands only to the planners of binary operators. [`prepare`] therefore makes every other
+//! node the left operand of a marker operator. Likewise, it encloses relations in parentheses, which a planner can intercept.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::planner::{
+    ExprPlanner, PlannedRelation, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RelationPlanner,
+    RelationPlannerContext, RelationPlanning,
+};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit,
+};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, Query, SelectItem, SetExpr, TableFactor, TableWithJoins, Value, VisitMut,
+    VisitorMut,
+};
+use stevedore_compute::functions::MAP;
+use stevedore_walk::walk_mut;
+
+use super::{Coercion, Context, Role, plans, sites, typed, variant};
+
+/// The marker operator. Its right operand states whether the node gives a column its name.
+const TYPED: &str = "typed";
+
+/// Marks the nodes of a statement or expression for typing. This must be the last change before DataFusion plans it.
+pub fn prepare(tree: &mut impl VisitMut) {
+    let _ = walk_mut(tree, &mut Marking { has_set_operation: false });
+}
+
+struct Marking {
+    /// Whether one has been visited. A relation is visited after its definition.
+    has_set_operation: bool,
+}
+
+fn is_marker(op: &BinaryOperator) -> bool {
+    matches!(op, BinaryOperator::Custom(name) if name == TYPED)
+}
+
+fn needs_marker(expr: &ast::Expr) -> bool {
+    use ast::Expr as E;
+    match expr {
+        E::UnaryOp { expr, .. } => {
+            !matches!(expr.as_ref(), E::Value(value) if matches!(value.value, Value::Number(..)))
+        }
+        E::BinaryOp { .. }
+        | E::Identifier(_)
+        | E::CompoundIdentifier(_)
+        | E::Value(_)
+        | E::Interval(_)
+        | E::Nested(_)
+        | E::Named { .. }
+        | E::Tuple(_)
+        | E::Rollup(_)
+        | E::Cube(_)
+        | E::GroupingSets(_)
+        | E::Wildcard(_)
+        | E::QualifiedWildcard(..) => false,
+        _ => true,
+    }
+}
+
+impl VisitorMut for Marking {
+    type Break = ();
+
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        // DataFusion recognizes the subquery of ANY and ALL by its syntax.
+        if let ast::Expr::AnyOp { right, .. } | ast::Expr::AllOp { right, .. } = expr
+            && let ast::Expr::BinaryOp { left, op, .. } = right.as_mut()
+            && is_marker(op)
+            && matches!(left.as_ref(), ast::Expr::Subquery(_))
+        {
+            **right = std::mem::replace(left, ast::Expr::value(Value::Null));
+        }
+        if needs_marker(expr) {
+            let left = Box::new(std::mem::replace(expr, ast::Expr::value(Value::Null)));
+            let right = Box::new(ast::Expr::value(Value::Boolean(false)));
+            *expr = ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(TYPED.to_owned()), right };
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let mut bodies = vec![query.body.as_mut()];
+        while let Some(body) = bodies.pop() {
+            if let SetExpr::SetOperation { left, right, .. } = body {
+                self.has_set_operation = true;
+                bodies.extend([left.as_mut(), right.as_mut()]);
+            } else if let SetExpr::Select(select) = body {
+                select.projection.iter_mut().for_each(keep_name);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if self.has_set_operation
+            && matches!(
+                factor,
+                TableFactor::Derived { lateral: false, .. } | TableFactor::Table { args: None, .. }
+            )
+        {
+            let empty = TableFactor::TableFunction { expr: ast::Expr::value(Value::Null), alias: None };
+            let group = TableWithJoins { relation: std::mem::replace(factor, empty), joins: Vec::new() };
+            *factor = TableFactor::NestedJoin { table_with_joins: Box::new(group), alias: None };
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn keep_name(item: &mut SelectItem) {
+    if let SelectItem::UnnamedExpr(ast::Expr::BinaryOp { op, right, .. }) = item
+        && is_marker(op)
+    {
+        **right = ast::Expr::value(Value::Boolean(true));
+    }
+}
+
+/// Types a plan early if the types of its columns are not final, because expressions over these columns are typed next.
+fn with_final_types(cx: &Context<'_>, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let is_untyped =
+        |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Union(union) if plans::is_untyped(union)));
+    if plan.exists(is_untyped)? && plan.get_parameter_names()?.is_empty() {
+        plans::typed(cx, plan)
+    } else {
+        Ok(plan)
+    }
+}
+
+fn plan_marked(cx: &Context<'_>, mut expr: Expr, keeps_name: bool) -> DfResult<Expr> {
+    let name = keeps_name.then(|| NamePreserver::new_for_projection().save(&expr));
+    if let Expr::ScalarSubquery(subquery)
+    | Expr::InSubquery(InSubquery { subquery, .. })
+    | Expr::SetComparison(SetComparison { subquery, .. }) = &mut expr
+    {
+        subquery.subquery = Arc::new(with_final_types(cx, subquery.subquery.as_ref().clone())?);
+    }
+    let expr = typed(cx, expr)?;
+    Ok(match name {
+        Some(name) => name.restore(expr),
+        None => expr,
+    })
+}
+
+impl ExprPlanner for Coercion {
+    fn plan_binary_op(
+        &self,
+        expr: RawBinaryExpr,
+        schema: &DFSchema,
+    ) -> DfResult<PlannerResult<RawBinaryExpr>> {
+        let cx = &self.context(schema);
+        if is_marker(&expr.op) {
+            return plan_marked(cx, expr.left, expr.right == lit(true)).map(PlannerResult::Planned);
+        }
+        let Some(operator) = operator_of(&expr.op) else { return Ok(PlannerResult::Original(expr)) };
+        Ok(match typed(cx, binary_expr(expr.left, operator, expr.right))? {
+            // Other planners handle the operators of arrays.
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) if op == operator => {
+                PlannerResult::Original(RawBinaryExpr { op: expr.op, left: *left, right: *right })
+            }
+            planned => PlannerResult::Planned(planned),
+        })
+    }
+
+    fn plan_field_access(
+        &self,
+        expr: RawFieldAccessExpr,
+        schema: &DFSchema,
+    ) -> DfResult<PlannerResult<RawFieldAccessExpr>> {
+        variant::subscript(&self.context(schema), expr)
+    }
+
+    /// `{key: value}`. DataFusion's implementation panics if only the keys are constants.
+    fn plan_make_map(&self, args: Vec<Expr>) -> DfResult<PlannerResult<Vec<Expr>>> {
+        self.context(&DFSchema::empty()).call(MAP, args).map(PlannerResult::Planned)
+    }
+
+    /// SUBSTR and SUBSTRING have their own syntax.
+    fn plan_substring(&self, args: Vec<Expr>) -> DfResult<PlannerResult<Vec<Expr>>> {
+        self.context(&DFSchema::empty()).call("substr", args).map(PlannerResult::Planned)
+    }
+}
+
+impl RelationPlanner for Coercion {
+    fn plan_relation(
+        &self,
+        mut relation: TableFactor,
+        planner: &mut dyn RelationPlannerContext,
+    ) -> DfResult<RelationPlanning> {
+        let schema = DFSchema::empty();
+        let cx = &self.context(&schema);
+        let planned = |plan, alias| RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias)));
+        if let TableFactor::Derived { subquery, alias, .. } = &mut relation
+            && let Query { with: None, order_by: None, limit_clause: None, fetch: None, body, .. } =
+                subquery.as_mut()
+            && let SetExpr::Values(values) = body.as_mut()
+        {
+            return Ok(planned(plan_values(cx, std::mem::take(&mut values.rows), planner)?, alias.take()));
+        }
+        Ok(match relation {
+            TableFactor::NestedJoin { table_with_joins: group, alias: None } if group.joins.is_empty() => {
+                planned(with_final_types(cx, planner.plan(group.relation)?)?, None)
+            }
+            other => RelationPlanning::Original(Box::new(other)),
+        })
+    }
+}
+
+fn plan_values(
+    cx: &Context<'_>,
+    rows: Vec<Vec<ast::Expr>>,
+    planner: &mut dyn RelationPlannerContext,
+) -> DfResult<LogicalPlan> {
+    let plan_row =
+        |row: Vec<ast::Expr>| row.into_iter().map(|value| planner.sql_to_expr(value, cx.schema)).collect();
+    let mut rows: Vec<Vec<Expr>> = rows.into_iter().map(plan_row).collect::<DfResult<_>>()?;
+    for index in 0..rows.first().map_or(0, Vec::len) {
+        sites::unify_all(cx, Role::Choice, rows.iter_mut().filter_map(|row| row.get_mut(index)))?;
+    }
+    LogicalPlanBuilder::values(rows)?.build()
+}
+
+fn operator_of(op: &BinaryOperator) -> Option<Operator> {
+    Some(match op {
+        BinaryOperator::Plus => Operator::Plus,
+        BinaryOperator::Minus => Operator::Minus,
+        BinaryOperator::Multiply => Operator::Multiply,
+        BinaryOperator::Divide => Operator::Divide,
+        BinaryOperator::Modulo => Operator::Modulo,
+        BinaryOperator::Lt => Operator::Lt,
+        BinaryOperator::LtEq => Operator::LtEq,
+        BinaryOperator::Gt => Operator::Gt,
+        BinaryOperator::GtEq => Operator::GtEq,
+        BinaryOperator::Eq => Operator::Eq,
+        BinaryOperator::NotEq => Operator::NotEq,
+        BinaryOperator::And => Operator::And,
+        BinaryOperator::Or => Operator::Or,
+        BinaryOperator::StringConcat => Operator::StringConcat,
+        BinaryOperator::BitwiseAnd => Operator::BitwiseAnd,
+        BinaryOperator::BitwiseOr => Operator::BitwiseOr,
+        BinaryOperator::BitwiseXor => Operator::BitwiseXor,
+        BinaryOperator::Arrow => Operator::Arrow,
+        BinaryOperator::LongArrow => Operator::LongArrow,
+        BinaryOperator::Question => Operator::Question,
+        BinaryOperator::QuestionAnd => Operator::QuestionAnd,
+        BinaryOperator::QuestionPipe => Operator::QuestionPipe,
+        BinaryOperator::AtArrow => Operator::AtArrow,
+        BinaryOperator::ArrowAt => Operator::ArrowAt,
+        BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
+        BinaryOperator::PGRegexMatch => Operator::RegexMatch,
+        BinaryOperator::PGRegexIMatch => Operator::RegexIMatch,
+        BinaryOperator::PGRegexNotMatch => Operator::RegexNotMatch,
+        BinaryOperator::PGRegexNotIMatch => Operator::RegexNotIMatch,
+        _ => return None,
+    })
+}

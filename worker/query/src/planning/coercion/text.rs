@@ -1,0 +1,188 @@
+//! Implicitly casts a string that is combined with a number, date or boolean, as in `$1 + 1` and `$2 > 10` on the fields of a
+//! CSV file.
+//!
+//! In arithmetic, a string becomes a DOUBLE. In an ordering comparison with a number, it becomes a number. A string that is not
+//! a number causes an error that quotes it. An equality comparison between a table column and a number compares strings, so
+//! `'abc' = 5` is false there. Fields of CSV and TSV files are strings whatever they represent, so they are marked to
+//! distinguish them from table columns.
+//!
+//! Takes the operands of an operator and returns them with the string wrapped in a cast.
+
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::ExprSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use stevedore_compute::functions::{DIV, NUMBER, is_variant, type_of};
+use stevedore_types::sql_type::SqlType;
+
+use super::{Context, Role};
+
+/// Marks the columns that hold fields of text files.
+const OF_TEXT_FILE: &str = "stevedore.of_text_file";
+
+/// Marks a column of a CSV or TSV file, whose strings may represent numbers or dates.
+pub fn of_text_file(column: Field) -> Field {
+    if *column.data_type() != DataType::Utf8 {
+        return column;
+    }
+    column.with_metadata([(OF_TEXT_FILE.to_owned(), String::new())].into())
+}
+
+/// How an operator uses its operands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Use {
+    Compute,
+    Order,
+    Equate,
+    /// AND, OR.
+    Decide,
+}
+
+impl Use {
+    fn of(op: Operator) -> Option<Self> {
+        Some(match op {
+            Operator::Plus | Operator::Minus | Operator::Multiply | Operator::Divide | Operator::Modulo => {
+                Self::Compute
+            }
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => Self::Order,
+            Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
+                Self::Equate
+            }
+            Operator::And | Operator::Or => Self::Decide,
+            _ => return None,
+        })
+    }
+}
+
+pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
+    match role {
+        Role::Equality => coerce(cx, Operator::Eq, operands),
+        Role::Ordering => coerce(cx, Operator::Lt, operands),
+        Role::Choice => Ok(()),
+    }
+}
+
+pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
+    match &mut expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if matches!(Use::of(*op), Some(Use::Compute | Use::Decide)) =>
+        {
+            coerce(cx, *op, &mut [left, right])?
+        }
+        Expr::Negative(inner) if cx.is_text(inner) => cx.wrap(NUMBER, inner)?,
+        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == DIV => {
+            args.iter_mut().filter(|arg| cx.is_text(arg)).try_for_each(|arg| cx.wrap(NUMBER, arg))?;
+        }
+        _ => {}
+    }
+    Ok(expr)
+}
+
+/// Casts the first operand to suit the others, and the others to suit the first.
+fn coerce(cx: &Context<'_>, op: Operator, operands: &mut [&mut Expr]) -> DfResult<()> {
+    let types: Option<Vec<_>> = operands.iter().map(|operand| TextType::of(operand, cx.schema)).collect();
+    let (Some(used), Some(types @ [first, others @ ..])) = (Use::of(op), types.as_deref()) else {
+        return Ok(());
+    };
+    // A string that is compared with any string stays one.
+    let beside_first = others.iter().find(|ty| matches!(ty, TextType::Text { .. })).or(others.first());
+    let besides = beside_first.into_iter().chain(std::iter::repeat(first));
+    for ((operand, ty), other) in operands.iter_mut().zip(types).zip(besides) {
+        match target(used, op, operand, ty, other) {
+            Some(CoercedType::Number) => cx.wrap(NUMBER, operand)?,
+            Some(CoercedType::Type(ty)) => cx.cast(operand, &ty)?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// The type to cast one operand to, given the other.
+fn target(used: Use, op: Operator, expr: &Expr, ty: &TextType, other: &TextType) -> Option<CoercedType> {
+    let TextType::Text { of_file } = *ty else { return None };
+    match (used, other) {
+        (Use::Compute, TextType::Text { .. } | TextType::Number(_)) => Some(CoercedType::Number),
+        (Use::Compute, TextType::Date) if op == Operator::Minus => Some(CoercedType::Type(SqlType::Date)),
+        (Use::Compute, TextType::Timestamp | TextType::Interval) => {
+            Some(CoercedType::Type(SqlType::Timestamp))
+        }
+        (Use::Order, TextType::Number(number)) => Some(CoercedType::Type(compared_as(number))),
+        (Use::Equate, TextType::Number(number)) if of_file || is_number(expr) => {
+            Some(CoercedType::Type(compared_as(number)))
+        }
+        (Use::Order | Use::Equate, TextType::Date) if of_file => Some(CoercedType::Type(SqlType::Date)),
+        (Use::Order | Use::Equate, TextType::Timestamp) if of_file => {
+            Some(CoercedType::Type(SqlType::Timestamp))
+        }
+        (Use::Order | Use::Equate | Use::Decide, TextType::Boolean) => {
+            Some(CoercedType::Type(SqlType::Boolean))
+        }
+        _ => None,
+    }
+}
+
+enum CoercedType {
+    Number,
+    Type(SqlType),
+}
+
+/// The classification of a type for string coercion.
+enum TextType {
+    Text {
+        /// Whether it comes from a file whose fields are all strings.
+        of_file: bool,
+    },
+    Number(DataType),
+    Date,
+    Timestamp,
+    Interval,
+    Boolean,
+    Other,
+}
+
+impl TextType {
+    /// Returns `None` if the type is not known yet.
+    fn of(expr: &Expr, schema: &dyn ExprSchema) -> Option<Self> {
+        Some(match type_of(expr, schema).ok()? {
+            _ if is_variant(expr, schema) => Self::Other,
+            DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => {
+                Self::Text { of_file: is_field(expr, schema) }
+            }
+            ty if ty.is_numeric() => Self::Number(ty),
+            DataType::Date32 | DataType::Date64 => Self::Date,
+            DataType::Timestamp(..) => Self::Timestamp,
+            DataType::Interval(_) | DataType::Duration(_) => Self::Interval,
+            DataType::Boolean => Self::Boolean,
+            _ => Self::Other,
+        })
+    }
+}
+
+/// The chosen type rounds neither large integers (as DOUBLE does) nor fractions (as BIGINT does).
+fn compared_as(number: &DataType) -> SqlType {
+    if number.is_floating() { SqlType::Float64 } else { SqlType::Decimal(38, 10) }
+}
+
+/// Whether the expression is a field of a text file, or is computed from one.
+fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
+    let is_marked = |expr: &Expr| match expr {
+        Expr::Column(column) => {
+            schema.metadata(column).is_ok_and(|metadata| metadata.contains_key(OF_TEXT_FILE))
+        }
+        _ => false,
+    };
+    expr.exists(|expr| Ok(is_marked(expr))).unwrap_or(false)
+}
+
+/// Whether this is a string literal that contains a number.
+fn is_number(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal(text, _) => {
+            let text = text.try_as_str().flatten().unwrap_or_default();
+            text.trim().parse::<f64>().is_ok_and(f64::is_finite)
+        }
+        _ => false,
+    }
+}
