@@ -78,6 +78,9 @@ pub struct CastOptions {
     pub epochs: Epochs,
     /// Whether schema evolution inferred the type. If so, `lossless` forbids rounding a fraction even for FLOAT.
     pub inferred: bool,
+    /// NAN_DISPLAY, for strings that come from a file.
+    #[doc(hidden)]
+    pub nan_display: Option<String>,
 }
 
 impl Default for CastOptions {
@@ -90,6 +93,7 @@ impl Default for CastOptions {
             notation: Notation::default(),
             epochs: Epochs::default(),
             inferred: false,
+            nan_display: None,
         }
     }
 }

@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result};
 /// The kind of value that a string represents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Value {
-    /// VARCHAR, for which the empty string is a value.
+    /// VARCHAR or BINARY, for which the empty string is a value.
     String,
     /// A value that QUOTE_STYLE = NON_NUMERIC does not quote.
     Number,

@@ -225,7 +225,7 @@ impl TextEncoder {
                 (values.is_valid(row).then(|| values.value(row)), Value::Number)
             }
             Cells::Binary(values) if values.is_valid(row) => {
-                return self.delimited.value(line, &self.binary(values.value(row)), Value::Other, name);
+                return self.delimited.value(line, &self.binary(values.value(row)), Value::String, name);
             }
             Cells::Binary(_) => (None, Value::Other),
         };

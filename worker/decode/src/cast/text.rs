@@ -69,7 +69,7 @@ pub(super) fn from_text(
     let rules = TextRules {
         zone: env.zone,
         truncate: env.options.truncate,
-        nan: b"NaN".to_vec(),
+        nan: env.options.nan_display.as_deref().unwrap_or("NaN").into(),
         lossless: env.options.lossless,
         notation: env.options.notation,
         epochs: env.options.epochs.clone(),

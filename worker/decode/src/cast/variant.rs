@@ -10,14 +10,17 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Field, Fields};
 use stevedore_types::error::Result;
-use stevedore_types::file_format::DecimalSeparator;
+use stevedore_types::file_format::{BinaryFormat, DecimalSeparator};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nested, text};
 use crate::errors::cut;
-use crate::json::extended::{write_day, write_scalar};
+use crate::json::extended::{write_binary, write_day, write_scalar};
+use crate::parse::binary::parse_binary;
 use crate::variant::scan::{self, Kind};
 use crate::variant::{MAX_NESTING, canonical_into};
+
+const NOT_HEXADECIMAL: &str = "expected a string of hexadecimal digits";
 
 pub(super) fn from_variant(
     array: &ArrayRef,
@@ -29,7 +32,7 @@ pub(super) fn from_variant(
     match to {
         SqlType::Variant => Ok(array.clone()),
         SqlType::String => Ok(Arc::new(unquoted(json, to, env))),
-        SqlType::Binary => Ok(binary(json, rejects)),
+        SqlType::Binary => Ok(binary(json, env.options.notation.binary, rejects)),
         SqlType::Array(_) | SqlType::Vector(_) => {
             let lists = lists(json, rejects)?;
             let field = Field::new("variant", lists.data_type().clone(), true);
@@ -55,8 +58,8 @@ pub(super) fn from_variant(
 /// Returns the content of strings, the JSON of other values, and NULL for `null`. Booleans, MongoDB's values and
 /// days since 1970 are rewritten for the types that need it.
 fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
-    let (booleans_as_digits, is_string, is_date) =
-        (to.is_numeric(), *to == SqlType::String, *to == SqlType::Date);
+    let (booleans_as_digits, is_string) = (to.is_numeric(), *to == SqlType::String);
+    let counts_days = *to == SqlType::Date && env.options.notation.date_format.is_none();
     let needs_commas = to.is_numeric() && env.options.notation.separator == DecimalSeparator::Comma;
     let (mut plain, mut number) = (Vec::new(), String::new());
     let mut builder = StringBuilder::with_capacity(json.len(), json.value_data().len());
@@ -75,7 +78,7 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
             {
                 builder.append_value(String::from_utf8_lossy(&plain));
             }
-            Some((value, _)) if is_date && write_day(value.as_bytes(), &mut plain) => {
+            Some((value, _)) if counts_days && write_day(value.as_bytes(), &mut plain) => {
                 builder.append_value(String::from_utf8_lossy(&plain));
             }
             // The point of a JSON number is never a thousands separator.
@@ -90,23 +93,28 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
     builder.finish()
 }
 
-/// JSON represents BINARY as hexadecimal digits.
-fn binary(json: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
-    let mut builder = BinaryBuilder::new();
+/// JSON represents BINARY as hexadecimal digits, unless it comes from a file with another `format`.
+fn binary(json: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec<Reject>) -> ArrayRef {
+    let (mut builder, mut bytes, mut unwrapped) = (BinaryBuilder::new(), Vec::new(), Vec::new());
     for (row, value) in json.iter().enumerate() {
         let Some(value) = value.filter(|value| scan::kind(value) != Some(Kind::Null)) else {
             builder.append_null();
             continue;
         };
-        match scan::string_of(value)
-            .and_then(|text| hex::decode(text.strip_prefix(r"\x").unwrap_or(&text)).ok())
-        {
-            Some(bytes) => builder.append_value(bytes),
-            None => {
-                builder.append_null();
-                rejects.push(reject(row, value, "expected a string of hexadecimal digits"));
+        bytes.clear();
+        let decoded = match (scan::string_of(value), format) {
+            (Some(text), Some(format)) => parse_binary(text.as_bytes(), format, &mut bytes),
+            (Some(text), None) => {
+                parse_binary(text.as_bytes(), BinaryFormat::Hex, &mut bytes).map_err(|_| NOT_HEXADECIMAL)
             }
-        }
+            (None, Some(format)) => {
+                let text = write_binary(value.as_bytes(), format, &mut unwrapped).map(|()| &unwrapped[..]);
+                parse_binary(text.unwrap_or(value.as_bytes()), format, &mut bytes)
+            }
+            (None, None) => Err(NOT_HEXADECIMAL),
+        };
+        builder.append_option(decoded.is_ok().then_some(&bytes));
+        rejects.extend(decoded.err().map(|reason| reject(row, value, reason)));
     }
     Arc::new(builder.finish())
 }

@@ -295,8 +295,11 @@ impl ValueRules {
         rules
     }
 
-    /// Returns the rules for values inside ARRAY, MAP and TUPLE, where commas separate values.
+    /// Returns the rules for values inside ARRAY, MAP and TUPLE, which are plain in delimited files.
     pub(crate) fn nested(&self) -> Self {
+        if self.text.notation.source.is_some_and(|kind| kind.is_json()) {
+            return self.clone();
+        }
         let text = TextRules { notation: self.text.notation.nested(), ..self.text.clone() };
         Self { text, ..self.clone() }
     }

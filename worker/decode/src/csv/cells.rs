@@ -144,20 +144,28 @@ impl CsvCells<'_> {
         }
     }
 
-    /// Resolves the escapes of an unquoted CSV field. A field is left unchanged if it has a backslash that escapes nothing.
+    /// Resolves the escapes of an unquoted CSV field. A backslash that escapes nothing is data. It shows that the writer did
+    /// not escape the field, as in `\\host\share`, unless an escape also protects a delimiter, line break or quote.
     #[cold]
     fn unescape_csv<'s>(&self, field: &'s [u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
         scratch.clear();
-        let mut rest = field;
+        let (mut rest, mut has_stray, mut is_escaped) = (field, false, false);
         while let Some(at) = memchr::memchr(b'\\', rest) {
             scratch.extend_from_slice(&rest[..at]);
             rest = &rest[at + 1..];
-            let Some(escaped) = self.dialect.escaped_bytes(rest) else { return field };
+            let Some(escaped) = self.dialect.escaped_bytes(rest) else {
+                scratch.push(b'\\');
+                has_stray = true;
+                continue;
+            };
+            // A path may end before a quote: `cd "C:\logs\"`.
+            let may_end_path = has_stray && rest[0] == self.dialect.quote.unwrap_or(b'"');
+            is_escaped |= rest[0] != b'\\' && !may_end_path;
             scratch.extend_from_slice(&rest[..escaped]);
             rest = &rest[escaped..];
         }
         scratch.extend_from_slice(rest);
-        scratch
+        if has_stray && !is_escaped { field } else { scratch }
     }
 
     /// Resolves TSV escapes. A backslash before any other character is kept.

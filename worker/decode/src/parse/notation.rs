@@ -75,6 +75,12 @@ impl Notation {
         self.date_format.is_some() || self.timestamp_format.is_some()
     }
 
+    /// Calls `read` with a number in SQL's notation. Returns `None` if a separator is misplaced.
+    #[doc(hidden)]
+    pub fn with_plain_number<R>(&self, text: &str, read: impl FnOnce(&str) -> R) -> Option<R> {
+        with_plain(text.as_bytes(), self, |plain| std::str::from_utf8(plain).ok().map(read))?
+    }
+
     pub(crate) fn is_number(&self, text: &[u8]) -> bool {
         with_plain(text, self, |text| Digits::parse(text).is_ok()).unwrap_or(false)
     }

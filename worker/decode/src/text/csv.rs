@@ -175,7 +175,7 @@ impl BlockDecoder for CsvDecoder {
                     dialect: &self.dialect,
                     rules: &self.fields,
                     position,
-                    is_string: marks.column.ty == SqlType::String,
+                    is_string: matches!(marks.column.ty, SqlType::String | SqlType::Binary),
                 };
                 builder.append_csv(&cells, marks);
             });

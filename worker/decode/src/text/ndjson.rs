@@ -10,12 +10,13 @@ use stevedore_types::{Error, Result};
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
 use crate::columns::Marks;
-use crate::fault::Fault;
+use crate::errors::cut;
+use crate::fault::{Fault, FaultKind};
 use crate::json::floats::FLOATS_ONLY;
 use crate::json::unescape::replace_lone_surrogates;
 use crate::ndjson::cells::{JsonCells, Sampled};
 use crate::ndjson::records::{Names, Problem, Records};
-use crate::spec::{ColumnSource, DecodeSpec};
+use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns};
 use crate::text::{BlockDecoder, EachBatch};
 
 /// The number of spans held at once, small enough to stay in the cache.
@@ -149,7 +150,10 @@ impl NdjsonDecoder {
         };
         let mut records = Records::new(&self.names, json, spec.max_nesting, &self.required);
         let mut bounds = Records::new(&self.names, block, spec.max_nesting, &[]).into_bounds();
-        records.tell_unknown = spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
+        let expects_all =
+            matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
+        records.tell_unknown =
+            expects_all || spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, block, self.names.len() * 4)?;
         loop {
             records.fill(rows_at_once.min(batches.remaining_rows()));
@@ -178,7 +182,9 @@ impl NdjsonDecoder {
                 });
             }
             for (row, name) in records.unknown().iter().filter(|(_, name)| !spec.is_omitted(name)) {
-                batches.reject(*row, || Fault::unknown_field(name));
+                batches.reject(*row, || {
+                    if expects_all { unsampled_field(name) } else { Fault::unknown_field(name) }
+                });
             }
             let cells = |i: usize| JsonCells {
                 bytes,
@@ -226,6 +232,15 @@ fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec) {
     if !records.tell_unknown {
         records.unmatched().for_each(|name| spec.report_unmatched(&name));
     }
+}
+
+/// The fault of a record with a field that `SELECT *` would omit.
+fn unsampled_field(name: &str) -> Fault {
+    let reason =
+        format!("field '{}' first appears beyond the records sampled for the columns of *", cut(name));
+    let mut fault = Fault::new(FaultKind::UnknownField, reason);
+    fault.advise("list the columns, and read this field from $1, the whole row", None);
+    fault
 }
 
 /// The error for a field that the table does not have and will not get, because it first appeared after the sampled records.
