@@ -35,6 +35,7 @@ use stevedore_compute::execution::memory_guard::MemoryGuard;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::execution::runtime::{CpuRuntime, CpuThreads};
 use stevedore_compute::functions;
+use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_batch;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, TableScan};
@@ -103,6 +104,7 @@ pub struct QueryEngine {
 
 pub struct PlannedQuery {
     schema: SchemaRef,
+    field_formats: Vec<Option<FieldFormat>>,
     plan: LogicalPlan,
     state: SessionState,
     origins: Arc<Origins>,
@@ -159,6 +161,12 @@ impl PlannedQuery {
     #[doc(hidden)]
     pub fn reading(self, table: IcebergTable) -> Result<Self> {
         Ok(Self { plan: plain_scan::reading(self.plan, table)?, ..self })
+    }
+
+    /// For each result column that derives from the fields of files, the format in which to cast it.
+    #[doc(hidden)]
+    pub fn field_formats(&self) -> &[Option<FieldFormat>] {
+        &self.field_formats
     }
 
     /// The schema of the result.
@@ -282,8 +290,8 @@ impl QueryEngine {
             Arc::clone(&self.sources),
             Arc::clone(&origins),
         );
-        let (state, plan, schema) = self.cpu.current().plan(&stop.0, step.boxed()).await?;
-        Ok(PlannedQuery { schema, plan, state, origins, reader, stop })
+        let (state, plan, schema, field_formats) = self.cpu.current().plan(&stop.0, step.boxed()).await?;
+        Ok(PlannedQuery { schema, field_formats, plan, state, origins, reader, stop })
     }
 
     /// Runs a step that plans expressions on a planning thread. The step stops when the returned future is dropped.

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
 use futures::TryStreamExt;
-use stevedore_compute::functions::{self, kernel};
+use stevedore_compute::functions;
+use stevedore_compute::functions::cast::{FieldFormat, cast_column};
 use stevedore_decode::cast::{CastContext, check_field};
 use stevedore_decode::errors::null_value;
 use stevedore_decode::spec::CastOptions;
@@ -36,7 +37,7 @@ impl SliceRunner {
         let rows_of = "the query";
         let insert =
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;
-        let insert = Arc::new(insert);
+        let insert = Arc::new(insert.with_formats(planned.field_formats()));
         if let Some(sources) = insert.sources() {
             planned = self.pass_through(query, planned, &sources, table, sink, counters).await?;
         }
@@ -80,6 +81,8 @@ impl SliceRunner {
 pub(super) struct Insert {
     columns: Vec<(Column, ValueSource)>,
     result: SchemaRef,
+    /// The formats of the result columns that derive from the fields of files.
+    formats: Vec<Option<FieldFormat>>,
     schema: SchemaRef,
     cast: CastOptions,
     /// The name of the rows' source in error messages.
@@ -137,7 +140,18 @@ impl Insert {
             };
             columns.push((column.clone(), source));
         }
-        Ok(Self { columns, result: result.clone(), schema: table.to_arrow(), cast, rows_of })
+        Ok(Self {
+            columns,
+            result: result.clone(),
+            formats: Vec::new(),
+            schema: table.to_arrow(),
+            cast,
+            rows_of,
+        })
+    }
+
+    pub(super) fn with_formats(self, formats: &[Option<FieldFormat>]) -> Self {
+        Self { formats: formats.to_vec(), ..self }
     }
 
     /// Also rejects values that a cast would round.
@@ -187,7 +201,8 @@ impl Insert {
             ValueSource::Result(position) => {
                 let context = CastContext { column_number: position + 1, column_name: column.name.clone() };
                 let values = batch.column(*position);
-                let cast = kernel::cast_column(
+                let cast = cast_column(
+                    self.formats.get(*position).and_then(Option::as_ref),
                     values,
                     self.result.field(*position),
                     &column.ty,

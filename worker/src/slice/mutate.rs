@@ -212,14 +212,17 @@ impl SliceRunner {
         let new_rows = Schema::new(fields.skip(LEADING + SOURCE_AND_LINEAGE).cloned().collect::<Vec<_>>());
         let insert = match planned.schema().fields().len() > LEADING {
             false => None,
-            true => Some(Arc::new(Insert::compile(
-                &self.engine,
-                &query.settings,
-                target,
-                table,
-                &Arc::new(new_rows),
-                "the query",
-            )?)),
+            true => Some(Arc::new(
+                Insert::compile(
+                    &self.engine,
+                    &query.settings,
+                    target,
+                    table,
+                    &Arc::new(new_rows),
+                    "the query",
+                )?
+                .with_formats(&planned.field_formats()[LEADING + SOURCE_AND_LINEAGE..]),
+            )),
         };
         let mut rows = self.engine.execute(planned).await?;
         let mut seen = 0;

@@ -16,21 +16,23 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::common::{Column as DfColumn, DFSchema};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, lit};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
+use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_compute::functions::{self, CAST};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
-use stevedore_query::flatten::{paths, syntax};
+use stevedore_query::flatten::syntax;
 use stevedore_query::planning::coercion;
 use stevedore_query::planning::coercion::text::of_text_file;
+use stevedore_query::planning::fields::{self, Origin};
 use stevedore_query::planning::names::{RelationColumns, Relations};
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::planning::spelling::planned_names;
@@ -40,7 +42,7 @@ use stevedore_query::scans::hive_partitions::{HivePartitionColumn, is_same_name}
 use stevedore_query::scans::row_filter::{exact_row_filter, row_filter};
 use stevedore_query::scans::stage_scan::{WHOLE_ROW, position};
 use stevedore_query::session::{QueryEngine, simplified};
-use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -79,7 +81,7 @@ impl Transform {
         let mut compiled = if request.sql.is_empty() {
             by_match(&state, &request, &targets, now)?
         } else {
-            by_select(&state, &request, &targets, rules, &casts, now).await?
+            by_select(&state, &request, &targets, &casts, now).await?
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
@@ -251,7 +253,11 @@ fn by_match(
         .map(|index| {
             let column = Expr::Column(DfColumn::new_unqualified(format!("c{index}")));
             let (expr, _) = physical(state, column, &df_schema, now)?;
-            Ok(OutputSource::Expression { expr, direct: order.iter().position(|place| *place == index) })
+            Ok(OutputSource::Expression {
+                expr,
+                direct: order.iter().position(|place| *place == index),
+                format: None,
+            })
         })
         .collect::<Result<Vec<_>>>()?;
     let fields = columns.len();
@@ -311,14 +317,13 @@ async fn by_select(
     state: &SessionState,
     request: &TransformRequest<'_>,
     targets: &[&Column],
-    rules: &LoadRules,
     casts: &[CastOptions],
     now: DateTime<Utc>,
 ) -> Result<Compiled> {
     let mut statement = parse(request.sql)?;
     let star_width = star::expand(&mut statement, request, targets)?;
     let mut sources = source_columns(&statement, request, star_width);
-    let mut select = analyzed(state, &mut statement, request, &sources).await?;
+    let (mut select, formats) = analyzed(state, &mut statement, request, &sources).await?;
     if select.projection.len() != targets.len() {
         return Err(Error::invalid(format!(
             "the SELECT of the COPY returns {} columns, but {} are expected",
@@ -327,9 +332,6 @@ async fn by_select(
         )));
     }
 
-    for expr in select.expressions() {
-        *expr = rules.with_stated_unit(casts_of_fields(std::mem::take(expr), request.format)?)?;
-    }
     select.prune().map_err(|e| from_datafusion(&e))?;
     let Select { filter, levels, projection } = select;
     let mut uses: HashMap<String, usize> = HashMap::new();
@@ -341,6 +343,8 @@ async fn by_select(
         .zip(casts)
         .map(|(expr, cast)| with_epochs(expr.unalias(), &cast.epochs))
         .collect();
+    let selected: Vec<Option<String>> =
+        projection.iter().map(|expr| Some(expr.try_as_col()?.name.clone())).collect();
     let mut direct: Vec<Option<String>> = vec![None; projection.len()];
     // A column decoded for a single target is identified in messages by that target's number.
     let mut numbers: HashMap<String, usize> = HashMap::new();
@@ -388,15 +392,13 @@ async fn by_select(
             }
         }
     }
-    // BINARY_FORMAT also applies to the fields that the decoder leaves as text.
-    for (expr, target) in projection.iter_mut().zip(targets) {
-        if request.format.kind.is_delimited()
-            && let Some((name, innermost)) = cast_chain(expr)
-            && *innermost.as_ref().unwrap_or(&target.ty) == SqlType::Binary
-            && !numbers.contains_key(&name)
-            && matches!(sources.get_mut(&name), Some(SourceColumn::Decoded(_)))
+    // A field that is selected as is can ask for its target's default, even if the decoder does not cast it.
+    for ((name, target), direct) in selected.into_iter().zip(targets).zip(&mut direct) {
+        if let Some(SourceColumn::Decoded(column)) = name.as_ref().and_then(|name| sources.get_mut(name))
+            && has_default(target, request)
         {
-            *expr = with_binary_format(std::mem::take(expr), state, request.format)?;
+            column.has_default = true;
+            *direct = name;
         }
     }
 
@@ -462,9 +464,15 @@ async fn by_select(
     let sources = exprs
         .into_iter()
         .zip(direct)
-        .map(|(expr, direct)| {
+        .zip(formats.into_iter().zip(targets))
+        .map(|((expr, direct), (format, target))| {
+            // Text that is not from a field may still be in the file's notation, but its decimal point is a decimal point.
+            let other = || {
+                Some(FieldFormat::loaded(request.format)?.after(Edit::Normalize))
+                    .filter(|_| target.ty.is_numeric())
+            };
             let direct = direct.and_then(|name| input.index_of(&name).ok());
-            OutputSource::Expression { expr, direct }
+            OutputSource::Expression { expr, direct, format: format.or_else(other) }
         })
         .collect();
     let filter = filter.map(place).transpose()?;
@@ -498,6 +506,17 @@ impl Sources {
 
     fn get_mut(&mut self, name: &str) -> Option<&mut SourceColumn> {
         self.columns.iter_mut().find(|(known, _)| known == name).map(|(_, column)| column)
+    }
+
+    fn origin(&self, name: &str, format: Option<&FieldFormat>) -> Origin {
+        let Some(format) = format.cloned() else { return Origin::Other };
+        match self.iter().find(|(known, _)| known == name) {
+            Some((_, SourceColumn::Decoded(_))) => Origin::Field(format),
+            Some((_, SourceColumn::File(FileColumn::Folder(_)))) => {
+                Origin::Field(format.after(Edit::Normalize))
+            }
+            _ => Origin::Other,
+        }
     }
 
     /// Adds a named field of a text file. If the field is missing, the path may provide its value.
@@ -594,13 +613,13 @@ fn source_columns(
     sources
 }
 
-/// The expressions of the SELECT, with types coerced.
+/// The expressions of the SELECT, with types coerced, and the formats of its results.
 async fn analyzed(
     state: &SessionState,
     statement: &mut Statement,
     request: &TransformRequest<'_>,
     sources: &Sources,
-) -> Result<Select> {
+) -> Result<(Select, Vec<Option<FieldFormat>>)> {
     let error = |e| from_datafusion(&e);
     let field = |(name, column): &(String, SourceColumn)| {
         let field = column.sql_type().to_field(name, true);
@@ -630,7 +649,10 @@ async fn analyzed(
     coercion::prepare(marked.as_mut());
     let plan = state.statement_to_plan(DfStatement::Statement(marked)).await.map_err(error)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).map_err(error)?;
-    Select::of(&plan).map_err(error)
+    let format = FieldFormat::loaded(request.format);
+    let (plan, formats) =
+        fields::apply(plan, &state, &|_, name| sources.origin(name, format.as_ref())).map_err(error)?;
+    Ok((Select::of(&plan).map_err(error)?, formats))
 }
 
 fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {
@@ -658,45 +680,6 @@ fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
         }
         _ => None,
     }
-}
-
-/// Makes casts of fields parse numbers and dates in the file format's notation. Casts of string literals keep the SQL rules.
-fn casts_of_fields(expr: Expr, format: &FileFormat) -> Result<Expr> {
-    let notation = Notation::of(format);
-    let is_field =
-        |expr: &Expr| matches!(expr, Expr::Column(_)) || format.kind.is_json() && paths::root(expr).is_some();
-    if notation == Notation::default() {
-        return Ok(expr);
-    }
-    expr.transform(|expr| {
-        Ok(match expr {
-            Expr::ScalarFunction(call) if call.args.first().is_some_and(is_field) => {
-                match functions::cast_of_fields(&call.func, call.args.len(), notation) {
-                    Some(cast) => Transformed::yes(Expr::ScalarFunction(ScalarFunction {
-                        func: Arc::new(cast),
-                        args: call.args,
-                    })),
-                    None => Transformed::no(Expr::ScalarFunction(call)),
-                }
-            }
-            other => Transformed::no(other),
-        })
-    })
-    .data()
-    .map_err(|e| from_datafusion(&e))
-}
-
-/// Decodes the column of a [`cast_chain`] to BINARY.
-fn with_binary_format(expr: Expr, state: &SessionState, format: &FileFormat) -> Result<Expr> {
-    let notation = Notation { binary: Some(format.binary_format), ..Notation::default() };
-    let cast =
-        state.scalar_functions().get(CAST).and_then(|cast| functions::cast_of_fields(cast, 2, notation));
-    let cast = cast.ok_or_else(|| Error::internal("the session has no cast function"))?;
-    let decode = |expr| match expr {
-        Expr::Column(_) => Ok(Transformed::yes(cast.call(vec![expr, lit("BINARY")]))),
-        other => Ok(Transformed::no(other)),
-    };
-    expr.transform_up(decode).data().map_err(|e| from_datafusion(&e))
 }
 
 fn drop_innermost_cast(expr: Expr) -> Result<Expr> {

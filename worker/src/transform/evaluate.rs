@@ -13,7 +13,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
-use stevedore_compute::functions::kernel;
+use stevedore_compute::functions::cast::cast_column;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::fault::{Fault, FaultKind, RowFault};
 use stevedore_decode::source_records::SourceRecords;
@@ -98,12 +98,14 @@ impl Rows {
             rows.iter().map(|row| values[*row as usize]).collect()
         }
         let items = self.items.iter().map(|items| repeat(items, parents)).chain([positions]).collect();
+        let marked =
+            |mask: &BooleanArray| parents.iter().map(|row| Some(mask.value(*row as usize))).collect();
         Self {
             batch,
             numbers: repeat(&self.numbers, parents),
             lines: repeat(&self.lines, parents),
             items,
-            defaulted: Vec::new(),
+            defaulted: self.defaulted.iter().map(|mask| mask.as_ref().map(marked)).collect(),
         }
     }
 
@@ -371,14 +373,15 @@ fn column<'a>(
     let rows = input.num_rows();
     let values = match &output.source {
         OutputSource::Default => default_values(output, rows)?,
-        OutputSource::Expression { expr, direct } => {
+        OutputSource::Expression { expr, direct, format } => {
             let values = evaluate(expr, input, rejects, Purpose::Output(output))?;
             let field = expr.return_field(&input.schema()).map_err(|e| from_datafusion(&e))?;
             let field = Field::new(field.name(), values.data_type().clone(), true)
                 .with_metadata(field.metadata().clone());
             let context =
                 CastContext { column_number: output.number, column_name: output.column.name.clone() };
-            let cast = kernel::cast_column(&values, &field, &output.column.ty, &output.cast, &context)?;
+            let cast =
+                cast_column(format.as_ref(), &values, &field, &output.column.ty, &output.cast, &context)?;
             for (row, fault) in cast.rejects {
                 rejects.entry(row).or_insert(output.reject(fault));
             }

@@ -30,6 +30,7 @@ pub(crate) use defaults::zero_text;
 pub(crate) use expand::ExpandingRows;
 pub(crate) use rows::{BadRow, RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
+use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
 use stevedore_files::read::FileDefaults;
@@ -143,7 +144,8 @@ struct Output {
 #[derive(Debug)]
 enum OutputSource {
     /// An expression over the input. `direct` is set if it is just a decoded column, whose rows may request the default.
-    Expression { expr: Arc<dyn PhysicalExpr>, direct: Option<usize> },
+    /// `format` applies when the result is cast to the column's type.
+    Expression { expr: Arc<dyn PhysicalExpr>, direct: Option<usize>, format: Option<FieldFormat> },
     /// No source column maps to this column.
     Default,
 }

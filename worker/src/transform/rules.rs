@@ -5,15 +5,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
-use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::cast_with_epochs;
 use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
@@ -71,16 +68,6 @@ impl LoadRules {
             epochs: rules.unit.clone().map_or_else(|| self.stated.clone(), Epochs::Inferred),
             ..statement.clone()
         }
-    }
-
-    /// Makes the expression's casts of fields read numbers in the specified EPOCH_UNIT.
-    pub(super) fn with_stated_unit(&self, expr: Expr) -> Result<Expr> {
-        if self.stated == Epochs::ByMagnitude {
-            return Ok(expr);
-        }
-        expr.transform(|expr| Ok(Transformed::yes(with_epochs(expr, &self.stated))))
-            .data()
-            .map_err(|e| from_datafusion(&e))
     }
 
     /// The undecided units of columns in which numbers have appeared.

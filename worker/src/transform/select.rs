@@ -146,12 +146,6 @@ impl Select {
         Ok(())
     }
 
-    pub(super) fn expressions(&mut self) -> impl Iterator<Item = &mut Expr> {
-        let of_levels =
-            self.levels.iter_mut().flat_map(|level| level.arguments.iter_mut().chain(&mut level.filter));
-        self.projection.iter_mut().chain(&mut self.filter).chain(of_levels)
-    }
-
     /// Decides what each level repeats and produces.
     pub(super) fn prune(&mut self) -> DfResult<()> {
         let mut consumers: Vec<&mut Expr> = self.projection.iter_mut().collect();

@@ -4,6 +4,10 @@
 //! The type is a literal, so the result type (including the VARIANT extension type) is known at planning time. A value that
 //! cannot be cast fails the query, or becomes NULL under TRY.
 
+mod field_cast;
+mod field_format;
+mod value_format;
+
 use std::any::Any;
 use std::sync::Arc;
 
@@ -11,6 +15,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{ScalarValue, exec_datafusion_err, internal_err};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     Cast as CastExpr, ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
@@ -18,11 +23,12 @@ use datafusion::logical_expr::{
 };
 use stevedore_decode::cast::check_field;
 use stevedore_decode::parse::epoch_unit::Epochs;
-use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+pub use self::field_cast::cast_column;
+pub use self::field_format::{Edit, FieldFormat};
 use super::kernel;
 use crate::error::to_datafusion;
 use crate::normalize::natural_field;
@@ -31,6 +37,8 @@ use crate::normalize::natural_field;
 pub const CAST: &str = "__cast";
 /// The name of the cast that returns NULL where the strict one fails.
 pub const TRY_CAST: &str = "__try_cast";
+/// The name of the function that [`plain_number`] calls.
+pub const PLAIN_NUMBER: &str = "__plain_number";
 
 pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
     let mut functions = vec![
@@ -72,11 +80,21 @@ fn as_cast(function: &ScalarUDF, arguments: usize) -> Option<&CastFunction> {
     function.inner().as_any().downcast_ref()
 }
 
-/// Returns the cast for fields of text files, whose numbers and dates use `notation`. Returns `None` if the function is not a
-/// cast.
-pub fn cast_of_fields(function: &ScalarUDF, arguments: usize, notation: Notation) -> Option<ScalarUDF> {
+/// The type that a call casts to, or `None` if it is not a cast.
+pub fn target_of(call: &ScalarFunction) -> Option<SqlType> {
+    as_cast(&call.func, call.args.len())?.target(call.args.get(1).and_then(Expr::as_literal)).ok()
+}
+
+/// Returns the cast for values in a file's format, or `None` if the function is not a cast.
+pub fn with_format(function: &ScalarUDF, arguments: usize, format: FieldFormat) -> Option<ScalarUDF> {
     let cast = as_cast(function, arguments)?;
-    Some(ScalarUDF::new_from_impl(CastFunction { notation, ..cast.clone() }))
+    Some(ScalarUDF::new_from_impl(CastFunction { format: Some(format), ..cast.clone() }))
+}
+
+/// Rewrites a number from a file's format to a string in SQL's notation.
+pub fn plain_number(value: Expr, format: FieldFormat, lenient: bool) -> Expr {
+    let cast = CastFunction::new(PLAIN_NUMBER, Some(SqlType::String), lenient, &CastOptions::default());
+    ScalarUDF::new_from_impl(CastFunction { format: Some(format), ..cast }).call(vec![value])
 }
 
 /// Returns the cast with a rule for converting numbers to timestamps, or `None` if the function is not a cast. TRY_CAST does
@@ -95,7 +113,8 @@ struct CastFunction {
     lenient: bool,
     timezone: String,
     truncate: bool,
-    notation: Notation,
+    /// Set if the value derives from the fields of files.
+    format: Option<FieldFormat>,
     epochs: Epochs,
     signature: Signature,
 }
@@ -109,7 +128,7 @@ impl CastFunction {
             lenient,
             timezone: options.timezone.clone(),
             truncate: options.truncate,
-            notation: options.notation,
+            format: None,
             epochs: options.epochs.clone(),
             signature: Signature::any(arguments, Volatility::Immutable),
         }
@@ -129,7 +148,6 @@ impl CastFunction {
         CastOptions {
             timezone: self.timezone.clone(),
             truncate: self.truncate,
-            notation: self.notation,
             epochs: self.epochs.clone(),
             ..CastOptions::default()
         }
@@ -194,9 +212,15 @@ impl ScalarUDFImpl for CastFunction {
             ColumnarValue::Array(array) => (Arc::clone(array), false),
             ColumnarValue::Scalar(value) => (value.to_array()?, true),
         };
-        let outcome = kernel::cast(&array, kernel::typed_field(field, &array).as_ref(), &ty, &self.options())
-            .map_err(to_datafusion)?;
-        if let (false, Some((_, fault))) = (self.lenient, outcome.rejects.first()) {
+        let (field, options) = (kernel::typed_field(field, &array), self.options());
+        let outcome = match &self.format {
+            Some(format) if self.name == PLAIN_NUMBER => format.plain_numbers(&array, &field, &options),
+            Some(format) => format.cast(&array, &field, &ty, &options),
+            None => kernel::cast(&array, &field, &ty, &options),
+        }
+        .map_err(to_datafusion)?;
+        let mut faults = outcome.rejects.iter().map(|(_, fault)| fault);
+        if let Some(fault) = faults.find(|fault| !self.lenient || field_cast::is_ambiguous(fault)) {
             return Err(to_datafusion(fault.to_cast_error()));
         }
         if scalar {

@@ -53,8 +53,6 @@ pub use cast::CAST;
 #[doc(hidden)]
 pub use cast::TRY_CAST;
 #[doc(hidden)]
-pub use cast::cast_of_fields;
-#[doc(hidden)]
 pub use cast::cast_with_epochs;
 #[doc(hidden)]
 pub use chain::flatten;
@@ -68,6 +66,8 @@ use chrono::{DateTime, Utc};
 use datafusion::logical_expr::ScalarUDF;
 #[doc(hidden)]
 pub use dates::LOCAL_TIME;
+#[doc(hidden)]
+pub use definition::argument_cast;
 #[doc(hidden)]
 pub use json::path::parse as parse_path;
 #[doc(hidden)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch_rows;
 pub mod coercion;
+pub mod fields;
 pub(crate) mod float_order;
 pub(crate) mod group_by_all;
 pub(crate) mod grouping;
@@ -45,6 +46,7 @@ use stevedore_compute::execution::control::Control;
 use stevedore_compute::execution::interrupts::interruptible;
 use stevedore_compute::execution::{repeated_values, window_partitions};
 use stevedore_compute::functions;
+use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_schema;
 use stevedore_proto::v1::QuerySpec;
 use stevedore_types::{Error, Result};
@@ -62,14 +64,14 @@ use crate::scans::source_columns::SourceColumn;
 pub(crate) const CATALOG: &str = "stevedore";
 pub(crate) const SCHEMA: &str = "query";
 
-/// Returns a query's logical plan, the session that holds its relations, and its result schema.
+/// Returns a query's logical plan, the session that holds its relations, and its result schema and [formats](fields).
 pub(crate) async fn analyze(
     mut state: SessionState,
     spec: QuerySpec,
     edit: fn(&mut Statement),
     sources: Arc<Sources>,
     origins: Arc<Origins>,
-) -> Result<(SessionState, LogicalPlan, SchemaRef)> {
+) -> Result<(SessionState, LogicalPlan, SchemaRef, Vec<Option<FieldFormat>>)> {
     let start = started_on(&spec);
     state.execution_props_mut().query_execution_start_time = Some(start);
     state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
@@ -129,7 +131,8 @@ pub(crate) async fn analyze(
         state.config_mut().set_extension(Arc::new(extremes::Wanted));
     }
     let schema = natural_schema(&spelling.output(plan.schema()));
-    Ok((state, plan, schema))
+    let (plan, formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
+    Ok((state, plan, schema, formats))
 }
 
 /// Whether a plan derives its rows from a single relation, so that its work is proportional to the size of that relation.

@@ -38,3 +38,4 @@ pub(crate) mod stream_scan;
 #[doc(hidden)]
 pub mod table_files;
 pub mod table_scan;
+mod titles;

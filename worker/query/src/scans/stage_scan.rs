@@ -38,6 +38,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use stevedore_compute::error::{MAX_POSITION, to_datafusion};
 use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::sniff::keep_log_fields;
 use stevedore_decode::spec::{
@@ -53,17 +54,20 @@ use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::file_columns::{FileColumn, Metadata, wanted_files};
-use super::hive_partitions;
 use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
 use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
+use super::{hive_partitions, titles};
 use crate::planning::coercion::text::of_text_file;
+use crate::planning::fields::Origin;
 use crate::planning::names::RelationColumns;
 use crate::planning::spelling::planned_names;
 
 /// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
 const MAX_DISPLAYED: usize = 10_000;
+/// The number of rows that show which columns of a workbook hold numbers.
+const SAMPLED_ROWS: usize = 1000;
 /// The whole-row column of formats that have named columns.
 #[doc(hidden)]
 pub const WHOLE_ROW: &str = "$1";
@@ -178,6 +182,23 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
     Ok(scan)
 }
 
+/// The columns of the first workbook that a load would infer as numeric, by position and by name.
+async fn number_cells(
+    scan: &StageScan,
+    format: &FileFormat,
+    reader: &dyn StageReader,
+) -> Result<Vec<ColumnSource>> {
+    if format.kind != FormatKind::Xlsx {
+        return Ok(Vec::new());
+    }
+    let files = scan.files.iter().filter(|file| file.size > 0).take(1).cloned().collect();
+    let columns = reader.describe(&StageScan { files, ..scan.clone() }, SAMPLED_ROWS).await?;
+    let numbers = columns.into_iter().enumerate().filter(|(_, column)| column.ty.is_numeric());
+    Ok(numbers
+        .flat_map(|(index, column)| [ColumnSource::Position(index), ColumnSource::Name(column.name)])
+        .collect())
+}
+
 /// Whether this is a generated name for an unnamed column, such as `c1`.
 fn is_made_up(name: &str) -> bool {
     let digits = name.strip_prefix(['c', 'C']);
@@ -202,6 +223,9 @@ enum StageColumnSource {
 pub struct StageTable {
     scan: StageScan,
     format: FileFormat,
+    field_format: Option<FieldFormat>,
+    /// The columns of a workbook that hold numbers.
+    number_cells: Vec<ColumnSource>,
     cast: CastOptions,
     /// The expected columns that each file is checked against.
     expected: Option<Arc<ExpectedColumns>>,
@@ -227,8 +251,12 @@ impl StageTable {
         reader: Arc<dyn StageReader>,
         io: Handle,
     ) -> Result<(Self, RelationColumns)> {
+        let is_detected = scan.file_format.is_empty();
         let scan = with_format(&scan, reader.as_ref()).await?;
         let format = file_format(&scan)?;
+        if is_detected {
+            titles::check(&scan, &format, reader.as_ref()).await?;
+        }
         let mut columns = RelationColumns::default();
         let mut fields = Vec::new();
         let mut sources = Vec::new();
@@ -288,8 +316,7 @@ impl StageTable {
                 // If columns are not merged, those of the first file apply to all files.
                 let first = scan.files.iter().find(|file| file.size > 0);
                 if let Some(first) = first
-                    && !format.kind.is_json()
-                    && format.missing_field_as == MissingFieldAs::Error
+                    && (format.kind.is_json() || format.missing_field_as == MissingFieldAs::Error)
                 {
                     let names = || found.iter().map(|(name, _)| name.clone()).collect();
                     let all = mentions.star.then(names);
@@ -331,6 +358,12 @@ impl StageTable {
             format.missing_field_as = MissingFieldAs::Null;
         }
         let table = Self {
+            field_format: if is_detected {
+                FieldFormat::detected(&format)
+            } else {
+                FieldFormat::declared(&format)
+            },
+            number_cells: number_cells(&scan, &format, reader.as_ref()).await?,
             scan,
             format,
             cast,
@@ -342,6 +375,26 @@ impl StageTable {
             io,
         };
         Ok((table, columns))
+    }
+
+    pub(crate) fn origin(&self, column: &str) -> Origin {
+        let Some(format) = self.field_format.clone() else { return Origin::Other };
+        match self.schema.index_of(column).map(|index| &self.sources[index]) {
+            Ok(StageColumnSource::Decoded(column)) if self.number_cells.contains(&column.source) => {
+                Origin::NumberCell(format)
+            }
+            Ok(StageColumnSource::Decoded(_)) => Origin::Field(format),
+            Ok(StageColumnSource::File(FileColumn::Folder(_))) => {
+                Origin::Field(format.after(Edit::Normalize))
+            }
+            _ => Origin::Other,
+        }
+    }
+
+    /// Whether these columns include all that the files name.
+    fn are_all_named(&self, sources: &[StageColumnSource]) -> bool {
+        let is_named = |source: &&StageColumnSource| matches!(source, StageColumnSource::Decoded(column) if matches!(column.source, ColumnSource::Name(_)));
+        sources.iter().filter(is_named).count() == self.sources.iter().filter(is_named).count()
     }
 
     /// The planned column names and their spellings in the files.
@@ -383,7 +436,9 @@ impl Scan for StageTable {
         let mut spec = DecodeSpec::new(self.format.clone(), columns);
         spec.case_sensitive = self.scan.case_sensitive;
         spec.cast = self.cast.clone();
-        spec.expected.clone_from(&self.expected);
+        // A JSON field beyond the sample matters only if the columns of the * are used.
+        spec.expected =
+            self.expected.clone().filter(|_| !self.format.kind.is_json() || self.are_all_named(&sources));
         spec.sampled = self.format.kind.is_json();
         if let Some(limit) = limit {
             spec.batch_rows = spec.batch_rows.min(limit.max(1));

@@ -109,6 +109,11 @@ pub(crate) fn without_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
     function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.plain)
 }
 
+/// Like [`without_format`], for two arguments.
+pub(crate) fn with_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
+    function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.formatted)
+}
+
 /// Dispatches to one of two functions by the number of arguments.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct OneOrTwo {

@@ -12,7 +12,7 @@ mod rounding;
 mod today;
 
 use datafusion::logical_expr::ScalarUDF;
-pub(super) use format::without_format;
+pub(super) use format::{with_format, without_format};
 pub use parts::LOCAL_TIME;
 use stevedore_decode::spec::CastOptions;
 pub(super) use today::today_functions;
