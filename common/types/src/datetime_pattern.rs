@@ -1,5 +1,5 @@
-//! The syntax of DATE_FORMAT and TIMESTAMP_FORMAT: Snowflake's elements (`DD-MON-YYYY`), or strftime's (`%d-%b-%Y`) if the
-//! pattern contains `%`. The decoders match values against the parsed pattern.
+//! The syntax of date patterns in file formats and functions: Snowflake's elements (`DD-MON-YYYY`), or strftime's (`%d-%b-%Y`)
+//! if the pattern contains `%`. The decoders match values against the parsed pattern.
 
 use Element::{
     Day, DayOfYear, Fraction, Hour, Hour12, Literal, Meridiem, Minute, Month, MonthName, OptionalFraction,
@@ -86,8 +86,9 @@ const STRFTIME: Spellings = &[
     ("%%", &[Literal(b'%')]),
 ];
 
-const HINT: &str = "use YYYY, YY, MM, MON, DD, DDD, DY, HH24, HH12, AM, MI (minutes), SS, FF and TZH:TZM, with other letters in \
-     double quotes, or %Y, %y, %m, %b, %d, %j, %a, %H, %I, %p, %M, %S, %f and %z; for numbers since 1970, use EPOCH_UNIT";
+#[doc(hidden)]
+pub const HINT: &str = "use YYYY, YY, MM, MON, DD, DDD, DY, HH24, HH12, AM, MI (minutes), SS, FF and TZH:TZM, with other letters \
+     in double quotes, or %Y, %y, %m, %b, %d, %j, %a, %H, %I, %p, %M, %S, %f and %z";
 
 /// A pattern that determines a date, and optionally a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -102,9 +103,11 @@ impl DateTimePattern {
     /// # Errors
     /// Invalid input that names the option and lists the elements.
     pub fn parse(option: &str, text: &str) -> Result<Self> {
-        let invalid =
-            |why: String| Error::invalid(format!("option {option} is '{text}', which {why}")).hint(HINT);
-        let found = tokenize(text.trim()).map_err(invalid)?;
+        let invalid = |why: String| {
+            Error::invalid(format!("option {option} is '{text}', which {why}"))
+                .hint(format!("{HINT}; for numbers since 1970, use EPOCH_UNIT"))
+        };
+        let found = elements_of(text.trim()).map_err(invalid)?;
         check(&found).map_err(invalid)?;
         let mut elements = [Space; MAX_ELEMENTS];
         elements[..found.len()].copy_from_slice(&found);
@@ -116,24 +119,57 @@ impl DateTimePattern {
     }
 }
 
-fn tokenize(mut rest: &str) -> std::result::Result<Vec<Element>, String> {
+/// A piece of a pattern, as it is written.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Token<'a> {
+    /// A spelling, in upper case unless it is strftime's, and what it stands for.
+    Known(&'static str, &'static [Element]),
+    /// A strftime directive that file formats do not have.
+    Directive(&'a str),
+    Text(&'a str),
+}
+
+/// Splits a pattern into tokens. The error completes "the pattern …".
+#[doc(hidden)]
+pub fn tokenize(mut rest: &str) -> std::result::Result<Vec<Token<'_>>, String> {
     let is_strftime = rest.contains('%');
-    let mut elements = Vec::new();
+    let mut tokens = Vec::new();
     while let Some(first) = rest.chars().next() {
-        if let Some((name, meaning)) = longest_spelling(rest, is_strftime) {
-            meaning.iter().for_each(|element| push(&mut elements, *element));
-            rest = &rest[name.len()..];
-        } else if first == '%' || !is_strftime && first.is_ascii_alphabetic() {
-            return Err(format!("has an unknown element at '{rest}'"));
-        } else {
-            let (literal, after) = match first {
-                '"' if !is_strftime => rest[1..].split_once('"').ok_or("has an unclosed quote")?,
-                _ => rest.split_at(first.len_utf8()),
-            };
-            literal
+        let (token, length) = match (longest_spelling(rest, is_strftime), first) {
+            (Some((name, meaning)), _) => (Token::Known(name, meaning), name.len()),
+            (None, '%') => {
+                let end = rest.find(|c: char| c.is_ascii_alphabetic() || c == '+');
+                let directive = &rest[..=end.ok_or_else(|| unknown_element(rest))?];
+                (Token::Directive(directive), directive.len())
+            }
+            (None, '"') if !is_strftime => {
+                let (text, _) = rest[1..].split_once('"').ok_or("has an unclosed quote")?;
+                (Token::Text(text), text.len() + 2)
+            }
+            (None, 'a'..='z' | 'A'..='Z') if !is_strftime => return Err(unknown_element(rest)),
+            (None, _) => (Token::Text(&rest[..first.len_utf8()]), first.len_utf8()),
+        };
+        tokens.push(token);
+        rest = &rest[length..];
+    }
+    Ok(tokens)
+}
+
+#[doc(hidden)]
+pub fn unknown_element(at: &str) -> String {
+    format!("has an unknown element at '{at}'")
+}
+
+fn elements_of(text: &str) -> std::result::Result<Vec<Element>, String> {
+    let mut elements = Vec::new();
+    for token in tokenize(text)? {
+        match token {
+            Token::Known(_, meaning) => meaning.iter().for_each(|element| push(&mut elements, *element)),
+            Token::Directive(directive) => return Err(unknown_element(directive)),
+            Token::Text(text) => text
                 .bytes()
-                .for_each(|byte| push(&mut elements, if byte == b' ' { Space } else { Literal(byte) }));
-            rest = after;
+                .for_each(|byte| push(&mut elements, if byte == b' ' { Space } else { Literal(byte) })),
         }
         if elements.len() > MAX_ELEMENTS {
             return Err(format!("has more than {MAX_ELEMENTS} elements and other bytes"));

@@ -17,7 +17,8 @@ pub(crate) mod month_names;
 pub mod notation;
 pub(crate) mod null_markers;
 pub mod number;
-pub(crate) mod pattern;
+#[doc(hidden)]
+pub mod pattern;
 pub mod postgres_array;
 pub(crate) mod short;
 pub(crate) mod values;

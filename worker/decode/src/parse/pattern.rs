@@ -41,41 +41,24 @@ impl<'a> Fields<'a> {
 
     /// Returns the text after the element.
     fn read_element(&mut self, element: Element, text: &'a [u8], min_digits: usize) -> Option<&'a [u8]> {
-        let short = || digits(text, min_digits, 2);
-        let (field, (value, rest)) = match element {
-            Element::Year => (&mut self.year, digits(text, 4, 4)?),
-            Element::ShortYear => {
-                (&mut self.year, digits(text, 2, 2).map(|(year, rest)| (full_year(year), rest))?)
-            }
-            Element::Month => (&mut self.month, short()?),
-            Element::MonthName => (&mut self.month, name(text, &MONTHS)?),
-            Element::Day => (&mut self.day, short()?),
-            Element::DayOfYear => (self.day_of_year.insert(0), digits(text, 3, 3)?),
-            Element::Hour | Element::Hour12 => (self.hour.insert(0), short()?),
-            Element::Minute => (&mut self.minute, short()?),
-            Element::Second => (&mut self.second, short()?),
-            Element::Fraction => {
-                self.has_nanoseconds = exceeds_micros(text);
-                (&mut self.micros, fraction(text)?)
-            }
+        let (value, rest) = scan(element, text, min_digits)?;
+        match element {
+            Element::Year | Element::ShortYear => self.year = value,
+            Element::Month | Element::MonthName => self.month = value,
+            Element::Day => self.day = value,
+            Element::DayOfYear => self.day_of_year = Some(value),
+            Element::Hour | Element::Hour12 => self.hour = Some(value),
+            Element::Minute => self.minute = value,
+            Element::Second => self.second = value,
+            Element::Fraction => (self.micros, self.has_nanoseconds) = (value, exceeds_micros(text)),
             Element::OptionalFraction => {
-                let Some(rest) = text.strip_prefix(b".") else { return Some(text) };
-                return self.read_element(Element::Fraction, rest, 1);
+                self.micros = value;
+                self.has_nanoseconds = text.strip_prefix(b".").is_some_and(exceeds_micros);
             }
-            Element::Meridiem => {
-                self.meridiem = text.get(..2).filter(|word| matches!(half_of_day(1, word), Some((_, []))))?;
-                return text.get(2..);
-            }
-            Element::Zone => {
-                let (offset, rest) = leading_zone(text)?;
-                self.offset = Some(offset);
-                return Some(rest);
-            }
-            Element::Weekday => return name(text, &WEEKDAYS).map(|(_, rest)| rest),
-            Element::Space => return text.strip_prefix(b" ").map(<[u8]>::trim_ascii_start),
-            Element::Literal(byte) => return text.strip_prefix(&[byte]),
-        };
-        *field = value;
+            Element::Meridiem => self.meridiem = text.get(..2)?,
+            Element::Zone => self.offset = Some(value.cast_signed()),
+            Element::Weekday | Element::Space | Element::Literal(_) => {}
+        }
         Some(rest)
     }
 
@@ -98,7 +81,36 @@ impl<'a> Fields<'a> {
     }
 }
 
-pub(super) fn is_number(element: &Element) -> bool {
+/// Reads one element, for file formats and for functions. Returns its value and the text after it.
+///
+/// A fraction is in microseconds, a zone is the bits of its offset in seconds, Monday is 1, and PM is 12.
+#[inline]
+pub fn scan(element: Element, text: &[u8], min_digits: usize) -> Option<(u32, &[u8])> {
+    match element {
+        Element::Year => digits(text, 4, 4),
+        Element::ShortYear => digits(text, 2, 2).map(|(year, rest)| (full_year(year), rest)),
+        Element::Month
+        | Element::Day
+        | Element::Hour
+        | Element::Hour12
+        | Element::Minute
+        | Element::Second => digits(text, min_digits, 2),
+        Element::MonthName => name(text, &MONTHS),
+        Element::Weekday => name(text, &WEEKDAYS),
+        Element::DayOfYear => digits(text, 3, 3),
+        Element::Fraction => fraction(text),
+        Element::OptionalFraction => text.strip_prefix(b".").map_or(Some((0, text)), fraction),
+        Element::Meridiem => {
+            let (word, rest) = text.split_at_checked(2)?;
+            half_of_day(12, word).filter(|(_, unread)| unread.is_empty()).map(|(hour, _)| (hour, rest))
+        }
+        Element::Zone => leading_zone(text).map(|(offset, rest)| (offset.cast_unsigned(), rest)),
+        Element::Space => Some((0, text.strip_prefix(b" ")?.trim_ascii_start())),
+        Element::Literal(byte) => Some((0, text.strip_prefix(&[byte])?)),
+    }
+}
+
+pub fn is_number(element: &Element) -> bool {
     use Element::{Day, DayOfYear, Fraction, Hour, Hour12, Minute, Month, Second, ShortYear, Year};
     matches!(element, Year | ShortYear | Month | Day | DayOfYear | Hour | Hour12 | Minute | Second | Fraction)
 }
