@@ -36,6 +36,8 @@ pub mod sealed_file;
 pub mod secret;
 pub mod splitting;
 pub mod sql_type;
+#[doc(hidden)]
+pub mod statement_start;
 pub mod storage_type;
 pub mod unloaded_file;
 pub mod uploaded_file;

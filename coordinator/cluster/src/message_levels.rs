@@ -120,6 +120,8 @@ fn of_copy(copy: &CopySource) -> u32 {
         needs_checksums,
         // Older workers fail the slice instead.
         skips_unreadable: _,
+        // Older workers sample their own files.
+        sample_files: _,
     } = copy;
     let of_options = if rejects.is_some() || *needs_checksums { 2 } else { u32::from(*lossless) };
     of_options.max(highest(scan.iter().map(of_scan)))

@@ -5,6 +5,7 @@
 //! different types. If a bad row causes its whole file to be skipped, [`whole_files`] buffers the rows until the file is known
 //! to be valid.
 
+mod epoch_sample;
 mod epoch_units;
 mod expansion;
 mod partition_fields;
@@ -69,8 +70,10 @@ pub(super) struct Input {
 
 /// The columns of a file.
 type Columns = Vec<(String, SqlType)>;
+type CompiledTransforms = HashMap<(Columns, bool), Arc<Transform>>;
 
 /// The file-independent inputs for compiling a transform, and a cache of compiled transforms.
+#[derive(Clone)]
 struct Transforms {
     engine: Arc<QueryEngine>,
     source: CopySource,
@@ -85,8 +88,10 @@ struct Transforms {
     folders: HivePartitions,
     /// For positional records, the number of target columns that are not Hive partitions, if some are.
     own_fields: Option<usize>,
-    rules: LoadRules,
-    compiled: Mutex<HashMap<(Columns, bool), Arc<Transform>>>,
+    rules: Arc<LoadRules>,
+    /// The paths of the load's sample files.
+    sample_names: Arc<[Arc<StageFile>]>,
+    compiled: Arc<Mutex<CompiledTransforms>>,
 }
 
 impl Transforms {
@@ -261,11 +266,21 @@ impl Input {
         let first = files.start;
         let tasks = self.files.get(files).unwrap_or_default().to_vec();
         let spec = Arc::new(transform.spec().clone());
-        let (cpu, transform, names) = (self.resources.cpu.clone(), Arc::clone(transform), self.names.clone());
-        let at_a_time = cpu.threads() + 1;
         let consumer =
             ReadOptions { filter: transform.row_filter().cloned(), checksums: self.checksums, ..consumer };
         let reads = read_files_for(tasks, self.store.clone(), spec, self.resources.clone(), consumer);
+        self.transformed(transform, first, reads)
+    }
+
+    /// Transforms what was read from the files that start at index `first`.
+    fn transformed(
+        &self,
+        transform: &Arc<Transform>,
+        first: usize,
+        reads: BoxStream<'static, FileRead>,
+    ) -> BoxStream<'static, (usize, Result<Ready>)> {
+        let (cpu, transform, names) = (self.resources.cpu.clone(), Arc::clone(transform), self.names.clone());
+        let at_a_time = cpu.threads() + 1;
         if transform.expands() {
             return expansion::transformed(self, transform, first, reads);
         }
@@ -450,7 +465,12 @@ impl SliceRunner {
         let transforms = Transforms {
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
-            rules: LoadRules::new(table, &target.properties, &format),
+            rules: Arc::new(LoadRules::new(table, &target.properties, &format)),
+            sample_names: source
+                .sample_files
+                .iter()
+                .map(|task| Arc::new(StageFile::new(scan, task)))
+                .collect(),
             format,
             case_sensitive: scan.case_sensitive,
             table: table.clone(),
@@ -460,7 +480,7 @@ impl SliceRunner {
             foreign_types: foreign_types(&schema_of(target)?)?,
             folders,
             own_fields,
-            compiled: Mutex::default(),
+            compiled: Arc::default(),
         };
         let transforms = Arc::new(transforms);
         let transform = match self.first_transform(&transforms, scan, &store).await? {

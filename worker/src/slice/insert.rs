@@ -117,7 +117,7 @@ impl Insert {
             )));
         }
         let mut session = None;
-        let now = chrono::Utc::now();
+        let now = stevedore_types::statement_start::of(settings);
         let mut columns = Vec::with_capacity(table.columns.len());
         for (index, column) in table.columns.iter().enumerate() {
             let source = match targets.iter().position(|id| *id == column.id) {

@@ -75,7 +75,7 @@ impl Transform {
         let for_defaults = cast.clone();
         cast.lossless = request.lossless;
         cast.notation = Notation::of(request.format);
-        let now = Utc::now();
+        let now = stevedore_types::statement_start::of(request.settings);
         let targets = target_columns(request.table, request.field_ids)?;
         let casts: Vec<CastOptions> = targets.iter().map(|column| rules.cast_of(column, &cast)).collect();
         let mut compiled = if request.sql.is_empty() {

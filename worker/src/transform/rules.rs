@@ -57,6 +57,16 @@ impl LoadRules {
         }
     }
 
+    /// Rules for a trial run, which count the numbers of one column in `counts` and leave the load's own state unchanged.
+    pub(crate) fn counting(&self, column: &str, counts: &Arc<InferredUnit>) -> Self {
+        let rules = |rules: &ColumnRules| ColumnRules {
+            name: rules.name.clone(),
+            unit: (rules.name == column).then(|| Arc::clone(counts)),
+            ..*rules
+        };
+        Self { columns: self.columns.iter().map(rules).collect(), ..Self::default() }
+    }
+
     /// The cast options for a column, derived from the statement's.
     pub(super) fn cast_of(&self, column: &Column, statement: &CastOptions) -> CastOptions {
         let Some(rules) = self.columns.iter().find(|rules| rules.id == column.id) else {

@@ -6,7 +6,7 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::stores::{ResolvedSource, Stores};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileVersion;
-use stevedore_types::ids::SliceKey;
+use stevedore_types::ids::{FileIndex, SliceKey};
 use stevedore_types::{Error, Result};
 
 use super::plan::CopyPlan;
@@ -32,7 +32,18 @@ pub(super) fn copy_source(
             ..file_task(task.file.0, &file.path, &file.name, &file.version)
         });
     }
-    copy_files(&source, plan, files)
+    let mut sample_files = Vec::new();
+    for index in sampled_indexes() {
+        let Some(file) = jobs::job_file(view, key.job, FileIndex(index))? else { break };
+        sample_files.push(file_task(index, &file.path, &file.name, &file.version));
+    }
+    Ok(v1::CopySource { sample_files, ..copy_files(&source, plan, files)? })
+}
+
+/// The positions of the files from which a load infers epoch units: the first 16 and, in case those have no numbers, later ones
+/// at growing distances.
+fn sampled_indexes() -> impl Iterator<Item = u32> {
+    (0..16).chain((4..u32::BITS).map(|power| 1 << power))
 }
 
 /// Builds a COPY source from the given files.
@@ -43,6 +54,7 @@ pub(super) fn copy_files(
 ) -> Result<v1::CopySource> {
     let (transform, relation) = plan.transform.clone().map(|t| (t.sql, t.relation)).unwrap_or_default();
     Ok(v1::CopySource {
+        sample_files: sampled_indexes().map_while(|index| files.get(index as usize).cloned()).collect(),
         scan: Some(v1::StageScan {
             storage: Some(source.access()),
             file_format: format_json(&plan.format)?,

@@ -20,7 +20,7 @@ use stevedore_types::diagnostic;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, statement_start};
 
 use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
@@ -33,6 +33,36 @@ use super::removal_slices;
 /// # Errors
 /// Not found if something that it needs no longer exists; storage.
 pub async fn slice(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    attempt: AttemptKey,
+    job: &JobSpec,
+    plan: &JobPlan,
+) -> Result<v1::SliceSpec> {
+    let mut spec = slice_of_plan(view, context, attempt, job, plan).await?;
+    set_start(&mut spec, record_of(view, attempt.slice.job)?.created_on_ms);
+    Ok(spec)
+}
+
+/// Gives queries, transforms and column defaults one value of `now()`: that of the plan, or else the job's creation time.
+fn set_start(spec: &mut v1::SliceSpec, created_on_ms: i64) {
+    use v1::slice_spec::Source;
+    let query = match &mut spec.source {
+        Some(Source::Query(query)) => Some(query),
+        Some(Source::Unload(unload)) => unload.query.as_mut(),
+        Some(Source::Mutation(mutation)) => mutation.changes.as_mut(),
+        Some(Source::Copy(_) | Source::Ingest(_)) | None => None,
+    };
+    let planned = query.as_ref().map(|query| query.started_on_ms).filter(|ms| *ms != 0);
+    let started_on_ms = planned.unwrap_or(created_on_ms);
+    if let Some(query) = query {
+        query.started_on_ms = started_on_ms;
+        statement_start::set(&mut query.settings, started_on_ms);
+    }
+    statement_start::set(&mut spec.settings, started_on_ms);
+}
+
+async fn slice_of_plan(
     view: &dyn ReadView,
     context: SpecContext<'_>,
     attempt: AttemptKey,

@@ -1,4 +1,4 @@
-//! The epoch unit of a column does not depend on how its file is split.
+//! The epoch unit of a column does not depend on how its load is split.
 
 use super::*;
 
@@ -40,5 +40,22 @@ async fn every_block_and_part_of_a_file_has_the_unit_of_its_first_rows() {
         }
         assert_eq!((rows, errors), (2 * ROWS as u64, ROWS as u64), "{parts} parts");
         assert!(fixture.rows().iter().all(|row| !row.contains("1997")));
+    }
+}
+
+#[tokio::test]
+async fn a_slice_has_the_unit_of_files_that_other_slices_load() {
+    for transform in ["", r#"SELECT "$1", __cast(btrim("$2"), 'TIMESTAMP') FROM "s1""#] {
+        let mut fixture = Fixture::new();
+        fixture.columns[1] = column("at", "TIMESTAMP", None);
+        let first = fixture.file(0, "a.csv", "1,1714557600000\n".repeat(10));
+        let second = fixture.file(1, "b.csv", "2,864000000\n".repeat(3));
+        let mut spec = fixture.copy(vec![second.clone()], transform, ErrorMode::Continue);
+        if let Some(Source::Copy(source)) = &mut spec.source {
+            source.sample_files = vec![first, second];
+        }
+        let report = fixture.run(spec).await.unwrap().files.remove(0);
+        assert_eq!((report.rows, report.errors), (0, 3), "{transform}");
+        assert!(report.first_error.contains("read as milliseconds"), "{report:?}");
     }
 }
