@@ -50,7 +50,7 @@ use crate::planning::coercion::Coercion;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{
-    CATALOG, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, row_parameters, run,
+    CATALOG, Edit, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, row_parameters, run,
 };
 use crate::scans::manifests::MetadataReader;
 use crate::scans::origins::Origins;
@@ -275,12 +275,17 @@ impl QueryEngine {
     pub fn plan_edited<'a>(
         &'a self,
         spec: &'a QuerySpec,
-        edit: fn(&mut Statement),
+        edit: impl FnOnce(&mut Statement) + Send + 'static,
     ) -> BoxFuture<'a, Result<PlannedQuery>> {
-        self.planned(spec, edit).boxed()
+        self.planned(spec, Box::new(edit))
     }
 
-    async fn planned(&self, spec: &QuerySpec, edit: fn(&mut Statement)) -> Result<PlannedQuery> {
+    /// Not generic, so that the future is compiled only in this crate.
+    fn planned<'a>(&'a self, spec: &'a QuerySpec, edit: Edit) -> BoxFuture<'a, Result<PlannedQuery>> {
+        self.analyzed(spec, edit).boxed()
+    }
+
+    async fn analyzed(&self, spec: &QuerySpec, edit: Edit) -> Result<PlannedQuery> {
         let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
         let step = analyze(

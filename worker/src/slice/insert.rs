@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
+use datafusion::sql::sqlparser::ast::Statement;
 use futures::TryStreamExt;
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::{FieldFormat, cast_column};
@@ -17,7 +18,9 @@ use stevedore_decode::spec::CastOptions;
 use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
 use stevedore_query::QueryEngine;
+use stevedore_query::planning::values::cast_to_columns;
 use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{SliceCounters, SliceFailure, SliceRunner};
@@ -33,7 +36,13 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<(), SliceFailure> {
-        let mut planned = self.engine.plan(query).await?.counted_in(&counters.scanned);
+        let types = target_types(target, table);
+        let cast_values = move |statement: &mut Statement| {
+            if let Statement::Query(query) = statement {
+                cast_to_columns(query, &types);
+            }
+        };
+        let mut planned = self.engine.plan_edited(query, cast_values).await?.counted_in(&counters.scanned);
         let rows_of = "the query";
         let insert =
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;
@@ -75,6 +84,15 @@ impl SliceRunner {
         }
         Ok(())
     }
+}
+
+/// The types of the columns that receive values, in the order of the values.
+fn target_types(target: &TableTarget, table: &TableSchema) -> Vec<SqlType> {
+    if target.field_ids.is_empty() {
+        return table.columns.iter().map(|column| column.ty.clone()).collect();
+    }
+    let column = |id: &i32| table.columns.iter().find(|column| column.id == *id);
+    target.field_ids.iter().map_while(column).map(|column| column.ty.clone()).collect()
 }
 
 /// Converts rows from another source, such as a query result, to rows of a table.

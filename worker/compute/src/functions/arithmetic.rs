@@ -1,74 +1,120 @@
-//! Division. `a / b` returns a DOUBLE for all numbers except decimals, and `a DIV b` returns the integer part. Both fail on a
-//! zero divisor.
+//! Division, except for the `/` of decimals, which is in [`super::checked`].
 
 use std::any::Any;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::compute::kernels::numeric::div;
-use arrow::compute::{cast, unary};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
+use arrow::compute::kernels::zip::zip;
+use arrow::compute::{CastOptions, and, cast, cast_with_options, is_not_null, nullif, try_binary};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
-use datafusion::common::plan_err;
+use arrow::error::ArrowError;
+use datafusion::common::utils::take_function_args;
+use datafusion::common::{ScalarValue, plan_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_types::{Error, Result};
+use stevedore_types::Error;
 
+use super::checked::{Arithmetic, within_precision};
 use super::kernel::scalar_of;
+use super::numbers::decimals::{Decimals, Digits, Rounding, overflow};
 use crate::error::{division_by_zero, to_datafusion};
 
-/// The name of the function that implements `/`.
+/// The name of the function that implements `/` with a DOUBLE result.
 pub const DIVIDE: &str = "__divide";
 /// The name of the function that implements `DIV`.
 pub const DIV: &str = "__div";
+/// The name of the function that implements `//`.
+pub const FLOOR_DIV: &str = "__floor_div";
+
+type Result<T> = std::result::Result<T, ArrowError>;
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    [false, true]
-        .map(|whole| {
-            ScalarUDF::new_from_impl(Division {
-                whole,
-                signature: Signature::user_defined(Volatility::Immutable),
-            })
-        })
+    let function =
+        |quotient| Division { quotient, signature: Signature::user_defined(Volatility::Immutable) };
+    [Quotient::Double, Quotient::Truncated, Quotient::Floor, Quotient::OrZero, Quotient::OrNull]
+        .map(|quotient| ScalarUDF::new_from_impl(function(quotient)))
         .into()
 }
 
-/// Whether `/` on these types returns a DOUBLE. Decimals use decimal division.
-pub fn divides_as_double(left: &DataType, right: &DataType) -> bool {
-    let plain = |ty: &DataType| ty.is_integer() || ty.is_floating();
-    plain(left) && plain(right)
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Quotient {
+    Double,
+    Truncated,
+    Floor,
+    /// Like `/`, but 0 for a zero divisor.
+    OrZero,
+    /// Like `/`, but NULL for a zero divisor.
+    OrNull,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Division {
-    /// True for DIV.
-    whole: bool,
+    quotient: Quotient,
     signature: Signature,
 }
 
-impl Division {
-    fn divide(&self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
-        if [left, right].iter().any(|side| *side.data_type() == DataType::Utf8) {
-            return Err(Error::internal("a string operand of a division was not cast to a number"));
+impl Quotient {
+    fn of(self, left: &ArrayRef, right: &ArrayRef, ty: &DataType) -> Result<ArrayRef> {
+        let rounding = match self {
+            Self::Truncated => Rounding::TowardZero,
+            Self::Floor => Rounding::Down,
+            _ => Rounding::HalfAwayFromZero,
+        };
+        let types = [left.data_type(), right.data_type()];
+        let is_exact = types.iter().all(|ty| Digits::of(ty).is_some());
+        if !is_exact || ty.is_floating() && types.iter().all(|ty| ty.is_integer()) {
+            return of_doubles(left, right, ty, rounding);
         }
-        if self.whole && left.data_type().is_integer() && right.data_type().is_integer() {
-            let (left, right) = (cast(left, &DataType::Int64)?, cast(right, &DataType::Int64)?);
-            if right.as_primitive::<Int64Type>().iter().flatten().any(|divisor| divisor == 0) {
-                return Err(division_by_zero());
+        let (left, right) = (Decimals::of(left)?, Decimals::of(right)?);
+        let shift = right.scale() - left.scale();
+        Ok(match ty {
+            DataType::Int64 => Arc::new(left.combine::<Int64Type>(&right, |left, right| {
+                rounding.divide(left, shift, right)?.try_into().map_err(|_| overflow())
+            })?),
+            // Dividing whole numbers rounds only once.
+            DataType::Float64 => {
+                let [up, down] = [shift, -shift].map(|digits| 10f64.powi(digits.max(0)));
+                Arc::new(left.combine::<Float64Type>(&right, |l, r| divide(l as f64 * up, r as f64 * down))?)
             }
-            return Ok(div(&left, &right)?);
+            _ => within_precision(left.quotient(&right, ty, rounding)?)?,
+        })
+    }
+
+    fn allowing_zero(self, left: &ArrayRef, right: &ArrayRef, ty: &DataType) -> Result<ArrayRef> {
+        let is_zero = BooleanArray::from_unary(&doubles(right)?, |divisor| divisor == 0.0);
+        let quotients = self.of(left, &nullif(right, &is_zero)?, ty)?;
+        if self == Self::OrNull {
+            return Ok(quotients);
         }
-        let (left, right) = (cast(left, &DataType::Float64)?, cast(right, &DataType::Float64)?);
-        if right.as_primitive::<Float64Type>().iter().flatten().any(|divisor| divisor == 0.0) {
-            return Err(division_by_zero());
-        }
-        let quotient = div(&left, &right)?;
-        if !self.whole {
-            return Ok(quotient);
-        }
-        let whole: arrow::array::Float64Array = unary(quotient.as_primitive::<Float64Type>(), f64::trunc);
-        Ok(cast(&whole, &DataType::Int64)?)
+        zip(&and(&is_zero, &is_not_null(left)?)?, &ScalarValue::new_zero(ty)?.to_scalar()?, &quotients)
+    }
+}
+
+fn doubles(numbers: &ArrayRef) -> Result<Float64Array> {
+    Ok(cast(numbers, &DataType::Float64)?.as_primitive().clone())
+}
+
+fn divide(dividend: f64, divisor: f64) -> Result<f64> {
+    if divisor == 0.0 { Err(ArrowError::DivideByZero) } else { Ok(dividend / divisor) }
+}
+
+fn of_doubles(left: &ArrayRef, right: &ArrayRef, ty: &DataType, rounding: Rounding) -> Result<ArrayRef> {
+    let mut quotients: Float64Array = try_binary(&doubles(left)?, &doubles(right)?, divide)?;
+    if rounding == Rounding::Down {
+        quotients = quotients.unary(f64::floor);
+    }
+    cast_with_options(&quotients, ty, &CastOptions { safe: false, ..CastOptions::default() })
+        .map_err(|_| overflow())
+}
+
+fn error_of(error: ArrowError) -> Error {
+    match error {
+        ArrowError::DivideByZero => division_by_zero(),
+        ArrowError::ArithmeticOverflow(_) => Error::invalid("a quotient is out of range for its type")
+            .hint("cast an operand to DOUBLE, and divide with /"),
+        other => other.into(),
     }
 }
 
@@ -78,7 +124,13 @@ impl ScalarUDFImpl for Division {
     }
 
     fn name(&self) -> &str {
-        if self.whole { DIV } else { DIVIDE }
+        match self.quotient {
+            Quotient::Double => DIVIDE,
+            Quotient::Truncated => DIV,
+            Quotient::Floor => FLOOR_DIV,
+            Quotient::OrZero => "div0",
+            Quotient::OrNull => "divnull",
+        }
     }
 
     fn signature(&self) -> &Signature {
@@ -87,8 +139,7 @@ impl ScalarUDFImpl for Division {
 
     /// Strings have already been cast to numbers at this point.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
-        let is_known = |ty: &DataType| ty.is_numeric() || ty.is_null() || *ty == DataType::Utf8;
-        if types.len() != 2 || !types.iter().all(is_known) {
+        if types.len() != 2 || !types.iter().all(|ty| ty.is_numeric() || ty.is_null()) {
             let types: Vec<String> = types.iter().map(ToString::to_string).collect();
             return plan_err!("DIV requires numbers, cannot divide {}", types.join(" by "));
         }
@@ -97,23 +148,40 @@ impl ScalarUDFImpl for Division {
 
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let args: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
-        Ok(args.join(if self.whole { " DIV " } else { " / " }))
+        Ok(match self.quotient {
+            Quotient::Double => args.join(" / "),
+            Quotient::Truncated => args.join(" DIV "),
+            Quotient::Floor => args.join(" // "),
+            Quotient::OrZero | Quotient::OrNull => format!("{}({})", self.name(), args.join(", ")),
+        })
     }
 
-    fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
-        Ok(if self.whole { DataType::Int64 } else { DataType::Float64 })
+    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        Ok(match self.quotient {
+            Quotient::Truncated => DataType::Int64,
+            Quotient::Floor if types.iter().all(|ty| ty.is_integer() && *ty != DataType::UInt64) => {
+                DataType::Int64
+            }
+            Quotient::Floor if types.iter().all(|ty| Digits::of(ty).is_some()) => DataType::Decimal128(38, 0),
+            Quotient::Double | Quotient::Floor => DataType::Float64,
+            Quotient::OrZero | Quotient::OrNull => {
+                Arithmetic::Divide.result(types).unwrap_or(DataType::Float64)
+            }
+        })
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let scalar = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
-        let operands = ColumnarValue::values_to_arrays(&args.args)?;
-        let [left, right] = operands.as_slice() else {
-            return datafusion::common::internal_err!("a division must have two operands");
+        let [left, right] = take_function_args(self.name(), ColumnarValue::values_to_arrays(&args.args)?)?;
+        let quotients = match self.quotient {
+            Quotient::OrZero | Quotient::OrNull => {
+                self.quotient.allowing_zero(&left, &right, args.return_type())
+            }
+            _ => self.quotient.of(&left, &right, args.return_type()),
         };
-        let quotient = self.divide(left, right).map_err(to_datafusion)?;
-        if scalar && quotient.len() == 1 {
-            return Ok(ColumnarValue::Scalar(scalar_of(&quotient)?));
+        let quotients = quotients.map_err(|error| to_datafusion(error_of(error)))?;
+        if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
+            return Ok(ColumnarValue::Scalar(scalar_of(&quotients)?));
         }
-        Ok(ColumnarValue::Array(Arc::clone(&quotient)))
+        Ok(ColumnarValue::Array(quotients))
     }
 }

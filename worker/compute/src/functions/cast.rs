@@ -59,6 +59,7 @@ pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
         ("uint64", SqlType::UInt64),
         ("float32", SqlType::Float32),
         ("float64", SqlType::Float64),
+        ("double", SqlType::Float64),
         ("boolean", SqlType::Boolean),
         ("string", SqlType::String),
     ] {

@@ -1,15 +1,17 @@
-//! Overflow-checked `+`, `-`, `*` and unary minus for integers and decimals, and `/` for decimals. An overflow is an error that
-//! names the operation and its values, whereas DataFusion's operators wrap around.
+//! Overflow-checked `+`, `-`, `*` and unary minus for integers and decimals, and `/` and `%` for decimals. An overflow is an
+//! error that names the operation and its values, whereas DataFusion's operators wrap around. Quotients are rounded.
 //!
 //! This module defines the result types. For integers it is the next wider type, up to BIGINT, and it is signed if an operand
 //! is signed or the operation subtracts. For decimals it is DataFusion's. DataFusion still handles all other types (dates,
-//! intervals, floating point). The typing pass of the planner replaces the operators with these functions.
+//! intervals, floating point). The planner's typing pass replaces the operators with these functions.
 
 use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Datum, PrimitiveArray};
-use arrow::compute::kernels::numeric::{add, add_wrapping, div, mul, mul_wrapping, neg, sub, sub_wrapping};
+use arrow::compute::kernels::numeric::{
+    add, add_wrapping, div, mul, mul_wrapping, neg, rem, sub, sub_wrapping,
+};
 use arrow::compute::{self, cast};
 use arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, DecimalType, FieldRef, Int64Type, UInt64Type,
@@ -27,8 +29,14 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::kernel::scalar_of;
+use super::numbers::decimals::{Decimals, Digits, MAX_DIGITS, Rounding};
 use crate::error::{division_by_zero, to_datafusion};
 use crate::execution::control::check_planning;
+
+/// The scale beyond which arithmetic with literals may round, which leaves 20 whole digits.
+pub const ROUNDED_SCALE: u32 = 18;
+/// The significant digits that [`Arithmetic::LongQuotient`] adds to those of the dividend.
+const QUOTIENT_DIGITS: u32 = 11;
 
 /// An overflow-checked operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,12 +46,27 @@ pub enum Arithmetic {
     Multiply,
     /// For decimals only.
     Divide,
+    /// For decimals only.
+    Remainder,
+    /// A product of decimals that involves a literal. Fractional digits beyond [`ROUNDED_SCALE`] give way to whole digits.
+    RoundedProduct,
+    /// A quotient of a decimal and a literal, with about as many digits as a DOUBLE would have.
+    LongQuotient,
     /// Treated as subtraction from zero.
     Negate,
 }
 
 impl Arithmetic {
-    pub const ALL: [Self; 5] = [Self::Add, Self::Subtract, Self::Multiply, Self::Divide, Self::Negate];
+    pub const ALL: [Self; 8] = [
+        Self::Add,
+        Self::Subtract,
+        Self::Multiply,
+        Self::Divide,
+        Self::Remainder,
+        Self::RoundedProduct,
+        Self::LongQuotient,
+        Self::Negate,
+    ];
 
     /// The operation for a binary operator.
     pub fn of(op: Operator) -> Option<Self> {
@@ -52,6 +75,7 @@ impl Arithmetic {
             Operator::Minus => Self::Subtract,
             Operator::Multiply => Self::Multiply,
             Operator::Divide => Self::Divide,
+            Operator::Modulo => Self::Remainder,
             _ => return None,
         })
     }
@@ -63,6 +87,9 @@ impl Arithmetic {
             Self::Subtract => "__subtract",
             Self::Multiply => "__multiply",
             Self::Divide => "__divide_decimals",
+            Self::Remainder => "__remainder",
+            Self::RoundedProduct => "__rounded_product",
+            Self::LongQuotient => "__long_quotient",
             Self::Negate => "__negate",
         }
     }
@@ -71,8 +98,9 @@ impl Arithmetic {
         match self {
             Self::Add => "+",
             Self::Subtract | Self::Negate => "-",
-            Self::Multiply => "*",
-            Self::Divide => "/",
+            Self::Multiply | Self::RoundedProduct => "*",
+            Self::Divide | Self::LongQuotient => "/",
+            Self::Remainder => "%",
         }
     }
 
@@ -80,8 +108,9 @@ impl Arithmetic {
         match self {
             Self::Add => Operator::Plus,
             Self::Subtract | Self::Negate => Operator::Minus,
-            Self::Multiply => Operator::Multiply,
-            Self::Divide => Operator::Divide,
+            Self::Multiply | Self::RoundedProduct => Operator::Multiply,
+            Self::Divide | Self::LongQuotient => Operator::Divide,
+            Self::Remainder => Operator::Modulo,
         }
     }
 
@@ -89,8 +118,11 @@ impl Arithmetic {
     pub fn result(self, operands: &[DataType]) -> Option<DataType> {
         match operands {
             [operand] if self == Self::Negate => negated(operand),
+            [left, right] if matches!(self, Self::RoundedProduct | Self::LongQuotient) => {
+                Some(self.rounded(Digits::of(left)?, Digits::of(right)?).to_type().to_arrow())
+            }
             [left, right] if left.is_integer() && right.is_integer() => {
-                (self != Self::Divide).then(|| self.of_integers(left, right))
+                (!matches!(self, Self::Divide | Self::Remainder)).then(|| self.of_integers(left, right))
             }
             [left, right] if (is_decimal(left) || is_decimal(right)) => {
                 let known = |ty: &DataType| is_decimal(ty) || ty.is_integer();
@@ -101,6 +133,15 @@ impl Arithmetic {
             }
             _ => None,
         }
+    }
+
+    fn rounded(self, left: Digits, right: Digits) -> Digits {
+        let (whole, scale) = match self {
+            Self::LongQuotient => (left.whole + right.scale + 1, left.scale + right.whole + QUOTIENT_DIGITS),
+            _ => (left.whole + right.whole + 1, left.scale + right.scale),
+        };
+        let max_scale = MAX_DIGITS.saturating_sub(whole).max(left.union(right).scale).max(ROUNDED_SCALE);
+        Digits { whole, scale: scale.min(max_scale) }
     }
 
     fn of_integers(self, left: &DataType, right: &DataType) -> DataType {
@@ -282,7 +323,7 @@ impl Checked {
             (Arithmetic::Subtract, false) => sub(&left, &right),
             (Arithmetic::Multiply, true) => mul_wrapping(&left, &right),
             (Arithmetic::Multiply, false) => mul(&left, &right),
-            (Arithmetic::Divide | Arithmetic::Negate, _) => div(&left, &right),
+            _ => div(&left, &right),
         }
     }
 
@@ -293,7 +334,7 @@ impl Checked {
         ty: &DataType,
     ) -> std::result::Result<ArrayRef, ArrowError> {
         let (l, r) = (left.array.data_type(), right.array.data_type());
-        let (l, r) = BinaryTypeCoercer::new(l, &self.operation.operator(), r)
+        let (l, r) = BinaryTypeCoercer::new(l, &Operator::Plus, r)
             .get_input_types()
             .map_err(|error| ArrowError::ExternalError(Box::new(error)))?;
         let (left, right) = (left.cast(&l)?, right.cast(&r)?);
@@ -301,7 +342,10 @@ impl Checked {
             Arithmetic::Add => add(&left, &right),
             Arithmetic::Subtract => sub(&left, &right),
             Arithmetic::Multiply => mul(&left, &right),
-            Arithmetic::Divide | Arithmetic::Negate => div(&left, &right),
+            Arithmetic::Remainder => rem(&left, &right),
+            Arithmetic::RoundedProduct => Decimals::of(&left)?.product(&Decimals::of(&right)?, ty),
+            _ if matches!(ty, DataType::Decimal256(..)) => div(&left, &right),
+            _ => Decimals::of(&left)?.quotient(&Decimals::of(&right)?, ty, Rounding::HalfAwayFromZero),
         }?;
         let values = if values.data_type() == ty { values } else { cast(&values, ty)? };
         within_precision(values)
@@ -323,7 +367,7 @@ fn exact(
         let value = match operation {
             Arithmetic::Add => l.checked_add(r),
             Arithmetic::Multiply => l.checked_mul(r),
-            Arithmetic::Subtract | Arithmetic::Divide | Arithmetic::Negate => l.checked_sub(r),
+            _ => l.checked_sub(r),
         };
         match value.and_then(|value| i64::try_from(value).ok()) {
             Some(value) => Ok(Some(value)),

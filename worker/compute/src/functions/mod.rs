@@ -15,6 +15,8 @@ mod checked;
 #[doc(hidden)]
 pub mod dates;
 mod definition;
+#[doc(hidden)]
+pub mod eager;
 mod hashes;
 #[doc(hidden)]
 pub mod json;
@@ -44,8 +46,6 @@ use std::collections::HashMap;
 pub use arithmetic::DIV;
 #[doc(hidden)]
 pub use arithmetic::DIVIDE;
-#[doc(hidden)]
-pub use arithmetic::divides_as_double;
 #[doc(hidden)]
 pub use bounded::bounded;
 #[doc(hidden)]
@@ -114,6 +114,7 @@ pub fn all(options: &CastOptions) -> Vec<ScalarUDF> {
     functions.push(now::function(None));
     functions.extend(dates::today_functions(options));
     let mut definitions = dates::definitions();
+    definitions.extend(eager::definitions());
     definitions.extend(hashes::definitions());
     definitions.extend(text::definitions());
     definitions.extend(regexp::definitions());

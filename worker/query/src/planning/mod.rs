@@ -20,6 +20,8 @@ pub(crate) mod row_parameters;
 pub(crate) mod scalar_subqueries;
 pub(crate) mod simplifier_guards;
 pub mod spelling;
+#[doc(hidden)]
+pub mod values;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -64,11 +66,14 @@ use crate::scans::source_columns::SourceColumn;
 pub(crate) const CATALOG: &str = "stevedore";
 pub(crate) const SCHEMA: &str = "query";
 
+/// Changes a statement after it is parsed.
+pub(crate) type Edit = Box<dyn FnOnce(&mut Statement) + Send>;
+
 /// Returns a query's logical plan, the session that holds its relations, and its result schema and [formats](fields).
 pub(crate) async fn analyze(
     mut state: SessionState,
     spec: QuerySpec,
-    edit: fn(&mut Statement),
+    edit: Edit,
     sources: Arc<Sources>,
     origins: Arc<Origins>,
 ) -> Result<(SessionState, LogicalPlan, SchemaRef, Vec<Option<FieldFormat>>)> {

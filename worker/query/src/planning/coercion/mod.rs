@@ -6,6 +6,7 @@
 //! DataFusion checks types while it plans the SQL, so `planner` types each node as soon as it is built. The analyzer types the
 //! plan again when parameters have their values, and once more before it is optimized. Typing a node again must not change it.
 
+mod conditionals;
 mod context;
 mod numbers;
 mod planner;
@@ -13,6 +14,7 @@ mod plans;
 mod sites;
 mod strings;
 pub mod text;
+mod text_comparison;
 mod time;
 mod variant;
 
@@ -70,7 +72,7 @@ impl AnalyzerRule for Coercion {
 }
 
 fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
-    [variant::unify, text::unify, time::unify, numbers::unify]
+    [variant::unify, text::unify, text_comparison::unify, time::unify, numbers::unify]
         .iter()
         .try_for_each(|unify| unify(cx, role, operands))
 }
@@ -81,8 +83,17 @@ fn typed(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
         return Ok(expr);
     }
     check_planning()?;
+    expr = conditionals::expand(cx, expr)?;
     sites::unify_operands(cx, &mut expr)?;
-    [variant::rewrite, strings::rewrite, text::rewrite, time::rewrite, numbers::rewrite]
-        .iter()
-        .try_fold(expr, |expr, rewrite| rewrite(cx, expr))
+    [
+        variant::rewrite,
+        strings::rewrite,
+        text::rewrite,
+        text_comparison::rewrite,
+        time::rewrite,
+        numbers::rewrite,
+        conditionals::rewrite,
+    ]
+    .iter()
+    .try_fold(expr, |expr, rewrite| rewrite(cx, expr))
 }

@@ -25,6 +25,7 @@ use datafusion::sql::sqlparser::ast::{
 use stevedore_compute::functions::MAP;
 use stevedore_walk::walk_mut;
 
+use super::numbers::literals::keep_exponents_approximate;
 use super::{Coercion, Context, Role, plans, sites, typed, variant};
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
@@ -79,6 +80,7 @@ impl VisitorMut for Marking {
         {
             **right = std::mem::replace(left, ast::Expr::value(Value::Null));
         }
+        keep_exponents_approximate(expr);
         if needs_marker(expr) {
             let left = Box::new(std::mem::replace(expr, ast::Expr::value(Value::Null)));
             let right = Box::new(ast::Expr::value(Value::Boolean(false)));

@@ -1,12 +1,9 @@
 //! Implicitly casts a string that is combined with a number, date or boolean, as in `$1 + 1` and `$2 > 10` on the fields of a
 //! CSV file.
 //!
-//! In arithmetic, a string becomes a DOUBLE. In an ordering comparison with a number, it becomes a number. A string that is not
-//! a number causes an error that quotes it. An equality comparison between a table column and a number compares strings, so
-//! `'abc' = 5` is false there. Fields of CSV and TSV files are strings whatever they represent, so they are marked to
+//! In arithmetic and in mathematical functions, a string becomes a DOUBLE, or causes an error that quotes it. `text_comparison`
+//! compares strings with numbers. Fields of CSV and TSV files are strings whatever they represent, so they are marked to
 //! distinguish them from table columns.
-//!
-//! Takes the operands of an operator and returns them with the string wrapped in a cast.
 
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::ExprSchema;
@@ -14,6 +11,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use stevedore_compute::functions::numbers::FLOOR_DIV;
 use stevedore_compute::functions::{DIV, NUMBER, is_variant, type_of};
 use stevedore_types::sql_type::SqlType;
 
@@ -72,12 +70,50 @@ pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
             coerce(cx, *op, &mut [left, right])?
         }
         Expr::Negative(inner) if cx.is_text(inner) => cx.wrap(NUMBER, inner)?,
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == DIV => {
-            args.iter_mut().filter(|arg| cx.is_text(arg)).try_for_each(|arg| cx.wrap(NUMBER, arg))?;
-        }
+        Expr::ScalarFunction(ScalarFunction { func, args }) => parse_arguments(cx, func.name(), args)?,
+        Expr::AggregateFunction(call) => parse_arguments(cx, call.func.name(), &mut call.params.args)?,
+        Expr::WindowFunction(call) => parse_arguments(cx, call.fun.name(), &mut call.params.args)?,
         _ => {}
     }
     Ok(expr)
+}
+
+/// Converts the string arguments of a function that takes numbers.
+fn parse_arguments(cx: &Context<'_>, function: &str, args: &mut [Expr]) -> DfResult<()> {
+    for (index, arg) in args.iter_mut().enumerate() {
+        match parameter_type(function, index).filter(|_| cx.is_text(arg)) {
+            Some(CoercedType::Number) => cx.wrap(NUMBER, arg)?,
+            Some(CoercedType::Type(ty)) => cx.cast(arg, &ty)?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+fn parameter_type(function: &str, index: usize) -> Option<CoercedType> {
+    Some(match function {
+        "round" | "trunc" if index > 0 => CoercedType::Type(SqlType::Int64),
+        "bit_and" | "bit_or" | "bit_xor" | "factorial" | "gcd" | "lcm" => CoercedType::Type(SqlType::Int64),
+        DIV | FLOOR_DIV | "abs" | "acos" | "acosh" | "asin" | "asinh" | "atan" | "atan2" | "atanh"
+        | "cbrt" | "ceil" | "cos" | "cosh" | "cot" | "degrees" | "div0" | "divnull" | "exp" | "floor"
+        | "isnan" | "iszero" | "ln" | "log10" | "log2" | "nanvl" | "radians" | "round" | "signum" | "sin"
+        | "sinh" | "sqrt" | "tan" | "tanh" | "trunc" => CoercedType::Number,
+        "approx_median"
+        | "approx_percentile_cont"
+        | "avg"
+        | "corr"
+        | "covar_pop"
+        | "covar_samp"
+        | "median"
+        | "percentile_cont"
+        | "stddev"
+        | "stddev_pop"
+        | "sum"
+        | "var"
+        | "var_pop" => CoercedType::Number,
+        _ if function.starts_with("regr_") => CoercedType::Number,
+        _ => return None,
+    })
 }
 
 /// Casts the first operand to suit the others, and the others to suit the first.
@@ -90,7 +126,7 @@ fn coerce(cx: &Context<'_>, op: Operator, operands: &mut [&mut Expr]) -> DfResul
     let beside_first = others.iter().find(|ty| matches!(ty, TextType::Text { .. })).or(others.first());
     let besides = beside_first.into_iter().chain(std::iter::repeat(first));
     for ((operand, ty), other) in operands.iter_mut().zip(types).zip(besides) {
-        match target(used, op, operand, ty, other) {
+        match target(used, op, ty, other) {
             Some(CoercedType::Number) => cx.wrap(NUMBER, operand)?,
             Some(CoercedType::Type(ty)) => cx.cast(operand, &ty)?,
             None => {}
@@ -100,17 +136,13 @@ fn coerce(cx: &Context<'_>, op: Operator, operands: &mut [&mut Expr]) -> DfResul
 }
 
 /// The type to cast one operand to, given the other.
-fn target(used: Use, op: Operator, expr: &Expr, ty: &TextType, other: &TextType) -> Option<CoercedType> {
+fn target(used: Use, op: Operator, ty: &TextType, other: &TextType) -> Option<CoercedType> {
     let TextType::Text { of_file } = *ty else { return None };
     match (used, other) {
-        (Use::Compute, TextType::Text { .. } | TextType::Number(_)) => Some(CoercedType::Number),
+        (Use::Compute, TextType::Text { .. } | TextType::Number) => Some(CoercedType::Number),
         (Use::Compute, TextType::Date) if op == Operator::Minus => Some(CoercedType::Type(SqlType::Date)),
         (Use::Compute, TextType::Timestamp | TextType::Interval) => {
             Some(CoercedType::Type(SqlType::Timestamp))
-        }
-        (Use::Order, TextType::Number(number)) => Some(CoercedType::Type(compared_as(number))),
-        (Use::Equate, TextType::Number(number)) if of_file || is_number(expr) => {
-            Some(CoercedType::Type(compared_as(number)))
         }
         (Use::Order | Use::Equate, TextType::Date) if of_file => Some(CoercedType::Type(SqlType::Date)),
         (Use::Order | Use::Equate, TextType::Timestamp) if of_file => {
@@ -134,7 +166,7 @@ enum TextType {
         /// Whether it comes from a file whose fields are all strings.
         of_file: bool,
     },
-    Number(DataType),
+    Number,
     Date,
     Timestamp,
     Interval,
@@ -150,7 +182,7 @@ impl TextType {
             DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => {
                 Self::Text { of_file: is_field(expr, schema) }
             }
-            ty if ty.is_numeric() => Self::Number(ty),
+            ty if ty.is_numeric() => Self::Number,
             DataType::Date32 | DataType::Date64 => Self::Date,
             DataType::Timestamp(..) => Self::Timestamp,
             DataType::Interval(_) | DataType::Duration(_) => Self::Interval,
@@ -160,13 +192,8 @@ impl TextType {
     }
 }
 
-/// The chosen type rounds neither large integers (as DOUBLE does) nor fractions (as BIGINT does).
-fn compared_as(number: &DataType) -> SqlType {
-    if number.is_floating() { SqlType::Float64 } else { SqlType::Decimal(38, 10) }
-}
-
 /// Whether the expression is a field of a text file, or is computed from one.
-fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
+pub(super) fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
     let is_marked = |expr: &Expr| match expr {
         Expr::Column(column) => {
             schema.metadata(column).is_ok_and(|metadata| metadata.contains_key(OF_TEXT_FILE))
@@ -174,15 +201,4 @@ fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
         _ => false,
     };
     expr.exists(|expr| Ok(is_marked(expr))).unwrap_or(false)
-}
-
-/// Whether this is a string literal that contains a number.
-fn is_number(expr: &Expr) -> bool {
-    match expr {
-        Expr::Literal(text, _) => {
-            let text = text.try_as_str().flatten().unwrap_or_default();
-            text.trim().parse::<f64>().is_ok_and(f64::is_finite)
-        }
-        _ => false,
-    }
 }

@@ -1,0 +1,85 @@
+//! Gives `nvl` and `nvl2` the types of their results, and evaluates a volatile operand of `coalesce` or BETWEEN only once.
+
+use arrow::datatypes::DataType;
+use datafusion::common::utils::take_function_args;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_list;
+use datafusion::logical_expr::{Between, Case, Expr, ExprSchemable};
+use stevedore_compute::functions::eager::{BETWEEN, FIRST_NON_NULL};
+use stevedore_types::sql_type::SqlType;
+
+use super::{Context, numbers};
+
+/// Replaces a shorthand with the general form, before its operands are unified.
+pub(super) fn expand(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
+    let Expr::ScalarFunction(mut call) = expr else { return Ok(expr) };
+    match (call.name(), call.args.len()) {
+        ("nvl", 2) => numbers::unify_like_arithmetic(cx, &mut call.args)?,
+        ("nvl2", 3) => {
+            let [tested, then, otherwise] = take_function_args("nvl2", call.args)?.map(Box::new);
+            return Ok(Expr::Case(Case::new(
+                None,
+                vec![(Box::new(Expr::IsNotNull(tested)), then)],
+                Some(otherwise),
+            )));
+        }
+        _ => {}
+    }
+    Ok(Expr::ScalarFunction(call))
+}
+
+pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
+    match expr {
+        Expr::ScalarFunction(call) if call.name() == "nvl" => coalesce_once(cx, nvl(cx, call)?),
+        Expr::ScalarFunction(call) if call.name() == "coalesce" => coalesce_once(cx, call),
+        Expr::Between(between) if between.expr.is_volatile() => between_once(cx, between),
+        other => Ok(other),
+    }
+}
+
+/// DataFusion's `nvl` supports few types, and converts the others to floats or strings. It remains for operands without a
+/// common type, as in `nvl(id, 'none')`.
+fn nvl(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<ScalarFunction> {
+    let coalesce = cx.function("coalesce")?;
+    let types: Vec<DataType> = call.args.iter().filter_map(|arg| cx.type_of(arg)).collect();
+    let awaits_value = call.args.iter().any(|arg| matches!(arg, Expr::Placeholder(_)));
+    let may_be_text =
+        awaits_value || types.iter().any(DataType::is_string) || types.iter().all(DataType::is_null);
+    if types.len() == 2 && !may_be_text && coalesce.coerce_types(&types).is_ok() {
+        call.func = coalesce;
+    }
+    Ok(call)
+}
+
+/// DataFusion plans `coalesce(a, b)` as `CASE WHEN a IS NOT NULL THEN a ELSE b END`.
+fn coalesce_once(cx: &Context<'_>, call: ScalarFunction) -> DfResult<Expr> {
+    let is_unstable = |arg: &Expr| arg.is_volatile() && arg.nullable(cx.schema).unwrap_or(true);
+    let repeats = call.args.iter().rev().skip(1).any(is_unstable);
+    let ty = repeats.then(|| cx.type_of(&Expr::ScalarFunction(call.clone()))).flatten();
+    let Some(ty) = ty.filter(|ty| SqlType::from_arrow(ty).is_ok()) else {
+        return Ok(Expr::ScalarFunction(call));
+    };
+    let mut args = call.args.into_iter().rev().map(|arg| arg.cast_to(&ty, cx.schema));
+    let last = args.next().transpose()?.unwrap_or_default();
+    args.try_fold(last, |rest, arg| {
+        let arg = arg?;
+        cx.call(if is_unstable(&arg) { FIRST_NON_NULL } else { "coalesce" }, vec![arg, rest])
+    })
+}
+
+fn between_once(cx: &Context<'_>, between: Between) -> DfResult<Expr> {
+    let types = [&between.expr, &between.low, &between.high].map(|operand| cx.type_of(operand));
+    let ty = match types {
+        [Some(tested), Some(low), Some(high)] if !low.is_null() && !high.is_null() => {
+            get_coerce_type_for_list(&tested, &[low, high])
+        }
+        _ => None,
+    };
+    let Some(ty) = ty.filter(|ty| !ty.is_nested() && SqlType::from_arrow(ty).is_ok()) else {
+        return Ok(Expr::Between(between));
+    };
+    let args = [between.expr, between.low, between.high].map(|operand| operand.cast_to(&ty, cx.schema));
+    let test = cx.call(BETWEEN, args.into_iter().collect::<DfResult<_>>()?)?;
+    Ok(if between.negated { !test } else { test })
+}

@@ -1,0 +1,89 @@
+//! Chooses the implementations of `+`, `-`, `*`, `/` and `%`.
+
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use stevedore_compute::functions::numbers::LOSSLESS_DOUBLE;
+use stevedore_compute::functions::{Arithmetic, DIVIDE};
+
+use super::literals::{as_written, decimal_literal, has_written_operand, magnitude, reciprocal};
+use super::{Context, Mixed};
+
+pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right: Expr) -> DfResult<Expr> {
+    let Some(operation) = Arithmetic::of(op) else { return Ok(binary_expr(left, op, right)) };
+    let mut types = cx.type_of(&left).zip(cx.type_of(&right));
+    if types.as_ref().is_some_and(|(l, r)| l.is_floating() != r.is_floating())
+        && let Some(mixed) = Mixed::of(cx, [&mut left, &mut right])
+    {
+        convert(cx, operation, mixed)?;
+        types = cx.type_of(&left).zip(cx.type_of(&right));
+    }
+    let Some((l, r)) = types.filter(|(l, r)| l.is_numeric() && r.is_numeric()) else {
+        return Ok(binary_expr(left, op, right));
+    };
+    let is_written =
+        || l.is_decimal() && has_written_operand(&left) || r.is_decimal() && has_written_operand(&right);
+    match operation {
+        Arithmetic::Divide if !l.is_decimal() && !r.is_decimal() => {
+            cx.call(DIVIDE, vec![unguarded(left), right])
+        }
+        Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
+        Arithmetic::Multiply if is_written() => cx.call(Arithmetic::RoundedProduct.name(), vec![left, right]),
+        _ if operation.result(&[l.clone(), r.clone()]).is_some() => {
+            cx.call(operation.name(), vec![of_unsigned(left, &r), of_unsigned(right, &l)])
+        }
+        _ => Ok(binary_expr(left, op, right)),
+    }
+}
+
+fn convert(cx: &Context<'_>, operation: Arithmetic, mut mixed: Mixed<'_>) -> DfResult<()> {
+    if mixed.has_double() && (mixed.has_decimal() || mixed.has_big_integer()) || mixed.has_written_operand() {
+        return mixed.exact_or_double(cx);
+    }
+    // Scaling by a fraction, as in `nanoseconds * 0.001`, is approximate like any quotient.
+    let is_fraction =
+        mixed.floats.iter().any(|float| magnitude(float.expr).is_some_and(|size| size.fract() != 0.0));
+    match operation {
+        Arithmetic::Divide => Ok(()),
+        Arithmetic::Multiply if is_fraction => Ok(()),
+        _ => mixed.guard_bigints(cx),
+    }
+}
+
+/// `a * 1.0 / b` asks for an approximate quotient, so `a` may be rounded.
+fn unguarded(mut dividend: Expr) -> Expr {
+    if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right }) = &mut dividend {
+        for factor in [left, right] {
+            if let Expr::ScalarFunction(call) = factor.as_mut()
+                && call.name() == LOSSLESS_DOUBLE
+            {
+                **factor = call.args.swap_remove(0);
+            }
+        }
+    }
+    dividend
+}
+
+/// Only a constant divisor bounds the digits of a quotient. Any other quotient is the DOUBLE nearest to it.
+fn long_quotient(cx: &Context<'_>, dividend: Expr, mut divisor: Expr) -> DfResult<Expr> {
+    if let Some((mut factor, digits)) = reciprocal(&divisor) {
+        as_written(cx, &mut factor, digits)?;
+        return cx.call(Arithmetic::RoundedProduct.name(), vec![dividend, factor]);
+    }
+    let Some((_, digits)) = decimal_literal(&divisor) else {
+        return cx.call(DIVIDE, vec![dividend, divisor]);
+    };
+    as_written(cx, &mut divisor, digits)?;
+    cx.call(Arithmetic::LongQuotient.name(), vec![dividend, divisor])
+}
+
+/// Treats a non-negative integer literal as unsigned if the other operand is BIGINT UNSIGNED.
+fn of_unsigned(expr: Expr, other: &DataType) -> Expr {
+    match expr {
+        Expr::Literal(ScalarValue::Int64(Some(value)), _) if *other == DataType::UInt64 && value >= 0 => {
+            lit(value.unsigned_abs())
+        }
+        expr => expr,
+    }
+}
