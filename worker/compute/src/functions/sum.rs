@@ -1,5 +1,5 @@
 //! Overflow-checked `sum` for integers and decimals. DataFusion's `sum` wraps around. Intermediate BIGINT sums must not
-//! overflow either. DataFusion still sums floating-point numbers, durations and DISTINCT values.
+//! overflow either. DataFusion still sums floating-point numbers and durations.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -37,7 +37,6 @@ struct CheckedSum {
 macro_rules! checked_or {
     ($args:ident, $make:ident, $other:expr) => {
         match $args.return_field.data_type() {
-            _ if $args.is_distinct => $other,
             ty @ DataType::Int64 => Ok(Box::new($make::<Int64Type>::new(ty))),
             ty @ DataType::UInt64 => Ok(Box::new($make::<UInt64Type>::new(ty))),
             ty @ DataType::Decimal128(..) => Ok(Box::new($make::<Decimal128Type>::new(ty))),
