@@ -4,8 +4,7 @@ pub(crate) mod batch_rows;
 pub mod coercion;
 pub mod fields;
 pub(crate) mod float_order;
-pub(crate) mod group_by_all;
-pub(crate) mod grouping;
+pub mod grouping;
 pub(crate) mod hidden_columns;
 pub(crate) mod limits;
 pub mod names;
@@ -161,7 +160,7 @@ pub(crate) async fn run(
     control: &Arc<Control>,
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
-    let plan = state.optimize(&flatten::paths::evaluate_early(plan.clone())?)?;
+    let plan = grouping::optimize(state, flatten::paths::evaluate_early(plan.clone())?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let physical = FlattenExec::planner().create_physical_plan(&plan, state).await?;
     let (physical, rows) = batch_rows::fit(physical, max).await?;

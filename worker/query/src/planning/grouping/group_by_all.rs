@@ -5,53 +5,27 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, Select, SelectItem, SetExpr,
-    Statement, Value, Visitor, VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, Select, SelectItem, Value,
+    Visitor,
 };
-use stevedore_walk::{walk, walk_mut};
+use stevedore_walk::walk;
 
-/// Replaces each `GROUP BY ALL` of a statement with the positions of its keys. `is_aggregate` takes a lower-case function name.
-pub(crate) fn expand(statement: &mut Statement, is_aggregate: &dyn Fn(&str) -> bool) {
-    let _ = walk_mut(statement, &mut Expander { is_aggregate });
+/// Replaces a `GROUP BY ALL` with the positions of its keys. `is_aggregate` takes a lower-case function name.
+pub(super) fn expand(select: &mut Select, is_aggregate: &dyn Fn(&str) -> bool) {
+    let GroupByExpr::All(modifiers) = &mut select.group_by else { return };
+    let items: Vec<Option<&mut Expr>> = select.projection.iter_mut().map(expression_of).collect();
+    if items.iter().any(Option::is_none) {
+        // Only the planner knows the columns of a `*`. It does recognize `count(1)`.
+        return items.into_iter().flatten().for_each(count_ones);
+    }
+    let keys = (1usize..).zip(items.into_iter().flatten()).filter(|(_, item)| is_key(item, is_aggregate));
+    let positions = keys.map(|(position, _)| number(position)).collect();
+    select.group_by = GroupByExpr::Expressions(positions, std::mem::take(modifiers));
 }
 
-struct Expander<'a> {
-    is_aggregate: &'a dyn Fn(&str) -> bool,
-}
-
-impl VisitorMut for Expander<'_> {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        let mut bodies = vec![query.body.as_mut()];
-        while let Some(body) = bodies.pop() {
-            match body {
-                SetExpr::Select(select) => self.select(select),
-                SetExpr::SetOperation { left, right, .. } => bodies.extend([left.as_mut(), right.as_mut()]),
-                _ => {}
-            }
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-impl Expander<'_> {
-    fn select(&self, select: &mut Select) {
-        let GroupByExpr::All(modifiers) = &mut select.group_by else { return };
-        let items: Vec<Option<&mut Expr>> = select.projection.iter_mut().map(expression_of).collect();
-        if items.iter().any(Option::is_none) {
-            // Only the planner knows the columns of a `*`. It does recognize `count(1)`.
-            return items.into_iter().flatten().for_each(count_ones);
-        }
-        let keys = (1usize..).zip(items.into_iter().flatten()).filter(|(_, item)| self.is_key(item));
-        let positions = keys.map(|(position, _)| number(position)).collect();
-        select.group_by = GroupByExpr::Expressions(positions, std::mem::take(modifiers));
-    }
-
-    fn is_key(&self, item: &Expr) -> bool {
-        let mut search = KeySearch { is_aggregate: self.is_aggregate, depth: 0, uses_column: false };
-        walk(item, &mut search).is_continue() && search.uses_column
-    }
+fn is_key(item: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
+    let mut search = KeySearch { is_aggregate, depth: 0, uses_column: false };
+    walk(item, &mut search).is_continue() && search.uses_column
 }
 
 fn expression_of(item: &mut SelectItem) -> Option<&mut Expr> {

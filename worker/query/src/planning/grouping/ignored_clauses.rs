@@ -1,0 +1,138 @@
+//! Rejects the clauses that the parser accepts and DataFusion would silently ignore.
+
+use std::ops::ControlFlow;
+
+use datafusion::execution::session_state::SessionState;
+use datafusion::sql::sqlparser::ast::{
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select,
+    SelectItem, SetExpr, Statement, TableAlias, TableFactor, Visitor,
+};
+use stevedore_types::{Error, Result};
+use stevedore_walk::walk;
+
+use super::break_on_error;
+use crate::planning::names::{last_part, mentioned};
+
+/// # Errors
+/// Returns not supported, with the name of the first such clause.
+pub fn reject_ignored_clauses(statement: &Statement, state: &SessionState) -> Result<()> {
+    walk(statement, &mut Clauses(state)).break_value().map_or(Ok(()), Err)
+}
+
+struct Clauses<'a>(&'a SessionState);
+
+impl Visitor for Clauses<'_> {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Error> {
+        break_on_error(check_query(query))
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Error> {
+        break_on_error(check_table(factor))
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Error> {
+        match expr {
+            Expr::Function(function) => break_on_error(check_call(function, self.0)),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+fn reject_if(is_present: bool, clause: &str, remedy: &str) -> Result<()> {
+    if is_present { Err(Error::not_supported(clause).hint(remedy)) } else { Ok(()) }
+}
+
+fn check_query(query: &Query) -> Result<()> {
+    let remedy = "write LIMIT n; to keep ties, write QUALIFY rank() OVER (ORDER BY …) <= n";
+    reject_if(query.fetch.is_some(), "FETCH", remedy)?;
+    for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
+        reject_if(cte.from.is_some(), "FROM directly after a WITH query", "write SELECT … FROM")?;
+        check_alias(&cte.alias)?;
+    }
+    let mut bodies = vec![query.body.as_ref()];
+    while let Some(body) = bodies.pop() {
+        match body {
+            SetExpr::Select(select) => check_select(select)?,
+            SetExpr::SetOperation { left, right, .. } => bodies.extend([left.as_ref(), right.as_ref()]),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn check_select(select: &Select) -> Result<()> {
+    let has_pattern = select.projection.iter().any(|item| {
+        matches!(item, SelectItem::Wildcard(star) | SelectItem::QualifiedWildcard(_, star) if star.opt_ilike.is_some())
+    });
+    reject_if(has_pattern, "ILIKE after *", "list the columns, or write * EXCLUDE (…)")
+}
+
+fn check_table(factor: &TableFactor) -> Result<()> {
+    match factor {
+        TableFactor::Derived { sample, .. } => {
+            reject_if(sample.is_some(), "SAMPLE or TABLESAMPLE of a subquery", "write WHERE rand() < 0.1")?;
+        }
+        // DataFusion skips the arguments that it cannot plan.
+        TableFactor::Table { name, args: Some(list), .. }
+            if matches!(last_part(name).as_deref(), Some("generate_series" | "range")) =>
+        {
+            let is_constant = |argument: &FunctionArg| matches!(argument, FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) if mentioned(value).is_empty());
+            let remedy = "pass constants by position, or write unnest(generate_series(…))";
+            reject_if(
+                !list.args.iter().all(is_constant),
+                "a column or a named argument in a series in FROM",
+                remedy,
+            )?;
+        }
+        _ => {}
+    }
+    match factor {
+        TableFactor::Table { alias, .. }
+        | TableFactor::Derived { alias, .. }
+        | TableFactor::NestedJoin { alias, .. }
+        | TableFactor::UNNEST { alias, .. } => alias.iter().try_for_each(check_alias),
+        _ => Ok(()),
+    }
+}
+
+fn check_alias(alias: &TableAlias) -> Result<()> {
+    let has_type = alias.columns.iter().any(|column| column.data_type.is_some());
+    reject_if(has_type, "a type after a column alias", "cast the column in the select list")
+}
+
+fn check_call(call: &Function, state: &SessionState) -> Result<()> {
+    let FunctionArguments::List(list) = &call.args else { return Ok(()) };
+    let name = last_part(&call.name).unwrap_or_default().to_lowercase();
+    let is_scalar = state.scalar_functions().contains_key(&name) || name == "unnest";
+    let is_window = call.over.is_some() && state.window_functions().contains_key(&name);
+    if !is_scalar && !is_window && !state.aggregate_functions().contains_key(&name) {
+        return Ok(());
+    }
+    let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+    let has_star = matches!(
+        list.args[..],
+        [FunctionArg::Unnamed(FunctionArgExpr::Wildcard | FunctionArgExpr::QualifiedWildcard(_))]
+    );
+    reject_if(is_distinct && has_star, "DISTINCT * in a call", "list the columns")?;
+    let clauses = [
+        (call.parameters != FunctionArguments::None, "a second argument list"),
+        (is_distinct && (is_scalar || is_window || name == "nth_value"), "DISTINCT"),
+        (is_scalar && call.over.is_some(), "OVER"),
+        (is_scalar && call.filter.is_some(), "FILTER"),
+        (is_scalar && !call.within_group.is_empty(), "WITHIN GROUP"),
+        (is_scalar && call.null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
+        (is_scalar && !list.clauses.is_empty(), "a clause after the arguments"),
+        (
+            is_window && list.args.len() > 1 && matches!(name.as_str(), "first_value" | "last_value"),
+            "a second argument",
+        ),
+    ];
+    match clauses.into_iter().find(|(is_present, _)| *is_present) {
+        Some((_, clause)) => {
+            Err(Error::not_supported(format!("{clause} in a call of {name}")).hint("remove it"))
+        }
+        None => Ok(()),
+    }
+}
