@@ -12,6 +12,7 @@ pub mod members;
 pub mod message_levels;
 pub mod node_metrics;
 pub mod node_stats;
+pub mod null_order;
 pub mod pause_point;
 pub mod peers;
 pub mod proposal;

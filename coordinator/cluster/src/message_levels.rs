@@ -17,6 +17,8 @@ use stevedore_types::location::signatures;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{connection_options, scan_optimizations};
 
+use crate::null_order;
+
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
 }
@@ -101,7 +103,8 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .map(of_relation)
             .chain(check.iter().map(of_check))
             .chain(portion.iter().map(of_portion))
-            .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))]),
+            .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
+            .chain([null_order::level(settings.get(null_order::SETTING))]),
     )
 }
 
@@ -213,5 +216,9 @@ mod tests {
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
         assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);
         assert_eq!(of_slice(&SliceSpec { settings: settings(), ..SliceSpec::default() }), 2);
+        for (order, level) in [(null_order::DEFAULT, 0), ("nulls_last", 3)] {
+            let settings = [(null_order::SETTING.to_owned(), order.to_owned())].into();
+            assert_eq!(of_query(&QuerySpec { settings, ..QuerySpec::default() }), level);
+        }
     }
 }

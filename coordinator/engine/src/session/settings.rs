@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_cluster::null_order;
 use stevedore_jobs::statement_timeout;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, scan_optimizations};
@@ -34,6 +35,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
                 .map(|_| ())
                 .map_err(|_| "an IANA name such as Europe/Paris".to_owned())
         },
+    },
+    Setting {
+        name: null_order::SETTING,
+        default: null_order::DEFAULT,
+        description: "where ORDER BY places NULL: nulls_first, nulls_last, nulls_first_on_asc_last_on_desc or \
+             nulls_last_on_asc_first_on_desc",
+        check: |value| one_of(value, &null_order::VALUES),
     },
     Setting {
         name: scan_optimizations::SETTING,

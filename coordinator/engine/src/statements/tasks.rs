@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_cluster::null_order;
 use stevedore_jobs::schedule::Ticks;
 use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
@@ -224,6 +225,14 @@ fn next_tick(
     }
 }
 
+/// Checks that the cluster can run a task with these options.
+async fn check_cluster(engine: &Engine, options: &TaskOptions) -> Result<()> {
+    for (name, value) in options.settings.iter().filter(|(name, _)| name == null_order::SETTING) {
+        engine.replica.require_level(null_order::level(Some(value)), name)?;
+    }
+    engine.expect_workers(options.warehouse.as_deref()).await
+}
+
 impl Engine {
     /// A note for the client about a task statement: that its warehouse has no workers yet.
     pub(crate) async fn note_of_task(&self, statement: &Statement) -> Result<Option<String>> {
@@ -241,7 +250,7 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateTask,
     ) -> Result<Execution> {
-        self.expect_workers(create.options.warehouse.as_deref()).await?;
+        check_cluster(self, &create.options).await?;
         let view = self.replica.read().await?;
         check_body(&create.body)?;
         create.condition.as_deref().map_or(Ok(()), check_no_secret)?;
@@ -284,7 +293,7 @@ impl Engine {
 
     pub(crate) async fn alter_task(&self, handle: &StatementHandle, alter: &AlterTask) -> Result<Execution> {
         if let AlterTaskAction::Set(options) = &alter.action {
-            self.expect_workers(options.warehouse.as_deref()).await?;
+            check_cluster(self, options).await?;
         }
         self.read_and_propose(handle, |view| {
             let task = match tasks::require_task(view, &alter.name) {

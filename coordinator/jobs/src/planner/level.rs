@@ -1,5 +1,6 @@
 //! The feature level that coordinators must support so that any leader can execute a job's plan.
 
+use stevedore_cluster::null_order;
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::scan_optimizations;
@@ -7,7 +8,9 @@ use stevedore_types::scan_optimizations;
 use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
 
 pub fn of_plan(plan: &JobPlan) -> u32 {
-    of_options(plan).max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
+    of_options(plan)
+        .max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
+        .max(null_order::level(plan.settings().get(null_order::SETTING)))
 }
 
 fn of_options(plan: &JobPlan) -> u32 {
