@@ -16,7 +16,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
 };
-use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::execution::wrapped_exec::Plan;
@@ -35,9 +35,8 @@ pub(crate) struct FlattenExec {
 }
 
 impl FlattenExec {
-    /// DataFusion's physical planner, extended by this operator.
-    pub(crate) fn planner() -> DefaultPhysicalPlanner {
-        DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)])
+    pub(crate) fn planner() -> Arc<dyn ExtensionPlanner + Send + Sync> {
+        Arc::new(Planner)
     }
 
     fn plan(input: Plan, expansion: &Expansion, declared: &Schema) -> Plan {

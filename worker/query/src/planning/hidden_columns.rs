@@ -21,6 +21,7 @@ use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
 use super::names::{Relations, last_part};
+use super::relational::syntax::{excluded, omitted, parse, quoted};
 
 /// Some of [`SOURCE_COLUMNS`]. No other names matter here.
 pub(crate) type Names = BTreeSet<&'static str>;
@@ -77,10 +78,7 @@ impl Scope {
     fn wildcard_columns(&self, select: &mut Select) -> Names {
         let mut columns = Names::new();
         for (qualifier, options) in select.projection.iter_mut().filter_map(wildcard) {
-            let except = options.opt_except.iter();
-            let except =
-                except.flat_map(|except| except.additional_elements.iter().chain([&except.first_element]));
-            let omitted: Names = except.chain(excluded(options)).filter_map(source_name).collect();
+            let omitted: Names = omitted(options).filter_map(source_name).collect();
             columns.extend(self.selected(qualifier).flat_map(|table| table.visible.difference(&omitted)));
         }
         columns
@@ -338,7 +336,7 @@ fn parenthesize_operands(body: &mut SetExpr) -> Result<()> {
             parenthesize_operands(right)?;
         }
         SetExpr::Select(_) => {
-            let mut query = subquery("SELECT 1")?;
+            let mut query = parse("SELECT 1")?;
             std::mem::swap(query.body.as_mut(), body);
             *body = SetExpr::Query(query);
         }
@@ -361,7 +359,7 @@ fn replace_tables(from: &mut TableWithJoins, tables: &mut std::slice::Iter<'_, T
                 format!(", {column} AS \"{}\"", planned.replace('"', "\"\""))
             };
             let referenced: String = table.referenced.iter().map(item).collect();
-            let subquery = subquery(&format!("SELECT * EXCLUDE ({hidden}){referenced} FROM {name}"))?;
+            let subquery = parse(&format!("SELECT * EXCLUDE ({hidden}){referenced} FROM {name}"))?;
             let name = quoted(&last_part(name).unwrap_or_default());
             let mut alias = alias.take().unwrap_or(TableAlias { explicit: true, name, columns: Vec::new() });
             if !alias.columns.is_empty() {
@@ -371,13 +369,6 @@ fn replace_tables(from: &mut TableWithJoins, tables: &mut std::slice::Iter<'_, T
         }
     }
     Ok(())
-}
-
-fn subquery(sql: &str) -> Result<Box<Query>> {
-    match super::parse(sql)? {
-        Statement::Query(query) => Ok(query),
-        _ => Err(Error::internal(format!("'{sql}' is not a query"))),
-    }
 }
 
 fn source_name(ident: &Ident) -> Option<&'static str> {
@@ -409,16 +400,4 @@ fn wildcard(item: &mut SelectItem) -> Option<(Option<String>, &mut WildcardAddit
         }
         _ => None,
     }
-}
-
-fn excluded(options: &WildcardAdditionalOptions) -> &[Ident] {
-    match &options.opt_exclude {
-        Some(ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
-        Some(ExcludeSelectItem::Multiple(names)) => names,
-        None => &[],
-    }
-}
-
-fn quoted(name: &str) -> Ident {
-    Ident::with_quote('"', name)
 }

@@ -8,7 +8,6 @@ pub mod grouping;
 pub(crate) mod hidden_columns;
 pub(crate) mod limits;
 pub mod names;
-pub(crate) mod not_in;
 pub mod optimizer;
 mod parsing;
 pub(crate) mod recursive_cte;
@@ -16,7 +15,6 @@ mod references;
 pub(crate) mod relational;
 pub(crate) mod rewriting;
 pub(crate) mod row_parameters;
-pub(crate) mod scalar_subqueries;
 pub(crate) mod simplifier_guards;
 pub mod spelling;
 #[doc(hidden)]
@@ -40,7 +38,8 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
-use datafusion::physical_planner::PhysicalPlanner;
+use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
+use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::execution::control::Control;
@@ -112,10 +111,10 @@ pub(crate) async fn analyze(
     names::resolve(&mut statement, &relations);
     spelling.aliases(&statement);
     grouping::prepare(&mut statement, &mut state, &spec.settings)?;
-    relational::prepare(&mut statement, &state, &relations)?;
     if !mentions.source_columns.is_empty() {
         hidden_columns::bind(&mut statement, &relations, &hidden)?;
     }
+    relational::prepare(&mut statement, &mut state, &relations)?;
     flatten::syntax::lower(&mut statement, false);
     coercion::prepare(&mut statement);
     let rows = parameters(&spec.parameters)?;
@@ -162,7 +161,9 @@ pub(crate) async fn run(
 ) -> DfResult<SendableRecordBatchStream> {
     let plan = grouping::optimize(state, flatten::paths::evaluate_early(plan.clone())?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
-    let physical = FlattenExec::planner().create_physical_plan(&plan, state).await?;
+    let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
+    let physical =
+        DefaultPhysicalPlanner::with_extension_planners(operators).create_physical_plan(&plan, state).await?;
     let (physical, rows) = batch_rows::fit(physical, max).await?;
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
@@ -203,7 +204,7 @@ async fn logical_plan(
     statement: Statement,
     parameters: Option<RecordBatch>,
 ) -> datafusion::error::Result<LogicalPlan> {
-    let plan = relational::plan(state, statement).await?;
+    let plan = state.statement_to_plan(DfStatement::Statement(Box::new(statement))).await?;
     let plan = match parameters {
         // The query is only being described. The values arrive when it is executed.
         None if plan.get_parameter_names().is_ok_and(|names| !names.is_empty()) => return Ok(plan),

@@ -240,7 +240,6 @@ impl Resolver<'_> {
         self.scopes.push(own);
         self.expressions(select);
         self.scopes.pop();
-        references::qualify_using_columns(select);
     }
 
     fn stars(&self, select: &mut Select, tables: &[ScopeTable]) {

@@ -7,12 +7,14 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Cte, Ident, Query, SelectItem, SetExpr, SetOperator, Statement, TableAlias, TableFactor, VisitorMut,
+    Cte, Ident, Query, SetExpr, SetOperator, Statement, TableAlias, TableFactor, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
+
+use super::relational::repeated_items::name_by_position;
 
 /// Rewrites all recursive CTEs of a statement.
 pub(crate) fn name_columns(statement: &mut Statement) -> Result<()> {
@@ -33,15 +35,12 @@ impl VisitorMut for RecursiveCtes {
 }
 
 fn name_anchor(cte: &mut Cte) -> Result<()> {
-    let SetExpr::SetOperation { op: SetOperator::Union, left: anchor, right: step, .. } =
-        cte.query.body.as_mut()
-    else {
+    let SetExpr::SetOperation { op: SetOperator::Union, left: anchor, .. } = cte.query.body.as_mut() else {
         return Ok(());
     };
-    if !cte.alias.columns.is_empty() {
-        name_expressions(anchor);
+    if let (false, SetExpr::Select(select)) = (cte.alias.columns.is_empty(), anchor.as_mut()) {
+        name_by_position(select);
     }
-    name_expressions(step);
     let parser = Parser::new(&GenericDialect).try_with_sql("SELECT * FROM (SELECT 1)");
     if let Ok(mut named) = parser.and_then(|mut parser| parser.parse_query())
         && let SetExpr::Select(select) = named.body.as_mut()
@@ -54,15 +53,4 @@ fn name_anchor(cte: &mut Cte) -> Result<()> {
         return Ok(());
     }
     Err(Error::internal("the anchor of a recursive query cannot be rewritten"))
-}
-
-/// Gives select items unique names, because DataFusion otherwise rejects `SELECT 1, 1`.
-fn name_expressions(term: &mut SetExpr) {
-    let SetExpr::Select(select) = term else { return };
-    for (position, item) in select.projection.iter_mut().enumerate() {
-        if let SelectItem::UnnamedExpr(expr) = item {
-            let alias = Ident::with_quote('"', format!("__column_{position}"));
-            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
-        }
-    }
 }

@@ -1,32 +1,44 @@
-//! Plans joins, subqueries and set operations.
+//! Plans the joins, subqueries and set operations for which DataFusion 53 would return other rows than SQL defines.
+
+pub(super) mod dependencies;
+mod multisets;
+pub(crate) mod nodes;
+pub(super) mod repeated_items;
+pub(super) mod shared;
+mod subqueries;
+pub(super) mod syntax;
+mod using;
+mod volatile_ctes;
 
 use std::sync::Arc;
 
-use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::Statement;
+use stevedore_compute::error::from_datafusion;
 use stevedore_types::Result;
 
 use super::names::Relations;
-use super::not_in::NotIn;
 use super::recursive_cte;
-use super::scalar_subqueries::ScalarSubqueries;
 use super::simplifier_guards::SimplifierGuards;
 
-/// Rewrites a statement whose names are resolved.
-pub(crate) fn prepare(statement: &mut Statement, _: &SessionState, _: &Relations) -> Result<()> {
-    recursive_cte::name_columns(statement)
-}
-
-/// Returns the plan of a statement, before its types are coerced.
-pub(crate) async fn plan(state: &SessionState, statement: Statement) -> DfResult<LogicalPlan> {
-    state.statement_to_plan(DfStatement::Statement(Box::new(statement))).await
+/// Rewrites a statement whose names are resolved, and prepares its session to plan it.
+pub(crate) fn prepare(
+    statement: &mut Statement,
+    state: &mut SessionState,
+    relations: &Relations,
+) -> Result<()> {
+    using::rewrite(statement, relations)?;
+    recursive_cte::name_columns(statement)?;
+    repeated_items::name(statement);
+    volatile_ctes::mark(statement, state)?;
+    state
+        .register_relation_planner(Arc::new(volatile_ctes::VolatileCtes))
+        .and_then(|()| state.register_relation_planner(Arc::new(dependencies::VerifiedRelations::default())))
+        .map_err(|e| from_datafusion(&e))
 }
 
 /// The rules that run after types are coerced.
 pub(crate) fn rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
-    vec![Arc::new(ScalarSubqueries::default()), Arc::new(NotIn), Arc::new(SimplifierGuards)]
+    vec![Arc::new(multisets::Multisets), Arc::new(subqueries::Subqueries), Arc::new(SimplifierGuards)]
 }

@@ -1,6 +1,10 @@
 //! Selects the DataFusion optimizations that a session uses. It excludes those with which DataFusion 53 would change a result
 //! and, if `enable_scan_optimizations` is off, those that read less of a relation.
 
+mod columns;
+mod filters;
+mod limits;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -12,19 +16,22 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use stevedore_compute::execution::control::check_planning;
 use stevedore_types::scan_optimizations;
 
-use crate::flatten::FlattenNode;
-
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
+/// Applies one of DataFusion's logical rules.
+type Rewrite<'a> = &'a dyn Fn(LogicalPlan) -> DfResult<Transformed<LogicalPlan>>;
+type Guard = fn(LogicalPlan, Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// Pushes filter conditions into Parquet scans, matching columns by name. Tables take their filters from the logical plan
@@ -32,11 +39,14 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 const STATIC_FILTERS: &str = "FilterPushdown";
 const DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
 const FROM_STATISTICS: &str = "aggregate_statistics";
+const LIMITS: &str = "LimitPushdown";
+const PROJECTIONS: &str = "ProjectionPushdown";
+const SORTING: &str = "EnforceSorting";
 /// The physical rules that are scan optimizations.
 const SCAN_RULES: [&str; 6] = [
     DYNAMIC_FILTERS,
     FROM_STATISTICS,
-    "LimitPushdown",
+    LIMITS,
     "LimitPushPastWindows",
     "LimitedDistinctAggregation",
     "PushdownSort",
@@ -62,28 +72,51 @@ pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     options.enable_topk_aggregation = false;
     // This optimization skips rows for `max(a)` that `min(b + 1)` needs.
     options.enable_aggregate_dynamic_filter_pushdown = false;
+    // This optimization confuses renamed columns, and evaluates volatile expressions twice.
+    options.enable_leaf_expression_pushdown = false;
     if !optimizes_scans {
         config.set_extension(Arc::new(FullScans));
     }
-    let logical = Optimizer::new().rules.into_iter().map(|rule| match rule.name() {
-        "extract_equijoin_predicate" | "eliminate_cross_join" => {
-            Arc::new(SkippableRule(rule, has_null_safe_join)) as LogicalRule
-        }
-        "push_down_filter" => Arc::new(SkippableRule(rule, samples_elements)) as LogicalRule,
-        _ => rule,
-    });
+    let logical = Optimizer::new().rules.into_iter().filter_map(logical_rule);
     let logical = logical.map(|rule| Arc::new(Cancellable(rule)) as LogicalRule);
-    let physical = PhysicalOptimizer::new().rules.into_iter().filter_map(|rule| match rule.name() {
-        STATIC_FILTERS => None,
-        name if !optimizes_scans && SCAN_RULES.contains(&name) => None,
-        DYNAMIC_FILTERS => {
-            Some(Arc::new(InSafeSubtrees { rule, is_safe: allows_dynamic_filters }) as PhysicalRule)
-        }
-        FROM_STATISTICS => Some(Arc::new(InSafeSubtrees { rule, is_safe: has_no_limit }) as PhysicalRule),
-        _ => Some(rule),
-    });
+    let physical = PhysicalOptimizer::new()
+        .rules
+        .into_iter()
+        .filter(|rule| optimizes_scans || !SCAN_RULES.contains(&rule.name()))
+        .flat_map(physical_rules);
     let physical = physical.map(|rule| Arc::new(Cancellable(rule)) as PhysicalRule);
     session.with_optimizer_rules(logical.collect()).with_physical_optimizer_rules(physical.collect())
+}
+
+fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
+    let guard: Guard = match rule.name() {
+        // The analyzer has turned subqueries into joins.
+        "rewrite_set_comparison"
+        | "decorrelate_predicate_subquery"
+        | "scalar_subquery_to_join"
+        | "decorrelate_lateral_join" => return None,
+        "extract_equijoin_predicate" => extract_join_keys,
+        "eliminate_cross_join" => reorder_joins,
+        "push_down_filter" => filters::push_down,
+        "replace_distinct_aggregate" => columns::replace_distinct,
+        "optimize_projections" => columns::prune,
+        _ => return Some(rule),
+    };
+    Some(Arc::new(GuardedRule(rule, guard)))
+}
+
+/// The rules that take the place of one of DataFusion's.
+fn physical_rules(rule: PhysicalRule) -> Vec<PhysicalRule> {
+    let is_safe = match rule.name() {
+        STATIC_FILTERS => return Vec::new(),
+        SORTING => return vec![Arc::new(limits::SortBarriers), rule],
+        DYNAMIC_FILTERS => allows_dynamic_filters,
+        FROM_STATISTICS => has_no_limit,
+        LIMITS => has_no_offset,
+        PROJECTIONS => has_no_volatile_item,
+        _ => return vec![rule],
+    };
+    vec![Arc::new(InSafeSubtrees { rule, is_safe })]
 }
 
 /// A rule that fails if the query was stopped.
@@ -124,31 +157,32 @@ impl PhysicalOptimizerRule for Cancellable<PhysicalRule> {
     }
 }
 
-/// Prevents a rule that moves join keys from touching joins on IS NOT DISTINCT FROM. A join treats NULL the same way for all
-/// its keys, so moving a key into or out of such a join changes its meaning.
-fn has_null_safe_join(plan: &LogicalPlan, order: Option<ApplyOrder>) -> DfResult<bool> {
-    let is_null_safe = |plan: &LogicalPlan| matches!(plan, LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull);
-    match order {
-        Some(_) => Ok(is_null_safe(plan)),
-        // The rule walks the whole plan itself, and reorders inner joins.
-        None => plan.exists(|node| {
-            Ok(is_null_safe(node)
-                && matches!(node, LogicalPlan::Join(join) if join.join_type == JoinType::Inner))
-        }),
+/// Whether this is a join on IS NOT DISTINCT FROM. A join treats NULL the same way for all its keys, so moving a key into or out
+/// of such a join changes its meaning.
+fn is_null_safe(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull)
+}
+
+fn extract_join_keys(plan: LogicalPlan, rule: Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>> {
+    if is_null_safe(&plan) { Ok(Transformed::no(plan)) } else { rule(plan) }
+}
+
+/// The rule walks the whole plan itself.
+fn reorder_joins(plan: LogicalPlan, rule: Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>> {
+    let is_inner =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Join(join) if join.join_type == JoinType::Inner);
+    if plan.exists(|node| Ok(is_null_safe(node) && is_inner(node)))? {
+        Ok(Transformed::no(plan))
+    } else {
+        rule(plan)
     }
 }
 
-/// Below a FLATTEN, a condition such as `rand() < 0.1` would keep either all elements of a row or none.
-fn samples_elements(plan: &LogicalPlan, _: Option<ApplyOrder>) -> DfResult<bool> {
-    let is_random = matches!(plan, LogicalPlan::Filter(filter) if filter.predicate.is_volatile());
-    Ok(is_random && plan.exists(|node| Ok(FlattenNode::of(node).is_some()))?)
-}
-
-/// A rule, and a test for the plans that it must leave unchanged.
+/// A rule, and the function that decides what it is applied to.
 #[derive(Debug)]
-struct SkippableRule(LogicalRule, fn(&LogicalPlan, Option<ApplyOrder>) -> DfResult<bool>);
+struct GuardedRule(LogicalRule, Guard);
 
-impl OptimizerRule for SkippableRule {
+impl OptimizerRule for GuardedRule {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -158,8 +192,7 @@ impl OptimizerRule for SkippableRule {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
-        let is_affected = self.1(&plan, self.apply_order())?;
-        if is_affected { Ok(Transformed::no(plan)) } else { self.0.rewrite(plan, config) }
+        self.1(plan, &|plan| self.0.rewrite(plan, config))
     }
 }
 
@@ -203,6 +236,19 @@ fn has_no_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
     !is_limit(node) && node.children().into_iter().all(has_no_limit)
 }
 
+/// An OFFSET is applied again to the limits below it.
+fn has_no_offset(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.as_any().downcast_ref::<GlobalLimitExec>().is_none_or(|limit| limit.skip() == 0)
+        && node.children().into_iter().all(has_no_offset)
+}
+
+/// A scan that computes `uuid()` would do so once for each reference to the result.
+fn has_no_volatile_item(node: &Arc<dyn ExecutionPlan>) -> bool {
+    let items = node.as_any().downcast_ref::<ProjectionExec>().map(ProjectionExec::expr);
+    !items.unwrap_or_default().iter().any(|item| is_volatile(&item.expr))
+        && node.children().into_iter().all(has_no_volatile_item)
+}
+
 fn is_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.fetch().is_some() || node.as_any().is::<GlobalLimitExec>()
 }
@@ -232,7 +278,7 @@ mod tests {
     #[test]
     fn the_rules_that_are_named_exist() {
         let rules = PhysicalOptimizer::new().rules;
-        for name in SCAN_RULES.into_iter().chain([STATIC_FILTERS]) {
+        for name in SCAN_RULES.into_iter().chain([STATIC_FILTERS, PROJECTIONS, SORTING]) {
             assert!(rules.iter().any(|rule| rule.name() == name), "{name}");
         }
     }
