@@ -40,13 +40,14 @@ use stevedore_compute::normalize::natural_batch;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use stevedore_storage::Stores;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
-use crate::planning::coercion::Coercion;
+use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets};
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{
@@ -136,6 +137,12 @@ impl PlannedQuery {
             self.plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(self.plan), fetch: None });
         }
         Ok(self)
+    }
+
+    /// Prepares the result for being stored in columns of these types.
+    #[doc(hidden)]
+    pub fn stored_as(self, targets: &[SqlType]) -> Result<Self> {
+        Ok(Self { plan: fit_to_targets(self.plan, targets).map_err(|e| from_datafusion(&e))?, ..self })
     }
 
     /// Makes the query's scans report their progress.
@@ -419,6 +426,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.extend(relational::rules());
+    rules.push(Arc::new(VariantOrder));
     rules.push(Arc::new(FloatOrder));
     let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![Arc::clone(&coercion) as _, Arc::clone(&flatten) as _];
     planners.extend(base.expr_planners().iter().cloned());
@@ -451,6 +459,7 @@ pub fn simplified(state: &SessionState, expr: Expr, schema: &DFSchema, now: Date
         .with_query_execution_start_time(Some(now));
     let simplifier = ExprSimplifier::new(context);
     functions::flatten(expr)
+        .and_then(|expr| functions::variant::binding::bind(expr.data, schema))
         .and_then(|expr| simplifier.coerce(expr.data, schema))
         .and_then(|expr| simplifier.simplify(expr))
         .map_err(|e| from_datafusion(&e))

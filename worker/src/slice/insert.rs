@@ -42,7 +42,8 @@ impl SliceRunner {
                 cast_to_columns(query, &types);
             }
         };
-        let mut planned = self.engine.plan_edited(query, cast_values).await?.counted_in(&counters.scanned);
+        let planned = self.engine.plan_edited(query, cast_values).await?;
+        let mut planned = planned.stored_as(&target_types(target, table))?.counted_in(&counters.scanned);
         let rows_of = "the query";
         let insert =
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;

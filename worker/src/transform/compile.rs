@@ -343,6 +343,7 @@ async fn by_select(
         .zip(casts)
         .map(|(expr, cast)| with_epochs(expr.unalias(), &cast.epochs))
         .collect();
+    projection.iter_mut().zip(targets).for_each(|(expr, target)| coercion::fit_to_target(expr, &target.ty));
     let selected: Vec<Option<String>> =
         projection.iter().map(|expr| Some(expr.try_as_col()?.name.clone())).collect();
     let mut direct: Vec<Option<String>> = vec![None; projection.len()];

@@ -15,6 +15,7 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::kernel;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::spec::CastOptions;
+use stevedore_query::planning::coercion;
 use stevedore_types::Result;
 use stevedore_types::error::ResultExt;
 use stevedore_types::schema::Column;
@@ -47,7 +48,7 @@ impl DefaultValue {
         let Some(text) = &column.default else { return Ok(None) };
         let compile = || -> Result<(Arc<dyn PhysicalExpr>, Field)> {
             let schema = DFSchema::empty();
-            let expr = state.create_logical_expr(text, &schema).map_err(|e| from_datafusion(&e))?;
+            let expr = coercion::plan_constant(state, text).map_err(|e| from_datafusion(&e))?;
             physical(state, expr, &schema, now)
         };
         let (expr, field) =

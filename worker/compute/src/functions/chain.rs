@@ -16,9 +16,9 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
 };
-use stevedore_types::sql_type::SqlType;
 
 use super::checked::{Arithmetic, Checked};
+use super::variant::fields;
 
 /// Shorter chains stay nested, so that their common subexpressions are computed once.
 const MIN_OPERATIONS: usize = 8;
@@ -51,11 +51,14 @@ fn result_type(operation: Arithmetic, left: DataType, right: DataType) -> DfResu
     operation.result(&types).ok_or_else(error)
 }
 
-/// Whether the expression is a VARIANT. No operator returns one, so the names of a chain need not be rendered.
+/// Whether the expression applies a binary operator. None returns a VARIANT, so the names of a chain need not be rendered.
+pub fn is_operation(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(_)) || binary_call(expr).is_some()
+}
+
 pub fn is_variant(expr: &Expr, schema: &dyn ExprSchema) -> bool {
-    let is_operation = matches!(expr, Expr::BinaryExpr(_)) || binary_call(expr).is_some();
-    let has_type = |(_, field): (_, FieldRef)| SqlType::from_arrow_field(&field) == Ok(SqlType::Variant);
-    !is_operation && expr.to_field(schema).is_ok_and(has_type)
+    let is_plain = is_operation(expr) || matches!(expr, Expr::Literal(_, None));
+    !is_plain && expr.to_field(schema).is_ok_and(|(_, field)| fields::is_variant(&field))
 }
 
 /// The type of an expression, without rendering the names of a chain.

@@ -57,6 +57,8 @@ pub use cast::cast_with_epochs;
 #[doc(hidden)]
 pub use chain::flatten;
 #[doc(hidden)]
+pub use chain::is_operation;
+#[doc(hidden)]
 pub use chain::is_variant;
 #[doc(hidden)]
 pub use chain::type_of;

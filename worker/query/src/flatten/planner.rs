@@ -16,6 +16,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::expand::{Expansion, JsonOptions};
+use stevedore_compute::functions::variant::encoding::Encoding;
+use stevedore_compute::functions::variant::fields;
 use stevedore_compute::functions::{CAST, is_variant, parse_path};
 use stevedore_compute::normalize::natural_field;
 use stevedore_types::Error;
@@ -161,9 +163,10 @@ fn is_native(relation: &TableFactor, context: &mut dyn RelationPlannerContext) -
     let schema = DFSchema::empty();
     let is_nested = |value: Expr| {
         !value.contains_outer()
-            && value
-                .get_type(&schema)
-                .is_ok_and(|ty| matches!(ty, DataType::Struct(_)) || element_field(&ty).is_ok())
+            && value.get_type(&schema).is_ok_and(|ty| {
+                matches!(ty, DataType::Struct(_))
+                    || element_field(&ty).is_ok_and(|item| !fields::is_variant(&item))
+            })
     };
     array_exprs.iter().all(|argument| {
         // Planning a nested call twice would double the work at each level.
@@ -204,14 +207,13 @@ impl ExprPlanner for FlattenPlanner {
         if !matches!(&expr.op, BinaryOperator::Custom(name) if name == UNNEST) {
             return Ok(PlannerResult::Original(expr));
         }
-        // Queries depend on getting the elements of an ARRAY(VARIANT) as JSON text.
-        let is_copy = expr.right == lit(true);
-        let keeps_variants = is_copy || !expr.left.get_type(schema)?.is_nested();
         let list = if is_tuple(&expr.left, schema) { expr.left } else { self.as_list(expr.left, schema)? };
-        let has_variants =
-            keeps_variants && sql_type(&list, schema)? == SqlType::Array(Box::new(SqlType::Variant));
+        let item = element_field(&list.get_type(schema)?).ok().filter(fields::is_variant);
         let element = Expr::Unnest(Unnest::new(list));
         // DataFusion returns VARIANT elements as plain strings.
-        Ok(PlannerResult::Planned(if has_variants { self.parse_json.call(vec![element]) } else { element }))
+        Ok(PlannerResult::Planned(match item {
+            Some(item) => Encoding::Json.decode(element, &item),
+            None => element,
+        }))
     }
 }

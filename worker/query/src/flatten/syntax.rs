@@ -91,7 +91,7 @@ impl Visitor for ColumnSearch {
 /// Encloses each lateral call in parentheses with all relations before it. `unnest(x)` in an expression becomes an operator,
 /// because only the planners of operators see the types of operands.
 ///
-/// The right operand is `is_copy`. A COPY cannot join, so there calls with constant arguments are lateral too.
+/// A COPY cannot join, so there calls with constant arguments are lateral too.
 pub fn lower(statement: &mut Statement, is_copy: bool) {
     let _ = walk_mut(statement, &mut Lowering { is_copy });
 }
@@ -173,8 +173,7 @@ impl VisitorMut for Lowering {
             && let [argument] = list.args.as_slice()
             && let Some(argument) = unnamed(argument).filter(|_| function.name.to_string() == UNNEST)
         {
-            let (left, right) =
-                (Box::new(argument.clone()), Box::new(Expr::value(Value::Boolean(self.is_copy))));
+            let (left, right) = (Box::new(argument.clone()), Box::new(Expr::value(Value::Null)));
             *expr = Expr::BinaryOp { left, op: BinaryOperator::Custom(UNNEST.to_owned()), right };
         }
         ControlFlow::Continue(())

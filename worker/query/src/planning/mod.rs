@@ -159,7 +159,8 @@ pub(crate) async fn run(
     control: &Arc<Control>,
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
-    let plan = grouping::optimize(state, flatten::paths::evaluate_early(plan.clone())?)?;
+    let plan =
+        grouping::optimize(state, flatten::paths::evaluate_early(coercion::bind_calls(plan.clone())?)?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =

@@ -20,7 +20,7 @@ pub(super) fn object_type(inputs: &Inputs<'_>) -> Result<SqlType> {
 }
 
 /// A value to write.
-struct Value {
+pub(super) struct Value {
     /// `None` for the literal NULL.
     writer: Option<JsonWriter>,
     array: ArrayRef,
@@ -28,7 +28,7 @@ struct Value {
 }
 
 impl Value {
-    fn new(call: &Call<'_>, index: usize) -> Result<Self> {
+    pub(super) fn new(call: &Call<'_>, index: usize) -> Result<Self> {
         let (array, field, constant) = call.raw(index)?;
         let writer = match array.data_type() {
             DataType::Null => None,
@@ -37,7 +37,7 @@ impl Value {
         Ok(Self { writer, array: array.clone(), constant })
     }
 
-    fn is_null(&self, row: usize) -> bool {
+    pub(super) fn is_null(&self, row: usize) -> bool {
         self.writer.is_none() || self.array.is_null(self.value_index(row))
     }
 
@@ -45,7 +45,7 @@ impl Value {
         if self.constant { 0 } else { row }
     }
 
-    fn write(&self, row: usize, out: &mut String) {
+    pub(super) fn write(&self, row: usize, out: &mut String) {
         match &self.writer {
             Some(writer) => writer.write(self.value_index(row), out),
             None => out.push_str("null"),

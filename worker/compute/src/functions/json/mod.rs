@@ -3,6 +3,7 @@
 //! Where a VARIANT is expected, a string is parsed as JSON, and ARRAY, MAP and TUPLE values are converted to their VARIANT form.
 
 mod construct;
+mod edit;
 pub(super) mod path;
 mod shape;
 
@@ -17,12 +18,21 @@ use stevedore_types::{Error, Result};
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
 
+/// The name of `to_variant` for a string.
+pub const TEXT_TO_VARIANT: &str = "__text_to_variant";
+/// The name of the function that checks a VARIANT from which an integer is subtracted.
+pub const MINUEND: &str = "__variant_minuend";
+
 pub(super) fn definitions() -> Vec<Definition> {
     use Kind::{Any, Key, Text, Variant};
     let json = |_: &Inputs<'_>| Ok(SqlType::Variant);
     let text = |_: &Inputs<'_>| Ok(SqlType::String);
     let mut all = vec![
-        Definition::new("get", &[Variant, Key], json, get),
+        Definition::new("get", &[Variant, Key], json, |call| get(call, push)),
+        Definition::new("get_string", &[Variant, Key], text, |call| get(call, push_text)),
+        Definition::new("json_exists_key", &[Variant, Text], |_| Ok(SqlType::Boolean), exists_key),
+        Definition::new(TEXT_TO_VARIANT, &[Text], json, text_to_variant),
+        Definition::new(MINUEND, &[Variant], json, minuend),
         Definition::new("get_ignore_case", &[Variant, Text], json, |call| {
             let (source, names) = (call.text(0)?, call.text(1)?);
             call.texts(|row, out| {
@@ -172,6 +182,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             },
         ));
     }
+    all.extend(edit::definitions());
     all
 }
 
@@ -221,7 +232,41 @@ fn push_text(value: Option<&str>, out: &mut String) -> bool {
     true
 }
 
-fn get(call: &Call<'_>) -> Result<ArrayRef> {
+/// Whether an object has the key, or an array has it as a string element.
+fn exists_key(call: &Call<'_>) -> Result<ArrayRef> {
+    let (source, names) = (call.text(0)?, call.text(1)?);
+    call.booleans(|row| {
+        let (value, name) = (source.at(row), names.at(row));
+        let mut strings = scan::elements(value).filter_map(scan::string_of);
+        Ok(Some(
+            scan::members(value).any(|(key, _)| scan::unescape(key) == name)
+                || strings.any(|text| text == name),
+        ))
+    })
+}
+
+/// Parses JSON. Any other text becomes a JSON string.
+fn text_to_variant(call: &Call<'_>) -> Result<ArrayRef> {
+    let source = call.text(0)?;
+    call.texts(|row, out| {
+        if canonical_into(source.at(row), MAX_NESTING, out).is_err() {
+            variant::push_escaped(source.at(row), out);
+        }
+        Ok(true)
+    })
+}
+
+/// In Databend, `array - 0` removes an element. Here a subtraction returns a DOUBLE, so it rejects arrays.
+fn minuend(call: &Call<'_>) -> Result<ArrayRef> {
+    let values = call.full(0)?;
+    if values.as_string::<i32>().iter().flatten().any(|value| scan::kind(value) == Some(Json::Array)) {
+        return Err(Error::invalid("cannot subtract from a JSON array")
+.hint("to remove elements, use array_slice(v, from, to); to get NULL, subtract from TRY_CAST(v AS DOUBLE)"));
+    }
+    Ok(values)
+}
+
+fn get(call: &Call<'_>, push: fn(Option<&str>, &mut String) -> bool) -> Result<ArrayRef> {
     let source = call.text(0)?;
     if let Ok(indexes) = call.int(1) {
         return call.texts(|row, out| {

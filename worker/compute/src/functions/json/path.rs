@@ -38,8 +38,9 @@ pub fn parse(name: &str, text: &str) -> Result<Vec<PathStep>> {
     let mut rest = trimmed.strip_prefix('$').unwrap_or(trimmed);
     let mut steps = Vec::new();
     while let Some(first) = rest.chars().next() {
-        if rest.starts_with("[*]") || rest.starts_with(".*") || rest.starts_with("..") || first == '?' {
-            return Err(Error::not_supported_yet(format!("wildcards and filters in the path '{text}'")));
+        if is_wildcard_or_filter(rest, trimmed.starts_with('$')) {
+            return Err(Error::not_supported_yet(format!("wildcards and filters in the path '{text}'"))
+                .hint("use FLATTEN with WHERE; write a key that contains operators in double quotes"));
         }
         match first {
             '[' => {
@@ -61,6 +62,16 @@ pub fn parse(name: &str, text: &str) -> Result<Vec<PathStep>> {
         }
     }
     Ok(steps)
+}
+
+/// Whether the next step is more than a name or an index. Only a path that starts with `$` can have operators and methods.
+fn is_wildcard_or_filter(rest: &str, is_json_path: bool) -> bool {
+    const OPERATORS: [&str; 11] =
+        ["==", "!=", "<", ">", "()", " + ", " - ", " * ", " / ", " % ", " starts with "];
+    let name = rest.trim_start_matches(['.', ':']).split(['.', ':', '[', '"']).next().unwrap_or_default();
+    ["[*]", ".*", ":*", "..", "?", "strict $", "lax $"].iter().any(|start| rest.starts_with(start))
+        || name.split('?').skip(1).any(|after| after.trim_start().starts_with('('))
+        || is_json_path && OPERATORS.iter().any(|operator| name.contains(operator))
 }
 
 /// Parses a name, optionally in double quotes.

@@ -12,7 +12,7 @@ use stevedore_compute::functions::{CAST, TRY_CAST, is_variant, type_of};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::sql_type::SqlType;
 
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// The columns that the expression can read.
     pub(super) schema: &'a DFSchema,
     pub(super) options: &'a CastOptions,

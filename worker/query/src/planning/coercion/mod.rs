@@ -27,10 +27,12 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF};
 use datafusion::optimizer::AnalyzerRule;
-pub use planner::prepare;
+pub use planner::{plan_constant, prepare};
 use stevedore_compute::execution::control::check_planning;
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::spec::CastOptions;
+pub use variant::fit_to_target;
+pub(crate) use variant::{VariantOrder, bind_calls, fit_to_targets};
 
 /// Why operands must share a type. In a comparison, the first operand is tested against the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +85,7 @@ fn typed(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
         return Ok(expr);
     }
     check_planning()?;
-    expr = conditionals::expand(cx, expr)?;
+    expr = variant::expand(cx, conditionals::expand(cx, expr)?)?;
     sites::unify_operands(cx, &mut expr)?;
     [
         variant::rewrite,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
+use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::planner::{
@@ -34,6 +35,13 @@ const TYPED: &str = "typed";
 /// Marks the nodes of a statement or expression for typing. This must be the last change before DataFusion plans it.
 pub fn prepare(tree: &mut impl VisitMut) {
     let _ = walk_mut(tree, &mut Marking { has_set_operation: false });
+}
+
+/// Plans and types an expression that reads no columns.
+pub fn plan_constant(state: &SessionState, sql: &str) -> DfResult<Expr> {
+    let mut parsed = state.sql_to_expr_with_alias(sql, &state.config_options().sql_parser.dialect)?;
+    prepare(&mut parsed.expr);
+    state.create_logical_expr_from_sql_expr(parsed, &DFSchema::empty())
 }
 
 struct Marking {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, LogicalPlan, Union};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Union, ident};
 use datafusion::optimizer::analyzer::type_coercion::coerce_union_schema;
 use stevedore_compute::functions::flatten;
 
@@ -40,7 +41,42 @@ fn typed_node(cx: &Context<'_>, mut plan: LogicalPlan) -> DfResult<LogicalPlan> 
         LogicalPlan::Union(union) if is_untyped(union) => type_union(cx, union)?,
         _ => {}
     }
-    plan.recompute_schema()
+    with_bare_calls(plan.recompute_schema()?)
+}
+
+/// An aggregate or window node can only evaluate calls. Moves what a family has put around them into a projection.
+fn with_bare_calls(mut plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let schema = Arc::clone(plan.schema());
+    let calls = match &mut plan {
+        LogicalPlan::Aggregate(aggregate) => &mut aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &mut window.window_expr,
+        _ => return Ok(plan),
+    };
+    if calls.iter().all(is_bare_call) {
+        return Ok(plan);
+    }
+    let mut outputs: Vec<_> = schema.columns().into_iter().map(Expr::Column).collect();
+    let first = outputs.len() - calls.len();
+    for (output, wrapped) in outputs[first..].iter_mut().zip(std::mem::take(calls)) {
+        let name = NamePreserver::new_for_projection().save(output);
+        let extract = |expr: Expr| {
+            if !is_bare_call(&expr) {
+                return Ok(Transformed::no(expr));
+            }
+            let column = format!("__call_{}", calls.len());
+            calls.push(expr.alias(&column));
+            Ok(Transformed::yes(ident(column)))
+        };
+        *output = name.restore(wrapped.transform_up(extract)?.data);
+    }
+    Projection::try_new(outputs, Arc::new(plan.recompute_schema()?)).map(LogicalPlan::Projection)
+}
+
+fn is_bare_call(expr: &Expr) -> bool {
+    match expr {
+        Expr::Alias(alias) => is_bare_call(&alias.expr),
+        _ => matches!(expr, Expr::AggregateFunction(_) | Expr::WindowFunction(_)),
+    }
 }
 
 /// DataFusion gives a UNION the types of its first input until it coerces the plan.

@@ -41,17 +41,26 @@ pub(super) fn unify_operands(cx: &Context<'_>, expr: &mut Expr) -> DfResult<()> 
         Expr::SetComparison(SetComparison { expr, subquery, op, .. }) => {
             role_of(*op).map_or(Ok(()), |role| unify_subquery(cx, role, expr, subquery))
         }
-        Expr::ScalarFunction(ScalarFunction { func, args }) => match func.name() {
-            "coalesce" | "nvl" | "ifnull" | "nullif" | "greatest" | "least" | "make_array" => {
-                unify_all(cx, Role::Choice, args)
-            }
-            "nvl2" => unify_all(cx, Role::Choice, args.iter_mut().skip(1)),
-            _ => Ok(()),
-        },
-        Expr::WindowFunction(window) if matches!(window.fun.name(), "lag" | "lead") => {
-            unify_all(cx, Role::Choice, window.params.args.iter_mut().step_by(2))
+        Expr::ScalarFunction(call) if call.name() == "make_array" => {
+            unify_all(cx, Role::Choice, &mut call.args)
         }
-        _ => Ok(()),
+        _ => unify_all(cx, Role::Choice, choices(expr)),
+    }
+}
+
+/// The operands that have the type of the result, if the node returns one of them.
+pub(super) fn choices(expr: &mut Expr) -> Vec<&mut Expr> {
+    match expr {
+        Expr::Case(case) => branches(case).collect(),
+        Expr::ScalarFunction(ScalarFunction { func, args }) => match func.name() {
+            "coalesce" | "nvl" | "ifnull" | "nullif" | "greatest" | "least" => args.iter_mut().collect(),
+            _ => Vec::new(),
+        },
+        Expr::WindowFunction(window) => match window.fun.name() {
+            "lag" | "lead" => window.params.args.iter_mut().step_by(2).collect(),
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
     }
 }
 
@@ -64,7 +73,7 @@ pub(super) fn unify_all<'a>(
     if operands.len() < 2 { Ok(()) } else { unify(cx, role, &mut operands) }
 }
 
-pub(super) fn branches(case: &mut Case) -> impl Iterator<Item = &mut Expr> {
+fn branches(case: &mut Case) -> impl Iterator<Item = &mut Expr> {
     case.when_then_expr.iter_mut().map(|(_, then)| then.as_mut()).chain(case.else_expr.as_deref_mut())
 }
 

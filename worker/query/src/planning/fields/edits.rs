@@ -41,6 +41,13 @@ pub(super) fn of_function<'a>(name: &str, arguments: &[&'a Expr]) -> Option<(Edi
 fn of_first_argument(name: &str) -> Option<Edit> {
     Some(match name {
         VARIANT_GET
+        | "__variant"
+        | "__variant_json"
+        | "__variant_sortable"
+        | "__variant_normal"
+        | "__variant_minuend"
+        | "object_delete"
+        | "object_pick"
         | "get"
         | "get_path"
         | "get_ignore_case"
@@ -65,12 +72,12 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "nth_value"
         | "array_agg"
         | "__single_value" => Edit::Select,
-        VARIANT_TEXT | "as_string" | "get_string" | "btrim" | "trim" | "ltrim" | "rtrim" | "upper"
-        | "lower" | "initcap" => Edit::Trim,
+        VARIANT_TEXT | "__variant_texts" | "as_string" | "get_string" | "btrim" | "trim" | "ltrim"
+        | "rtrim" | "upper" | "lower" | "initcap" => Edit::Trim,
         "substr" | "substring" | "mid" | "left" | "right" | "lpad" | "rpad" | "split" | "split_part"
         | "substr_index" | "string_to_array" | "regexp_substr" | "regexp_extract" | "regexp_extract_all"
         | "regexp_match" => Edit::Cut,
-        "parse_json" | "try_parse_json" => Edit::ToJson,
+        "parse_json" | "try_parse_json" | "__text_to_variant" => Edit::ToJson,
         NUMBER | PLAIN_NUMBER | "as_integer" | "as_float" | "abs" | "round" | "floor" | "ceil" | "trunc"
         | "truncate" => Edit::ToNumber,
         _ => return None,

@@ -17,7 +17,7 @@ use stevedore_compute::canonical::{self, CANONICAL, canonical_array, has_floats}
 use super::{choice, min_max};
 
 /// Scalar functions that compare or sort the elements of arrays.
-const COMPARING_FUNCTIONS: &[&str] = &[
+pub(crate) const COMPARING_FUNCTIONS: &[&str] = &[
     "array_distinct",
     "array_except",
     "array_has",

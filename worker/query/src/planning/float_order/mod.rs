@@ -22,8 +22,11 @@ use datafusion::logical_expr::{
     BinaryExpr, Distinct, Expr, Filter, LogicalPlan, Operator, Projection, ident,
 };
 use datafusion::optimizer::AnalyzerRule;
+pub(crate) use expressions::COMPARING_FUNCTIONS;
 use expressions::{is_canonical, make_canonical};
 use stevedore_compute::canonical::CANONICAL;
+use stevedore_compute::functions::variant::encoding::VARIANT_KEY;
+use stevedore_compute::functions::{TRY_CAST, VARIANT_TEXT};
 
 use super::rewriting::{keeping_name, rewrite_expressions};
 
@@ -111,11 +114,11 @@ fn make_rows_canonical(plan: &mut Arc<LogicalPlan>) -> DfResult<bool> {
 }
 
 /// DataFusion decorrelates an aggregating subquery only if its conditions equate plain columns with outer values, so this
-/// computes the canonical keys of such a condition below the filter. Returns `None` if there are no such keys.
+/// computes the float and VARIANT keys of such a condition below the filter. Returns `None` if there are none.
 fn with_correlated_keys_as_columns(filter: &Filter) -> DfResult<Option<LogicalPlan>> {
     let mut keys = BTreeMap::new();
     let mut as_column = |key: &mut Expr, other: &Expr| {
-        let is_call = matches!(key, Expr::ScalarFunction(call) if call.name() == CANONICAL);
+        let is_call = matches!(key, Expr::ScalarFunction(call) if matches!(call.name(), CANONICAL | VARIANT_KEY | VARIANT_TEXT | TRY_CAST));
         if is_call && key.any_column_refs() && !key.contains_outer() && other.contains_outer() {
             let name = key.to_string();
             keys.insert(name.clone(), std::mem::replace(key, ident(name)));

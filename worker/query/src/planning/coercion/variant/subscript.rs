@@ -1,60 +1,20 @@
-//! Implicitly casts a VARIANT that is combined with a value of another type.
+//! Plans subscripts of VARIANT and TUPLE values.
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{PlannerResult, RawFieldAccessExpr};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GetFieldAccess, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess, lit};
 use stevedore_compute::error::to_datafusion;
-use stevedore_compute::functions::{DIV, VARIANT_GET, VARIANT_TEXT};
+use stevedore_compute::functions::VARIANT_GET;
 use stevedore_compute::normalize::natural_field;
 use stevedore_types::Error;
 use stevedore_types::sql_type::SqlType;
 
-use super::{Context, Role};
-
-pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
-    if role == Role::Choice {
-        return Ok(());
-    }
-    let (variants, others): (Vec<_>, Vec<_>) =
-        operands.iter_mut().partition(|operand| cx.is_variant(operand));
-    let Some(other) = others.first() else { return Ok(()) };
-    for variant in variants {
-        let (_, field) = other.to_field(cx.schema)?;
-        match SqlType::from_arrow_field(&field) {
-            _ if field.data_type().is_null() => {}
-            Ok(SqlType::String) => cx.wrap(VARIANT_TEXT, variant)?,
-            Ok(ty) if ty.is_integer() || matches!(ty, SqlType::Decimal(..)) => {
-                cx.try_cast(variant, &SqlType::Decimal(38, 10))?
-            }
-            Ok(ty) => cx.try_cast(variant, &ty)?,
-            Err(_) => {}
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
-    let operands = match &mut expr {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
-            vec![left.as_mut(), right.as_mut()]
-        }
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == DIV => {
-            args.iter_mut().collect()
-        }
-        Expr::Negative(inner) => vec![inner.as_mut()],
-        _ => Vec::new(),
-    };
-    for operand in operands.into_iter().filter(|operand| cx.is_variant(operand)) {
-        cx.try_cast(operand, &SqlType::Float64)?;
-    }
-    Ok(expr)
-}
+use super::Context;
 
 /// `value[n]`, which DataFusion supports only for lists and maps.
-pub(super) fn subscript(
+pub(crate) fn subscript(
     cx: &Context<'_>,
     expr: RawFieldAccessExpr,
 ) -> DfResult<PlannerResult<RawFieldAccessExpr>> {

@@ -1,6 +1,11 @@
 //! VARIANT primitives: `__variant_get(v, '["a",0]')`, which `v:a[0]` is rendered as; `parse_json` and `try_parse_json`; and
 //! `__variant_text`, which unquotes a JSON string where a string is expected.
 
+pub mod binding;
+pub mod encoding;
+pub mod fields;
+mod key;
+
 use std::any::Any;
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,0 +1,86 @@
+//! `object_insert`, `object_delete` and `object_pick`, which return a changed copy of an object.
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use stevedore_decode::variant::push_escaped;
+use stevedore_decode::variant::scan::{self, Kind as Json};
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
+
+use super::construct::Value;
+use crate::functions::call::Call;
+use crate::functions::definition::{Definition, Inputs, Kind};
+
+pub(super) fn definitions() -> [Definition; 3] {
+    use Kind::{Any, Text, Variant};
+    let json = |_: &Inputs<'_>| Ok(SqlType::Variant);
+    [
+        Definition::new("object_insert", &[Variant, Text, Any, Any], json, insert)
+            .or(&["json_object_insert"])
+            .optional(1),
+        Definition::new("object_delete", &[Variant, Text], json, |call| select(call, false))
+            .or(&["json_object_delete"])
+            .repeats(),
+        Definition::new("object_pick", &[Variant, Text], json, |call| select(call, true))
+            .or(&["json_object_pick"])
+            .repeats(),
+    ]
+    .map(Definition::receives_nulls)
+}
+
+/// Keeps either the members that the arguments name, or the others.
+fn select(call: &Call<'_>, keeps_named: bool) -> Result<ArrayRef> {
+    let names = (1..call.count()).map(|index| call.text(index)).collect::<Result<Vec<_>>>()?;
+    objects(call, |row, object, out| {
+        copy_members(object, |key| names.iter().any(|name| name.get(row) == Some(key)) == keeps_named, out);
+        Ok(())
+    })
+}
+
+/// A NULL key or value leaves the object unchanged.
+fn insert(call: &Call<'_>) -> Result<ArrayRef> {
+    let (names, value) = (call.text(1)?, Value::new(call, 2)?);
+    let flags = (call.count() > 3).then(|| call.read_as(3, |_| SqlType::Boolean)?.full(3)).transpose()?;
+    let replaces =
+        |row| flags.as_ref().is_some_and(|flags| flags.is_valid(row) && flags.as_boolean().value(row));
+    objects(call, |row, object, out| {
+        let Some(name) = names.get(row).filter(|_| !value.is_null(row)) else {
+            copy_members(object, |_| true, out);
+            return Ok(());
+        };
+        if !replaces(row) && scan::members(object).any(|(key, _)| scan::unescape(key) == name) {
+            return Err(call
+                .wrong(name, "duplicate key")
+                .hint("to replace its value, pass TRUE as the fourth argument"));
+        }
+        copy_members(object, |key| key < name, out);
+        push_escaped(name, out);
+        out.push(':');
+        value.write(row, out);
+        out.push(',');
+        copy_members(object, |key| key > name, out);
+        Ok(())
+    })
+}
+
+/// Builds an object from each one in the first argument. `members` appends its members, each followed by a comma.
+fn objects(call: &Call<'_>, members: impl Fn(usize, &str, &mut String) -> Result<()>) -> Result<ArrayRef> {
+    let source = call.text(0)?;
+    call.texts(|row, out| {
+        let Some(object) = source.get(row) else { return Ok(false) };
+        match scan::kind(object) {
+            Some(Json::Object) => out.push('{'),
+            Some(Json::Null) => return Ok(false),
+            _ => return Err(call.wrong(object, "not an object")),
+        }
+        members(row, object, out)?;
+        out.truncate(out.trim_end_matches(',').len());
+        out.push('}');
+        Ok(true)
+    })
+}
+
+fn copy_members(object: &str, keeps: impl Fn(&str) -> bool, out: &mut String) {
+    for (key, value) in scan::members(object).filter(|(key, _)| keeps(&scan::unescape(key))) {
+        out.extend(["\"", key, "\":", value, ","]);
+    }
+}
