@@ -207,7 +207,7 @@ async fn dates_are_read_and_written_by_a_format() {
             ("to_date('31.02.2024', '%d.%m.%Y')", "error: to_date of '31.02.2024': does not match the format '%d.%m.%Y'"),
             ("try_to_date('31.02.2024', '%d.%m.%Y')", NULL),
             ("try_to_timestamp('x', '%Y')", NULL),
-            ("to_date('x', '%Q')", "error: '%Q' is not a valid format for to_date"),
+            ("to_date('x', '%Q')", "error: '%Q' is not a valid format for to_date: it has an unknown element at '%Q'"),
             ("to_date(NULL, '%Y')", NULL),
             ("to_date('2022-12-25')", "2022-12-25"),
             ("date_format($d, '%d/%m/%y')", "29/02/24"),

@@ -67,8 +67,6 @@ pub use checked::Arithmetic;
 use chrono::{DateTime, Utc};
 use datafusion::logical_expr::ScalarUDF;
 #[doc(hidden)]
-pub use dates::LOCAL_TIME;
-#[doc(hidden)]
 pub use definition::argument_cast;
 #[doc(hidden)]
 pub use json::path::parse as parse_path;
@@ -108,13 +106,12 @@ pub fn cast_options(settings: &HashMap<String, String>) -> Result<CastOptions> {
 #[doc(hidden)]
 pub fn all(options: &CastOptions) -> Vec<ScalarUDF> {
     let mut functions = cast::functions(options);
-    functions.extend(dates::formatted(&functions, options));
+    functions.extend(dates::functions(&functions, options));
     functions.extend(arithmetic::functions());
     functions.extend(checked::functions());
     functions.extend(variant::functions());
     functions.extend(vector::functions());
     functions.push(now::function(None));
-    functions.extend(dates::today_functions(options));
     let mut definitions = dates::definitions();
     definitions.extend(eager::definitions());
     definitions.extend(hashes::definitions());

@@ -117,7 +117,10 @@ pub(crate) async fn analyze(
     relational::prepare(&mut statement, &mut state, &relations)?;
     flatten::syntax::lower(&mut statement, false);
     coercion::prepare(&mut statement);
-    let rows = parameters(&spec.parameters)?;
+    let options = functions::cast_options(&spec.settings)?;
+    let rows = parameters(&spec.parameters)?
+        .map(|rows| coercion::time::with_instants(rows, &options))
+        .transpose()?;
     let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
     let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
     SQLOptions::new()

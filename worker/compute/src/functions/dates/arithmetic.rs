@@ -1,10 +1,13 @@
 //! `date_add('month', 1, d)`, `date_sub`, and `add_months(d, 1)`, `subtract_months`, ….
 
 use arrow::array::ArrayRef;
+use arrow::datatypes::Date32Type;
+use stevedore_decode::cast::temporal::MICROS_PER_DAY;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
-use super::calendar::{Moments, Unit, add_days, add_months, instants, moments};
+use super::calendar::{Moments, Unit, in_range, instants};
+use super::intervals::add_to_local;
 use crate::functions::call::Call;
 use crate::functions::definition::{Definition, Inputs, Kind};
 
@@ -62,21 +65,25 @@ fn add(call: &Call<'_>, unit: Unit, sign: i64, count: usize, moment: usize) -> R
     if let Some(micros) = unit.micros() {
         return instants(call, |row| {
             let instant = source.instant(row)?.checked_add(amount(row, micros)?);
-            instant
-                .filter(|micros| super::calendar::in_range(*micros))
-                .map(Some)
-                .ok_or_else(|| source.out_of_range(row))
+            instant.filter(|micros| in_range(*micros)).map(Some).ok_or_else(|| source.out_of_range(row))
         });
     }
-    moments(call, &source, |row| {
-        let local = source.local(row)?;
-        let sum = match unit {
-            Unit::Year | Unit::IsoYear => add_months(local, amount(row, 12)?),
-            Unit::Quarter => add_months(local, amount(row, 3)?),
-            Unit::Month => add_months(local, amount(row, 1)?),
-            Unit::Week => add_days(local, amount(row, 7)?),
-            Unit::Day | Unit::Hour | Unit::Minute | Unit::Second => add_days(local, amount(row, 1)?),
-        };
-        sum.map(Some).ok_or_else(|| source.out_of_range(row))
+    let (months, days) = match unit {
+        Unit::Year | Unit::IsoYear => (12, 0),
+        Unit::Quarter => (3, 0),
+        Unit::Month => (1, 0),
+        Unit::Week => (0, 7),
+        Unit::Day | Unit::Hour | Unit::Minute | Unit::Second => (0, 1),
+    };
+    let local = |row| {
+        let sum = add_to_local(source.local_micros(row), amount(row, months)?, amount(row, days)?);
+        sum.filter(|sum| in_range(*sum)).ok_or_else(|| source.out_of_range(row))
+    };
+    if *call.returns == SqlType::Date {
+        return call.values::<Date32Type>(|row| Ok(Some((local(row)? / MICROS_PER_DAY) as i32)));
+    }
+    // Adding nothing must not move the second occurrence of a repeated hour to the first.
+    instants(call, |row| {
+        Ok(Some(if count.at(row) == 0 { source.instant(row)? } else { call.zone.to_utc(local(row)?) }))
     })
 }

@@ -168,11 +168,6 @@ pub(super) fn add_months(time: NaiveDateTime, months: i64) -> Option<NaiveDateTi
     if months < 0 { time.checked_sub_months(count) } else { time.checked_add_months(count) }
 }
 
-pub(super) fn add_days(time: NaiveDateTime, days: i64) -> Option<NaiveDateTime> {
-    let count = Days::new(days.unsigned_abs());
-    if days < 0 { time.checked_sub_days(count) } else { time.checked_add_days(count) }
-}
-
 /// The first day of the unit that contains a date.
 pub(super) fn start_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
     match unit {

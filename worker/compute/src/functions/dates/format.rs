@@ -1,4 +1,4 @@
-//! Parsing and formatting with strftime formats: `to_date(s, '%d.%m.%Y')`, `to_timestamp(s, format)`, `to_string(d, format)`
+//! Parsing and formatting with patterns: `to_date(s, '%d.%m.%Y')`, `to_timestamp(s, format)`, `to_string(d, format)`
 //! and related functions. Without a format they are the casts of the same name.
 //!
 //! A string without an offset is local time in the session's zone. If the format has no time of day, it is midnight. A DATE or
@@ -9,33 +9,37 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::datatypes::{DataType, Date32Type, FieldRef};
-use chrono::format::{Item, Parsed, StrftimeItems, parse};
-use chrono::{DateTime, FixedOffset, NaiveDateTime};
+use arrow::datatypes::{ArrowPrimitiveType, DataType, Date32Type, FieldRef, TimestampMicrosecondType};
+use chrono::{DateTime, FixedOffset, NaiveTime};
 use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_local};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::calendar::{Moments, days_of, in_range, instants};
+use super::calendar::{Moments, in_range, instants};
+use super::pattern::{PatternReader, Patterns, check, items_to_write};
 use crate::functions::call::Call;
 use crate::functions::definition::{Definition, Kind};
 
 const TO_DATE: &[&str] = &["str_to_date", "date"];
 const TRY_TO_DATE: &[&str] = &["try_str_to_date"];
-const TO_TIMESTAMP: &[&str] = &["to_datetime", "str_to_timestamp"];
-const TRY_TO_TIMESTAMP: &[&str] = &["try_to_datetime", "try_str_to_timestamp"];
+const TO_TIMESTAMP: &[&str] = &["to_datetime", "str_to_timestamp", "to_timestamp_ntz"];
+const TRY_TO_TIMESTAMP: &[&str] = &["try_to_datetime", "try_str_to_timestamp", "try_to_timestamp_ntz"];
 const TO_STRING: &[&str] = &["to_varchar", "to_char", "to_text", "date_format"];
 const TRY_TO_STRING: &[&str] = &["try_to_varchar"];
 
 pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<ScalarUDF> {
-    let date = Definition::new("to_date", &[Kind::Text, Kind::Text], |_| Ok(SqlType::Date), parse_dates);
+    let date = Definition::new(
+        "to_date",
+        &[Kind::Text, Kind::Text],
+        |inputs| check(inputs, 1, PatternReader::of_date).map(|()| SqlType::Date),
+        parse_dates,
+    );
     let timestamp = Definition::new(
         "to_timestamp",
         &[Kind::Key, Kind::Key],
@@ -46,7 +50,7 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
             (false, true) if !inputs.is_null(0) => {
                 Err(Error::invalid(format!("the format of {} must be a string", inputs.name())))
             }
-            _ => Ok(SqlType::Timestamp),
+            _ => check(inputs, 1, PatternReader::of_date).map(|()| SqlType::Timestamp),
         },
         parse_timestamps,
     );
@@ -58,7 +62,7 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
                 Err(Error::not_supported_yet("formatting a number with a format string")
                     .hint("use to_string(n) to convert it, and round(n, d) to round it"))
             }
-            _ => Ok(SqlType::String),
+            _ => check(inputs, 1, items_to_write).map(|()| SqlType::String),
         },
         format_strings,
     );
@@ -98,7 +102,7 @@ fn cast_of(name: &str) -> String {
     };
     let cast = match bare {
         "to_date" | "str_to_date" | "date" => "to_date",
-        "to_timestamp" | "to_datetime" | "str_to_timestamp" => "to_timestamp",
+        "to_timestamp" | "to_datetime" | "str_to_timestamp" | "to_timestamp_ntz" => "to_timestamp",
         _ => "to_string",
     };
     format!("{prefix}{cast}")
@@ -158,60 +162,47 @@ impl ScalarUDFImpl for OneOrTwo {
     }
 }
 
-/// Caches the last parsed format. Usually there is only one.
-#[derive(Default)]
-struct Formats {
-    text: Option<String>,
-    items: Vec<Item<'static>>,
-}
-
-impl Formats {
-    fn items(&mut self, call: &Call<'_>, format: &str) -> Result<&[Item<'static>]> {
-        if self.text.as_deref() != Some(format) {
-            self.items = StrftimeItems::new(format)
-                .parse_to_owned()
-                .map_err(|_| Error::invalid(format!("'{format}' is not a valid format for {}", call.name)))?;
-            self.text = Some(format.to_owned());
-        }
-        Ok(&self.items)
-    }
-}
-
-/// Parses a string into a local time and an optional offset.
-fn read(
+/// Builds a column from strings, each read by the first of the other arguments whose pattern it matches.
+pub(super) fn parsed<P: ArrowPrimitiveType>(
     call: &Call<'_>,
-    text: &str,
-    items: &[Item<'_>],
-    format: &str,
-) -> Result<(NaiveDateTime, Option<i32>)> {
-    let fail = |_| call.wrong(text, format_args!("does not match the format '{format}'"));
-    let mut parsed = Parsed::new();
-    parse(&mut parsed, text.trim(), items.iter()).map_err(fail)?;
-    if parsed.timestamp().is_some() {
-        return Ok((parsed.to_naive_datetime_with_offset(0).map_err(fail)?, Some(0)));
-    }
-    if parsed.hour_mod_12().is_none() {
-        parsed.set_hour(0).map_err(fail)?;
-    }
-    if parsed.minute().is_none() {
-        parsed.set_minute(0).map_err(fail)?;
-    }
-    let date = parsed.to_naive_date().map_err(fail)?;
-    Ok((date.and_time(parsed.to_naive_time().map_err(fail)?), parsed.offset()))
+    compile: fn(&str) -> Result<PatternReader, String>,
+    read: impl Fn(&PatternReader, &str) -> Option<P::Native>,
+) -> Result<ArrayRef> {
+    let texts = call.text(0)?;
+    let patterns = (1..call.count()).map(|index| Patterns::new(call, index, compile));
+    let mut patterns = patterns.collect::<Result<Vec<_>>>()?;
+    call.values::<P>(|row| {
+        for pattern in &mut patterns {
+            if let Some(value) = read(pattern.at(row)?, texts.at(row)) {
+                return Ok(Some(value));
+            }
+        }
+        if call.lenient {
+            return Ok(None);
+        }
+        let format = patterns.last().map_or("", |pattern| pattern.text(row));
+        Err(call.wrong(texts.at(row), format_args!("does not match the format '{format}'")))
+    })
 }
 
 fn parse_dates(call: &Call<'_>) -> Result<ArrayRef> {
-    let (texts, formats) = (call.text(0)?, call.text(1)?);
-    let mut known = Formats::default();
-    call.values::<Date32Type>(|row| {
-        let (text, format) = (texts.at(row), formats.at(row));
-        let (time, offset) = read(call, text, known.items(call, format)?, format)?;
-        let Some(seconds) = offset else { return Ok(Some(days_of(time.date()))) };
-        // The date of an instant is taken in the session's zone.
-        let instant = time.and_utc().timestamp_micros().saturating_sub(i64::from(seconds) * 1_000_000);
-        let days = utc_to_local(instant, call.zone).div_euclid(MICROS_PER_DAY);
-        i32::try_from(days).map(Some).map_err(|_| call.wrong(text, "out of range"))
+    parsed::<Date32Type>(call, PatternReader::of_date, |pattern, text| {
+        pattern.date(text, call.zone)?.try_into().ok()
     })
+}
+
+/// Reads a time of day by patterns, as a time on 1970-01-01 UTC.
+pub const PARSE_TIME: &str = "__parse_time";
+
+pub(super) fn parse_time() -> Definition {
+    let read = |pattern: &PatternReader, text: &str| {
+        (pattern.read(text)?.time()? - NaiveTime::MIN).num_microseconds()
+    };
+    let body = move |call: &Call<'_>| {
+        let call = Call { name: "to_time", arguments: call.arguments.clone(), ..*call };
+        parsed::<TimestampMicrosecondType>(&call, PatternReader::of_time, read)
+    };
+    Definition::new(PARSE_TIME, &[Kind::Text, Kind::Text], |_| Ok(SqlType::Timestamp), body).repeats()
 }
 
 /// Parses strings with a format, or converts integers with a scale (the number of fractional second digits).
@@ -232,33 +223,22 @@ fn parse_timestamps(call: &Call<'_>) -> Result<ArrayRef> {
                 .ok_or_else(|| call.wrong(number, "out of range"))
         });
     }
-    let (texts, formats) = (call.text(0)?, call.text(1)?);
-    let mut known = Formats::default();
-    instants(call, |row| {
-        let (text, format) = (texts.at(row), formats.at(row));
-        let (time, offset) = read(call, text, known.items(call, format)?, format)?;
-        let local = time.and_utc().timestamp_micros();
-        let micros = match offset {
-            Some(seconds) => local.checked_sub(i64::from(seconds) * 1_000_000),
-            None => local_to_utc(local, call.zone),
-        };
-        micros.filter(|micros| in_range(*micros)).map(Some).ok_or_else(|| call.wrong(text, "out of range"))
+    parsed::<TimestampMicrosecondType>(call, PatternReader::of_date, |pattern, text| {
+        pattern.read(text)?.instant(call.zone).filter(|micros| in_range(*micros))
     })
 }
 
 fn format_strings(call: &Call<'_>) -> Result<ArrayRef> {
-    let (source, formats) = (Moments::new(call, 0)?, call.text(1)?);
-    let mut known = Formats::default();
+    let (source, mut patterns) = (Moments::new(call, 0)?, Patterns::new(call, 1, items_to_write)?);
     call.texts(|row, out| {
-        let format = formats.at(row);
-        let items = known.items(call, format)?;
         let local = source.local(row)?;
         let offset = (local.and_utc().timestamp_micros() - source.instant(row)?) / 1_000_000;
         let offset = i32::try_from(offset).ok().and_then(FixedOffset::east_opt);
         let offset = offset.ok_or_else(|| source.out_of_range(row))?;
         let time = DateTime::<FixedOffset>::from_naive_utc_and_offset(local - offset, offset);
-        write!(out, "{}", time.format_with_items(items.iter()))
-            .map_err(|_| call.wrong(source.text(row), format_args!("cannot be formatted as '{format}'")))?;
+        write!(out, "{}", time.format_with_items(patterns.at(row)?.iter())).map_err(|_| {
+            call.wrong(source.text(row), format_args!("cannot be formatted as '{}'", patterns.text(row)))
+        })?;
         Ok(true)
     })
 }

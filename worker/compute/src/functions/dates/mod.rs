@@ -6,16 +6,26 @@
 mod arithmetic;
 mod calendar;
 mod difference;
+mod epochs;
 mod format;
+mod implicit;
+mod intervals;
+mod operation;
 mod parts;
+mod pattern;
 mod rounding;
 mod today;
+mod zones;
 
 use datafusion::logical_expr::ScalarUDF;
+pub use format::PARSE_TIME;
 pub(super) use format::{with_format, without_format};
+pub use implicit::{AS_DATE, AS_TIMESTAMP, parsed_argument};
+pub use intervals::NANOS_PER_DAY;
+pub use operation::{Operation, local_instants};
 pub use parts::LOCAL_TIME;
 use stevedore_decode::spec::CastOptions;
-pub(super) use today::today_functions;
+pub use zones::{AT_TIME_ZONE, FROM_ZONE, TO_ZONE};
 
 use super::definition::Definition;
 
@@ -24,10 +34,18 @@ pub(super) fn definitions() -> Vec<Definition> {
     all.extend(arithmetic::definitions());
     all.extend(difference::definitions());
     all.extend(rounding::definitions());
+    all.extend(epochs::definitions());
+    all.extend(implicit::definitions());
+    all.extend(zones::definitions());
+    all.push(format::parse_time());
     all
 }
 
-/// The functions that take a format as their second argument and are plain casts without one.
-pub(super) fn formatted(casts: &[ScalarUDF], options: &CastOptions) -> Vec<ScalarUDF> {
+/// The functions that are not plain definitions. Those that take a format are one of `casts` without it.
+pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<ScalarUDF> {
     format::functions(casts, options)
+        .into_iter()
+        .chain(operation::functions())
+        .chain(today::functions(options))
+        .collect()
 }

@@ -17,7 +17,7 @@ use stevedore_decode::spec::CastOptions;
 
 use crate::error::to_datafusion;
 
-pub(in crate::functions) fn today_functions(options: &CastOptions) -> Vec<ScalarUDF> {
+pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
     [("today", 0), ("current_date", 0), ("curdate", 0), ("yesterday", -1), ("tomorrow", 1)]
         .into_iter()
         .map(|(name, days)| {

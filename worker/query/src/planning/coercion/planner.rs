@@ -89,6 +89,7 @@ impl VisitorMut for Marking {
             **right = std::mem::replace(left, ast::Expr::value(Value::Null));
         }
         keep_exponents_approximate(expr);
+        super::time::lower_at_time_zone(expr);
         if needs_marker(expr) {
             let left = Box::new(std::mem::replace(expr, ast::Expr::value(Value::Null)));
             let right = Box::new(ast::Expr::value(Value::Boolean(false)));

@@ -11,6 +11,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Cast, Expr, TryCast, lit};
 use stevedore_compute::functions::cast::{FieldFormat, plain_number, target_of, with_format};
+use stevedore_compute::functions::dates::parsed_argument;
 use stevedore_compute::functions::{CAST, NUMBER, TRY_CAST, argument_cast};
 use stevedore_types::sql_type::SqlType;
 
@@ -28,10 +29,13 @@ impl Conversions<'_> {
         match expr {
             Expr::ScalarFunction(call) if target_of(&call).is_some() => return Ok(self.formatted(call)),
             Expr::ScalarFunction(ref mut call) => {
+                let count = call.args.len();
                 for (index, argument) in call.args.iter_mut().enumerate() {
                     let cast = match call.func.name() {
                         NUMBER => Some((SqlType::Float64, false)),
-                        _ => argument_cast(&call.func, index),
+                        name => parsed_argument(name, index, count)
+                            .map(|ty| (ty, false))
+                            .or_else(|| argument_cast(&call.func, index)),
                     };
                     if let Some((to, lenient)) = cast {
                         changed |= self.parse_first(argument, &to, lenient)?;

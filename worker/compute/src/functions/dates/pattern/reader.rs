@@ -1,0 +1,294 @@
+//! Reads strings by a pattern.
+//!
+//! A file format tries several readings of a value, so it must recognize their shapes exactly. A function has one reading, so
+//! spaces are optional, and so are leading zeros with strftime. Redundant fields, such as a weekday, must agree with the date.
+
+use chrono::format::{Fixed, Item, Numeric, Parsed, parse_and_remainder};
+use chrono::{NaiveDateTime, NaiveTime, TimeZone, Weekday};
+use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_local};
+use stevedore_decode::parse::datetime::Zone;
+use stevedore_decode::parse::pattern::{is_number, scan};
+use stevedore_types::datetime_pattern::{Element, Token};
+
+use super::{Checked, items_of, tokens};
+
+/// Directives that stand for a pattern of shared elements.
+const ABBREVIATIONS: &[(&str, &str)] = &[
+    ("%c", "%a %b %e %T %Y"),
+    ("%v", "%e-%b-%Y"),
+    ("%x", "%D"),
+    ("%X", "%T"),
+    ("%r", "%I:%M:%S %p"),
+    ("%#z", "%z"),
+    ("%::z", "%z"),
+    ("%:::z", "%z"),
+];
+
+#[derive(PartialEq)]
+enum Step {
+    Shared(Element),
+    /// Something that only functions have.
+    Other(Item<'static>),
+}
+
+pub(in crate::functions::dates) struct PatternReader {
+    steps: Vec<Step>,
+    is_strftime: bool,
+    has_meridiem: bool,
+    /// Whether the pattern spells a zone as a name, rather than as an offset.
+    names_zone: bool,
+}
+
+/// The fields of one string.
+#[derive(Default)]
+pub(in crate::functions::dates) struct Fields<'a> {
+    parsed: Parsed,
+    offset: Option<i32>,
+    zone_name: Option<&'a str>,
+}
+
+impl PatternReader {
+    /// A pattern for a time of day.
+    pub fn of_time(pattern: &str) -> Checked<Self> {
+        let is_strftime = pattern.contains('%');
+        let mut reader = Self { steps: Vec::new(), is_strftime, has_meridiem: false, names_zone: false };
+        reader.append(pattern)?;
+        reader.has_meridiem = reader.has(&[Element::Meridiem]);
+        if reader.has(&[Element::Hour12]) && !reader.has_meridiem && !reader.has(&[Element::Hour]) {
+            return Err("has no AM or PM".to_owned());
+        }
+        Ok(reader)
+    }
+
+    pub fn of_date(pattern: &str) -> Checked<Self> {
+        let reader = Self::of_time(pattern)?;
+        let may_give_date = |step: &Step| matches!(step, Step::Other(Item::Numeric(..) | Item::Fixed(_)));
+        if reader.steps.iter().any(may_give_date) {
+            Ok(reader)
+        } else if !reader.has(&[Element::Year, Element::ShortYear]) {
+            Err("has no year".to_owned())
+        } else if reader.has(&[Element::Day, Element::Minute, Element::Weekday])
+            && !reader.has(&[Element::Month, Element::MonthName, Element::DayOfYear])
+        {
+            Err("has no month".to_owned())
+        } else {
+            Ok(reader)
+        }
+    }
+
+    /// The date as it is written or, if the pattern has an offset, that of the instant in the session's zone.
+    pub fn date(&self, text: &str, session: Zone) -> Option<i64> {
+        let fields = self.read(text)?;
+        let local = match fields.offset() {
+            Some(_) if !self.names_zone => utc_to_local(fields.instant(session)?, session),
+            _ => fields.local()?.and_utc().timestamp_micros(),
+        };
+        Some(local.div_euclid(MICROS_PER_DAY))
+    }
+
+    fn has(&self, elements: &[Element]) -> bool {
+        elements.iter().any(|element| self.steps.contains(&Step::Shared(*element)))
+    }
+
+    fn append(&mut self, pattern: &str) -> Checked<()> {
+        let tokens = tokens(pattern)?;
+        for (index, token) in tokens.iter().enumerate() {
+            match *token {
+                Token::Known(word @ ("Z" | "UTC" | "GMT"), _) if is_within_text(&tokens, index) => {
+                    self.append_text(word)
+                }
+                Token::Known(spelling, elements) => {
+                    if elements == [Element::Zone] {
+                        let is_name = !spelling.ends_with('z') && !spelling.starts_with("TZH");
+                        self.names_zone = is_name && (self.names_zone || !self.has(elements));
+                    }
+                    elements.iter().for_each(|element| self.append_element(*element));
+                }
+                Token::Text(text) => self.append_text(text),
+                Token::Directive(directive) => self.append_directive(directive)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn append_element(&mut self, element: Element) {
+        match (self.steps.last_mut(), element) {
+            (Some(Step::Shared(point @ Element::Literal(b'.'))), Element::Fraction) => {
+                *point = Element::OptionalFraction
+            }
+            _ => self.steps.push(Step::Shared(element)),
+        }
+    }
+
+    fn append_text(&mut self, text: &str) {
+        self.steps.extend(text.chars().map(|character| match character {
+            _ if character.is_whitespace() => Step::Shared(Element::Space),
+            _ if character.is_ascii() => Step::Shared(Element::Literal(character as u8)),
+            _ => Step::Other(Item::OwnedLiteral(character.to_string().into())),
+        }));
+    }
+
+    fn append_directive(&mut self, directive: &str) -> Checked<()> {
+        let items = items_of(directive)?;
+        if let Some((_, pattern)) = ABBREVIATIONS.iter().find(|(short, _)| *short == directive) {
+            return self.append(pattern);
+        }
+        // Padding matters only for writing.
+        if let Some(unpadded) = directive[1..].strip_prefix(['-', '_', '0']) {
+            return self.append(&format!("%{unpadded}"));
+        }
+        self.steps.extend(items.into_iter().map(Step::Other));
+        Ok(())
+    }
+
+    /// Returns `None` if the string does not match.
+    pub fn read<'a>(&self, text: &'a str) -> Option<Fields<'a>> {
+        let (mut fields, mut text) = (Fields::default(), text.trim());
+        for (index, step) in self.steps.iter().enumerate() {
+            text = match step {
+                Step::Shared(Element::Space) => text.trim_start(),
+                Step::Shared(Element::Zone) => fields.read_zone(text.trim_start())?,
+                Step::Shared(element) => self.read_element(index, *element, text, &mut fields.parsed)?,
+                Step::Other(item) => read_item(item, text, &mut fields.parsed)?,
+            };
+        }
+        fill_missing(&mut fields.parsed).ok()?;
+        text.is_empty().then_some(fields)
+    }
+
+    fn read_element<'a>(
+        &self,
+        index: usize,
+        element: Element,
+        text: &'a str,
+        parsed: &mut Parsed,
+    ) -> Option<&'a str> {
+        let is_number_at = |at| matches!(self.steps.get(at), Some(Step::Shared(other)) if is_number(other));
+        let is_packed = !self.is_strftime && (is_number_at(index.wrapping_sub(1)) || is_number_at(index + 1));
+        let text = if is_number(&element) { text.trim_start() } else { text };
+        let Some((value, rest)) = scan(element, text.as_bytes(), if is_packed { 2 } else { 1 }) else {
+            return read_item(&short_form(element).filter(|_| self.is_strftime)?, text, parsed);
+        };
+        self.set(element, value.into(), parsed)?;
+        text.get(text.len() - rest.len()..)
+    }
+
+    fn set(&self, element: Element, value: i64, parsed: &mut Parsed) -> Option<()> {
+        let result = match element {
+            Element::Year => parsed.set_year(value),
+            Element::ShortYear => parsed.set_year_mod_100(value % 100),
+            Element::Month | Element::MonthName => parsed.set_month(value),
+            Element::Day => parsed.set_day(value),
+            Element::DayOfYear => parsed.set_ordinal(value),
+            Element::Weekday => parsed.set_weekday(Weekday::try_from(value as u8 - 1).ok()?),
+            Element::Hour if !self.has_meridiem || !(1..=12).contains(&value) => parsed.set_hour(value),
+            Element::Hour | Element::Hour12 => parsed.set_hour12(value),
+            Element::Meridiem => parsed.set_ampm(value > 0),
+            Element::Minute => parsed.set_minute(value),
+            Element::Second => parsed.set_second(value),
+            Element::OptionalFraction if value == 0 => Ok(()),
+            Element::Fraction | Element::OptionalFraction => parsed.set_nanosecond(value * 1000),
+            Element::Zone | Element::Space | Element::Literal(_) => Ok(()),
+        };
+        result.ok()
+    }
+}
+
+/// Whether a token is part of literal text such as `Zeit` or `GMT+8`.
+fn is_within_text(tokens: &[Token<'_>], index: usize) -> bool {
+    let is = |at, test: fn(char) -> bool| matches!(tokens.get(at), Some(Token::Text(text)) if text.starts_with(test));
+    is(index.wrapping_sub(1), char::is_alphabetic)
+        || is(index + 1, |c| c.is_alphabetic() || c == '+' || c == '-')
+}
+
+/// Reads a number with fewer digits than usual, or an abbreviation that other letters follow.
+fn short_form(element: Element) -> Option<Item<'static>> {
+    let number = |field| Some(Item::Numeric(field, chrono::format::Pad::None));
+    match element {
+        Element::Year => number(Numeric::Year),
+        Element::ShortYear => number(Numeric::YearMod100),
+        Element::DayOfYear => number(Numeric::Ordinal),
+        Element::MonthName => Some(Item::Fixed(Fixed::LongMonthName)),
+        Element::Weekday => Some(Item::Fixed(Fixed::LongWeekdayName)),
+        _ => None,
+    }
+}
+
+fn read_item<'a>(item: &Item<'_>, text: &'a str, parsed: &mut Parsed) -> Option<&'a str> {
+    parse_and_remainder(parsed, text, std::iter::once(item)).ok()
+}
+
+impl<'a> Fields<'a> {
+    /// A pattern may spell one zone with two elements, as in `GMT%z` and `%z %Z`.
+    fn read_zone(&mut self, text: &'a str) -> Option<&'a str> {
+        let shared = scan(Element::Zone, text.as_bytes(), 1);
+        if let Some((offset, rest)) = shared {
+            self.offset = self.offset.filter(|known| *known != 0).or(Some(offset.cast_signed()));
+            return text.get(text.len() - rest.len()..);
+        }
+        if !text.starts_with(char::is_alphabetic) {
+            let rest = read_item(&Item::Fixed(Fixed::TimezoneOffset), text, &mut self.parsed);
+            return rest.or(self.offset.map(|_| text));
+        }
+        let end = text.find(|c: char| !c.is_alphanumeric() && !"/_+-".contains(c));
+        let (name, rest) = text.split_at(end.unwrap_or(text.len()));
+        self.zone_name = Some(name);
+        Some(rest)
+    }
+
+    fn offset(&self) -> Option<i32> {
+        self.parsed.timestamp().map(|_| 0).or(self.parsed.offset()).or(self.offset)
+    }
+
+    fn local(&self) -> Option<NaiveDateTime> {
+        self.parsed.to_naive_datetime_with_offset(0).ok()
+    }
+
+    pub fn time(&self) -> Option<NaiveTime> {
+        self.parsed.to_naive_time().ok()
+    }
+
+    /// Returns `None` if there is no such time or zone.
+    pub fn instant(&self, session: Zone) -> Option<i64> {
+        let local = self.local()?;
+        let zone = match (self.offset(), self.zone_name) {
+            (Some(seconds), _) => Zone::Fixed(seconds),
+            (None, Some(name)) => named_zone(name, local, session)?,
+            (None, None) => session,
+        };
+        local_to_utc(local.and_utc().timestamp_micros(), zone)
+    }
+}
+
+/// Gives the fields that the pattern lacks their first values.
+fn fill_missing(parsed: &mut Parsed) -> chrono::ParseResult<()> {
+    if parsed.timestamp().is_some() {
+        return Ok(());
+    }
+    let has_week = parsed.isoweek().or(parsed.week_from_mon()).or(parsed.week_from_sun()).is_some();
+    if !has_week && parsed.day().or(parsed.ordinal()).is_none() {
+        parsed.set_day(1)?;
+        if parsed.month().is_none() {
+            parsed.set_month(parsed.quarter().map_or(1, |quarter| i64::from(quarter) * 3 - 2))?;
+        }
+    }
+    if parsed.hour_mod_12().is_none() {
+        parsed.set_hour(0)?;
+    }
+    if parsed.minute().is_none() {
+        parsed.set_minute(0)?;
+    }
+    Ok(())
+}
+
+/// Abbreviations such as `CST` are ambiguous, so only those of the session's zone are accepted.
+fn named_zone(name: &str, local: NaiveDateTime, session: Zone) -> Option<Zone> {
+    if name.contains('/') || name.eq_ignore_ascii_case("UTC") || name == "z" {
+        return name.parse().map(Zone::Named).ok().or_else(|| Zone::parse(name).ok());
+    }
+    let Zone::Named(session) = session else { return None };
+    let offsets = session.offset_from_local_datetime(&local);
+    let named =
+        [offsets.earliest()?, offsets.latest()?].into_iter().find(|offset| offset.to_string() == name)?;
+    Some(Zone::Fixed(chrono::Offset::fix(&named).local_minus_utc()))
+}

@@ -1,0 +1,143 @@
+//! Makes those of DataFusion's functions that take a timestamp follow the session's zone.
+
+use std::mem::take;
+
+use arrow::datatypes::{DataType, TimeUnit};
+use chrono::FixedOffset;
+use datafusion::common::ScalarValue;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{Expr, cast};
+use stevedore_compute::functions::dates::{AT_TIME_ZONE, LOCAL_TIME, Operation, PARSE_TIME};
+use stevedore_decode::parse::datetime::Zone;
+
+use super::arithmetic::{has_time, number};
+use super::{Context, Kind, apply, is_call_of, make_instant, session_zone, wrap, zones};
+
+/// String functions that accept a timestamp and return or test part of its ISO 8601 form.
+const OF_TEXT: &[&str] = &[
+    "btrim",
+    "ends_with",
+    "left",
+    "lpad",
+    "ltrim",
+    "regexp_like",
+    "regexp_match",
+    "regexp_replace",
+    "replace",
+    "right",
+    "rpad",
+    "rtrim",
+    "split_part",
+    "starts_with",
+    "strpos",
+    "substr_index",
+    "translate",
+];
+
+pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
+    match (call.func.name(), call.args.as_mut_slice()) {
+        ("date_part", [Expr::Literal(part, _), time]) => {
+            let part =
+                part.try_as_str().flatten().unwrap_or_default().trim_matches(['\'', '"']).to_lowercase();
+            match (part.as_str(), Kind::of(cx, time)) {
+                // DataFusion counts from 0.
+                ("isodow", _) => {
+                    return Ok(cast(cx.call("to_day_of_week", vec![take(time)])?, DataType::Int32));
+                }
+                // DataFusion drops the fraction of a duration.
+                ("epoch", Kind::Duration) => wrap(cx, Operation::Comparable, time)?,
+                ("epoch", _) => make_instant(cx, time)?,
+                (_, Kind::Text | Kind::Timestamp) => make_local(cx, time)?,
+                _ => {}
+            }
+        }
+        ("date_bin", [_, times @ ..])
+            if matches!(times.len(), 1 | 2) && times.iter().all(|time| is_time(cx, time)) =>
+        {
+            times.iter_mut().try_for_each(|time| make_instant(cx, time))?;
+            return apply(cx, Operation::Bin, call.args);
+        }
+        ("current_time", []) => {
+            return cx.call("to_time", vec![cx.call(LOCAL_TIME, vec![cx.call("now", Vec::new())?])?]);
+        }
+        ("to_time", [time, patterns @ ..]) => match Kind::of(cx, time) {
+            Kind::Timestamp if !is_call_of(time, PARSE_TIME) => make_local(cx, time)?,
+            Kind::Text if !patterns.is_empty() => {
+                call.args = vec![cx.call(PARSE_TIME, take(&mut call.args))?]
+            }
+            _ => {}
+        },
+        ("range" | "generate_series", [start, _, step])
+            if Kind::of(cx, step) == Kind::Interval && !is_call_of(start, LOCAL_TIME) =>
+        {
+            return series(cx, call);
+        }
+        (AT_TIME_ZONE, _) => return zones::at_time_zone(cx, call),
+        (name, [time, ..])
+            if !cx.is_utc && OF_TEXT.contains(&name) && Kind::of(cx, time) == Kind::Timestamp =>
+        {
+            *time = local_text(take(time), session_zone(cx)?);
+        }
+        (_, [count]) if matches!(Operation::of_function(&call.func), Some(Operation::Count(..))) => {
+            *count = number(cx, take(count))?;
+        }
+        // Parameters get their values after the first run.
+        (_, [_, times @ ..]) if Operation::of_function(&call.func) == Some(Operation::Bin) => {
+            times.iter_mut().try_for_each(|time| make_instant(cx, time))?;
+        }
+        _ => {}
+    }
+    Ok(Expr::ScalarFunction(call))
+}
+
+fn is_time(cx: &Context<'_>, expr: &Expr) -> bool {
+    matches!(Kind::of(cx, expr), Kind::Date | Kind::Timestamp | Kind::Text | Kind::Null)
+}
+
+/// Passes the local time as if it were UTC. UTC needs no conversion, so filters on date parts can still be pushed down.
+fn make_local(cx: &Context<'_>, time: &mut Expr) -> DfResult<()> {
+    make_instant(cx, time)?;
+    if cx.is_utc || is_call_of(time, LOCAL_TIME) { Ok(()) } else { cx.wrap(LOCAL_TIME, time) }
+}
+
+/// Writes a timestamp in ISO 8601, with the offset of a zone.
+fn local_text(time: Expr, zone: Zone) -> Expr {
+    let name = match zone {
+        Zone::Utc => Some("UTC".into()),
+        Zone::Fixed(seconds) => FixedOffset::east_opt(seconds).map(|offset| offset.to_string().into()),
+        Zone::Named(zone) => Some(zone.name().into()),
+    };
+    cast(cast(time, DataType::Timestamp(TimeUnit::Microsecond, name)), DataType::Utf8)
+}
+
+/// `range` or `generate_series` with an interval as the step.
+fn series(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
+    let [bounds @ .., step] = call.args.as_mut_slice() else { return Ok(Expr::ScalarFunction(call)) };
+    if bounds.iter().any(|bound| Kind::of(cx, bound) == Kind::Null) {
+        return Ok(Expr::ScalarFunction(call));
+    }
+    let has_time = has_time(cx, step);
+    if !has_time && bounds.iter().all(|bound| Kind::of(cx, bound) != Kind::Timestamp) {
+        return date_series(cx, call);
+    }
+    let has_days = match step.as_literal() {
+        Some(ScalarValue::IntervalMonthDayNano(Some(step))) => (step.months, step.days) != (0, 0),
+        _ => !has_time,
+    };
+    if cx.is_utc || !has_days {
+        bounds.iter_mut().try_for_each(|bound| make_instant(cx, bound))?;
+        return Ok(Expr::ScalarFunction(call));
+    }
+    bounds.iter_mut().try_for_each(|bound| make_local(cx, bound))?;
+    apply(cx, Operation::FromLocalTimes, vec![Expr::ScalarFunction(call)])
+}
+
+/// DataFusion's `range` ends a whole step before its bound, and so omits the last date unless the steps fit exactly.
+fn date_series(cx: &Context<'_>, call: ScalarFunction) -> DfResult<Expr> {
+    let ("range", [_, end, _]) = (call.name(), call.args.as_slice()) else {
+        return Ok(Expr::ScalarFunction(call));
+    };
+    let end = cast(end.clone(), DataType::Date32);
+    cx.call("array_remove", vec![cx.call("generate_series", call.args)?, end])
+}
