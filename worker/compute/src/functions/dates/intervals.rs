@@ -1,7 +1,7 @@
 //! Arithmetic with intervals, for single values. Months and days follow the local calendar, and the rest is elapsed time.
 //! Every function returns `None` on overflow.
 
-use arrow::datatypes::IntervalMonthDayNano as Interval;
+use arrow::datatypes::{IntervalMonthDayNano as Interval, i256};
 use chrono::{DateTime, Datelike};
 use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_local};
 use stevedore_decode::parse::datetime::Zone;
@@ -58,6 +58,17 @@ pub(super) fn length(interval: Interval) -> i128 {
 pub(super) fn of_length(nanos: i128) -> Option<Interval> {
     let day = i128::from(NANOS_PER_DAY);
     Some(Interval::new(0, (nanos / day).try_into().ok()?, (nanos % day) as i64))
+}
+
+/// The length, followed by the bits of the fields.
+pub(super) fn key(interval: Interval) -> i256 {
+    let calendar = u128::from(interval.months as u32) << 32 | u128::from(interval.days as u32);
+    i256::from_parts(calendar << 64 | u128::from(interval.nanoseconds as u64), length(interval))
+}
+
+pub(super) fn of_key(key: i256) -> Interval {
+    let (fields, _) = key.to_parts();
+    Interval::new((fields >> 96) as i32, (fields >> 64) as i32, fields as i64)
 }
 
 /// The start of the bin that contains an instant. The stride has either months, or days and time.

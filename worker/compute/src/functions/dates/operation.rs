@@ -9,9 +9,9 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, PrimitiveArray};
 use arrow::compute::{CastOptions, cast, cast_with_options, try_binary};
 use arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Date32Type, DurationMicrosecondType, Field, FieldRef, Float64Type,
-    Int64Type, IntervalMonthDayNano as Interval, IntervalMonthDayNanoType as Intervals, Time64NanosecondType,
-    TimeUnit, TimestampMicrosecondType as Micros,
+    ArrowPrimitiveType, DataType, Date32Type, Decimal256Type, DurationMicrosecondType, Field, FieldRef,
+    Float64Type, Int64Type, IntervalMonthDayNano as Interval, IntervalMonthDayNanoType as Intervals,
+    Time64NanosecondType, TimeUnit, TimestampMicrosecondType as Micros,
 };
 use arrow::error::ArrowError;
 use datafusion::common::ScalarValue;
@@ -50,6 +50,9 @@ pub enum Operation {
     Count(&'static str, Interval),
     /// An interval or duration in a form that compares by length.
     Comparable,
+    /// A number that orders intervals by length, and from which they can be restored.
+    ToKey,
+    FromKey,
     /// `date_bin(stride, instant[, origin])`.
     Bin,
     /// The instants of an array of local times.
@@ -96,7 +99,10 @@ impl Operation {
         match self {
             Self::Midnight | Self::AtTime | Self::AddToInstant | Self::Bin => SqlType::Timestamp.to_arrow(),
             Self::DayNumber | Self::AddToDate => DataType::Date32,
-            Self::Multiply | Self::Divide | Self::Count(..) | Self::Comparable => Intervals::DATA_TYPE,
+            Self::Multiply | Self::Divide | Self::Count(..) | Self::Comparable | Self::FromKey => {
+                Intervals::DATA_TYPE
+            }
+            Self::ToKey => Decimal256Type::DATA_TYPE,
             Self::FromLocalTimes => DataType::new_list(SqlType::Timestamp.to_arrow(), true),
         }
     }
@@ -136,6 +142,12 @@ impl Operation {
             }
             (Self::Comparable, [spans]) => {
                 map::<Intervals, Intervals>(spans, |span| intervals::of_length(intervals::length(span)))
+            }
+            (Self::ToKey, [spans]) => {
+                map::<Intervals, Decimal256Type>(spans, |span| Some(intervals::key(span)))
+            }
+            (Self::FromKey, [keys]) => {
+                map::<Decimal256Type, Intervals>(keys, |key| Some(intervals::of_key(key)))
             }
             (Self::Bin, [strides, instants, origins @ ..]) => bins(strides, instants, origins.first(), zone),
             (Self::FromLocalTimes, [lists]) => from_local_times(lists, zone),
@@ -263,6 +275,8 @@ impl ScalarUDFImpl for Function {
             Operation::Divide => "__divide_interval",
             Operation::Count(name, _) => name,
             Operation::Comparable => "__interval_length",
+            Operation::ToKey => "__interval_key",
+            Operation::FromKey => "__interval_of_key",
             Operation::Bin => "__date_bin",
             Operation::FromLocalTimes => "__from_local_times",
         }

@@ -37,6 +37,7 @@ fn typed_node(cx: &Context<'_>, mut plan: LogicalPlan) -> DfResult<LogicalPlan> 
     };
     plan = rewrite_expressions(plan, &typed_tree)?.data;
     match &mut plan {
+        LogicalPlan::Sort(sort) => super::time::sort_by_length(cx, &mut sort.expr)?,
         LogicalPlan::Join(join) => sites::unify_keys(cx, join)?,
         LogicalPlan::Union(union) if is_untyped(union) => type_union(cx, union)?,
         _ => {}

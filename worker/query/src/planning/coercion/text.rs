@@ -1,4 +1,4 @@
-//! Implicitly casts a string that is combined with a number, date or boolean, as in `$1 + 1` and `$2 > 10` on the fields of a
+//! Implicitly casts a string that is combined with a number or boolean, as in `$1 + 1` and `$2 > 10` on the fields of a
 //! CSV file.
 //!
 //! In arithmetic and in mathematical functions, a string becomes a DOUBLE, or causes an error that quotes it. `text_comparison`
@@ -123,10 +123,10 @@ fn coerce(cx: &Context<'_>, op: Operator, operands: &mut [&mut Expr]) -> DfResul
         return Ok(());
     };
     // A string that is compared with any string stays one.
-    let beside_first = others.iter().find(|ty| matches!(ty, TextType::Text { .. })).or(others.first());
+    let beside_first = others.iter().find(|ty| matches!(ty, TextType::Text)).or(others.first());
     let besides = beside_first.into_iter().chain(std::iter::repeat(first));
     for ((operand, ty), other) in operands.iter_mut().zip(types).zip(besides) {
-        match target(used, op, ty, other) {
+        match target(used, ty, other) {
             Some(CoercedType::Number) => cx.wrap(NUMBER, operand)?,
             Some(CoercedType::Type(ty)) => cx.cast(operand, &ty)?,
             None => {}
@@ -136,18 +136,10 @@ fn coerce(cx: &Context<'_>, op: Operator, operands: &mut [&mut Expr]) -> DfResul
 }
 
 /// The type to cast one operand to, given the other.
-fn target(used: Use, op: Operator, ty: &TextType, other: &TextType) -> Option<CoercedType> {
-    let TextType::Text { of_file } = *ty else { return None };
+fn target(used: Use, ty: &TextType, other: &TextType) -> Option<CoercedType> {
+    let TextType::Text = *ty else { return None };
     match (used, other) {
-        (Use::Compute, TextType::Text { .. } | TextType::Number) => Some(CoercedType::Number),
-        (Use::Compute, TextType::Date) if op == Operator::Minus => Some(CoercedType::Type(SqlType::Date)),
-        (Use::Compute, TextType::Timestamp | TextType::Interval) => {
-            Some(CoercedType::Type(SqlType::Timestamp))
-        }
-        (Use::Order | Use::Equate, TextType::Date) if of_file => Some(CoercedType::Type(SqlType::Date)),
-        (Use::Order | Use::Equate, TextType::Timestamp) if of_file => {
-            Some(CoercedType::Type(SqlType::Timestamp))
-        }
+        (Use::Compute, TextType::Text | TextType::Number) => Some(CoercedType::Number),
         (Use::Order | Use::Equate | Use::Decide, TextType::Boolean) => {
             Some(CoercedType::Type(SqlType::Boolean))
         }
@@ -162,14 +154,8 @@ enum CoercedType {
 
 /// The classification of a type for string coercion.
 enum TextType {
-    Text {
-        /// Whether it comes from a file whose fields are all strings.
-        of_file: bool,
-    },
+    Text,
     Number,
-    Date,
-    Timestamp,
-    Interval,
     Boolean,
     Other,
 }
@@ -179,13 +165,8 @@ impl TextType {
     fn of(expr: &Expr, schema: &dyn ExprSchema) -> Option<Self> {
         Some(match type_of(expr, schema).ok()? {
             _ if is_variant(expr, schema) => Self::Other,
-            DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => {
-                Self::Text { of_file: is_field(expr, schema) }
-            }
+            DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => Self::Text,
             ty if ty.is_numeric() => Self::Number,
-            DataType::Date32 | DataType::Date64 => Self::Date,
-            DataType::Timestamp(..) => Self::Timestamp,
-            DataType::Interval(_) | DataType::Duration(_) => Self::Interval,
             DataType::Boolean => Self::Boolean,
             _ => Self::Other,
         })

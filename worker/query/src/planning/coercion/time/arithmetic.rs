@@ -4,7 +4,7 @@ use arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
-use stevedore_compute::functions::dates::{NANOS_PER_DAY, Operation};
+use stevedore_compute::functions::dates::{AS_DATE, NANOS_PER_DAY, Operation};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Context, Kind, apply, instant};
@@ -23,6 +23,8 @@ pub(super) fn rewrite(cx: &Context<'_>, binary: BinaryExpr) -> DfResult<Expr> {
             let operation = if op == Multiply { Operation::Multiply } else { Operation::Divide };
             apply(cx, operation, vec![left, number(cx, right)?])
         }
+        (Date, Minus, Text) => Ok(left - cx.call(AS_DATE, vec![right])?),
+        (Text, Minus, Date) => Ok(cx.call(AS_DATE, vec![left])? - right),
         (Date, Plus, TimeOfDay) => apply(cx, Operation::AtTime, vec![left, right]),
         (Date, Plus | Minus, Integer) => {
             let day = IntervalMonthDayNano::new(0, if op == Plus { 1 } else { -1 }, 0);

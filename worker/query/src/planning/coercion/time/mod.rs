@@ -5,6 +5,7 @@
 
 mod arithmetic;
 mod functions;
+mod order;
 mod parameters;
 mod zones;
 
@@ -13,6 +14,7 @@ use std::mem::take;
 use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Cast, Expr, Operator, cast};
+pub(super) use order::sort_by_length;
 pub(crate) use parameters::with_instants;
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::functions::dates::{AS_DATE, AS_TIMESTAMP, Operation};
@@ -79,7 +81,7 @@ pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) ->
 
 pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
     use Operator::{Divide, Minus, Multiply, Plus};
-    match expr {
+    match order::rewrite(cx, expr)? {
         Expr::BinaryExpr(binary) if matches!(binary.op, Plus | Minus | Multiply | Divide) => {
             arithmetic::rewrite(cx, binary)
         }
