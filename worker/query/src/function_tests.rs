@@ -290,7 +290,7 @@ async fn string_functions() {
             ("regexp_substr('abc def ghi', '[a-z]+', 1, 3)", "ghi"),
             ("regexp_substr('ABC', 'b', 1, 1, 'i')", "B"),
             ("regexp_substr('abc', 'x')", NULL),
-            ("regexp_substr('abc', '(')", "error: regexp_substr of '(': invalid regular expression"),
+            ("regexp_substr('abc', '(')", "error: invalid regular expression '(': unclosed group"),
             ("humanize_size(1000 * 1000)", "976.56 KiB"),
             ("humanize_size(100)", "100 B"),
             ("humanize_number(1024.33)", "1.02 thousand"),

@@ -23,11 +23,9 @@ use datafusion::logical_expr::{
     ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature,
 };
-use regex::Regex;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_types::Error;
 
-use super::text::cached;
 use crate::error::to_datafusion;
 
 /// The maximum size of a function's results for one batch.
@@ -44,8 +42,6 @@ pub fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     let weigh: SizeEstimator = match function.name() {
         "repeat" => repeated_text,
         "lpad" | "rpad" | "space" => padded,
-        "replace" => replaced,
-        "regexp_replace" => replaced_matches,
         "array_repeat" => repeated_value,
         "array_resize" => resized,
         "array_replace_all" => replaced_elements,
@@ -56,6 +52,16 @@ pub fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Bounded { function, weigh }))
 }
 
+/// Rejects results of more than [`RESULT_BYTES`] for a batch.
+pub(super) fn check_size(name: &str, bytes: usize, rows: usize) -> Result<(), Error> {
+    if bytes <= RESULT_BYTES {
+        return Ok(());
+    }
+    let each = if rows == 1 { "" } else { " for the rows of a batch" };
+    let error = format!("the result of {name} would take more than {} MiB{each}", RESULT_BYTES >> 20);
+    Err(Error::invalid(error).hint("request a smaller result"))
+}
+
 fn repeated_text(arguments: &Arguments<'_>) -> DfResult<usize> {
     Ok(total(&arguments.sizes(0)?, &arguments.numbers(1)?))
 }
@@ -64,60 +70,6 @@ fn padded(arguments: &Arguments<'_>) -> DfResult<usize> {
     // `space(n)` takes the length first and produces one-byte characters. In the other functions a character takes up to four.
     let (length, bytes) = if arguments.count() == 1 { (0, 1) } else { (1, arguments.character_bytes()?) };
     Ok(total(&arguments.numbers(length)?, &[bytes]))
-}
-
-fn replaced(arguments: &Arguments<'_>) -> DfResult<usize> {
-    let (texts, parts, new) = (arguments.sizes(0)?, arguments.sizes(1)?, arguments.sizes(2)?);
-    let max = |row: usize| at(&texts, row) / at(&parts, row).max(1) + 1;
-    let counts: Vec<usize> = (0..arguments.rows()).map(max).collect();
-    if total(&counts, &new) <= RESULT_BYTES {
-        return Ok(0);
-    }
-    let (texts, parts) = (arguments.texts(0)?, arguments.texts(1)?);
-    let found = |row: usize| text_at(&texts, row).matches(text_at(&parts, row)).count();
-    let counts: Vec<usize> = (0..arguments.rows()).map(found).collect();
-    Ok(total(&counts, &new))
-}
-
-fn replaced_matches(arguments: &Arguments<'_>) -> DfResult<usize> {
-    let replacements = arguments.texts(2)?;
-    // A group reference expands to at most the whole match.
-    let references = |text: Option<&str>| text.map_or(0, |text| text.matches(['\\', '$']).count());
-    let references: Vec<usize> = replacements.as_string::<i64>().iter().map(references).collect();
-    let (sizes, new) = (arguments.sizes(0)?, arguments.sizes(2)?);
-    let positions: Vec<usize> = (0..arguments.rows()).map(|row| at(&sizes, row) + 1).collect();
-    if total(&positions, &new).saturating_add(total(&positions, &references)) <= RESULT_BYTES {
-        return Ok(0);
-    }
-    let (texts, patterns) = (arguments.texts(0)?, arguments.texts(1)?);
-    let flags = (arguments.count() > 3).then(|| arguments.texts(3)).transpose()?;
-    let mut known = None;
-    let (mut counts, mut matched) = (vec![0; arguments.rows()], vec![0; arguments.rows()]);
-    for row in 0..arguments.rows() {
-        let flags = flags.as_ref().map_or("", |flags| text_at(flags, row));
-        let pattern = match flags.replace('g', "") {
-            others if others.is_empty() => text_at(&patterns, row).to_owned(),
-            others => format!("(?{others}){}", text_at(&patterns, row)),
-        };
-        // The function itself reports an invalid pattern.
-        let Some(regex) =
-            cached(&mut known, &pattern, |pattern| Ok(Regex::new(pattern).ok())).map_err(to_datafusion)?
-        else {
-            continue;
-        };
-        for found in
-            regex.find_iter(text_at(&texts, row)).take(if flags.contains('g') { usize::MAX } else { 1 })
-        {
-            counts[row] += 1;
-            matched[row] += found.len();
-        }
-    }
-    Ok(total(&counts, &new).saturating_add(total(&matched, &references)))
-}
-
-/// Returns a row's string from a column that [`Arguments::texts`] returned.
-fn text_at(texts: &ArrayRef, row: usize) -> &str {
-    texts.as_string::<i64>().value(row.min(texts.len() - 1))
 }
 
 fn repeated_value(arguments: &Arguments<'_>) -> DfResult<usize> {
@@ -350,15 +302,7 @@ impl ScalarUDFImpl for Bounded {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let arguments = Arguments(&args);
-        if (self.weigh)(&arguments)? > RESULT_BYTES {
-            let each = if arguments.rows() == 1 { "" } else { " for the rows of a batch" };
-            let error = format!(
-                "the result of {} would take more than {} MiB{each}",
-                self.name(),
-                RESULT_BYTES >> 20
-            );
-            return Err(to_datafusion(Error::invalid(error).hint("request a smaller result")));
-        }
+        check_size(self.name(), (self.weigh)(&arguments)?, arguments.rows()).map_err(to_datafusion)?;
         self.function.invoke_with_args(args)
     }
 

@@ -75,6 +75,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         .or(&["siphash"]),
         // Formats a number in hexadecimal, and hex-encodes the bytes of any other value.
         Definition::new("to_hex", &[Kind::Any], text, to_hex).or(&["hex"]),
+        Definition::new("hex_encode", &[Kind::Bytes, Kind::Int], text, hex_encode).optional(1),
         from_hex.lenient("try_unhex", &["try_from_hex"]),
         from_hex,
         Definition::new("to_base64", &[Kind::Bytes], text, |call| {
@@ -122,6 +123,20 @@ fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
                     "invalid sha2 length {other}; valid lengths are 224, 256, 384 and 512 bits"
                 )));
             }
+        }
+        Ok(true)
+    })
+}
+
+/// As in Snowflake, a number is encoded as its text, and letters are in upper case unless the second argument is 0.
+fn hex_encode(call: &Call<'_>) -> Result<ArrayRef> {
+    let (source, cases) = (call.bytes(0)?, call.optional_int(1)?);
+    call.texts(|row, out| {
+        push_hex(source.at(row), out);
+        match cases.as_ref().map_or(1, |cases| cases.at(row)) {
+            0 => {}
+            1 => out.make_ascii_uppercase(),
+            other => return Err(call.wrong(other, "the case must be 0 (lower) or 1 (upper)")),
         }
         Ok(true)
     })

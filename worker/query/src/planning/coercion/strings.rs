@@ -1,8 +1,9 @@
-//! Converts the arguments of string functions and operators to strings.
+//! Converts the arguments of string functions and operators to strings, and plans pattern operators as calls.
 
+use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator, cast, lit};
 use stevedore_compute::functions::VARIANT_TEXT;
 
 use super::Context;
@@ -11,7 +12,6 @@ use super::Context;
 const OF_TEXT: &[&str] = &[
     "upper",
     "lower",
-    "length",
     "char_length",
     "character_length",
     "concat",
@@ -63,7 +63,43 @@ pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
     for operand in operands.into_iter().filter(|operand| cx.is_variant(operand)) {
         cx.wrap(VARIANT_TEXT, operand)?;
     }
-    Ok(expr)
+    match expr {
+        Expr::SimilarTo(Like { negated, expr, pattern, escape_char, .. }) => {
+            let escape = lit(escape_char.unwrap_or('\\').to_string());
+            let matches = cx.call("__similar_to", vec![*expr, *pattern, escape])?;
+            Ok(if negated { !matches } else { matches })
+        }
+        Expr::BinaryExpr(binary) if binary.op == Operator::StringConcat => Ok(concatenation(cx, binary)),
+        Expr::BinaryExpr(binary) => regex_match(cx, binary),
+        other => Ok(other),
+    }
+}
+
+/// DataFusion casts an operand of `||` only if the other one is a string.
+fn concatenation(cx: &Context<'_>, mut binary: BinaryExpr) -> Expr {
+    let needs_cast = |operand: &Expr| {
+        cx.type_of(operand)
+            .is_some_and(|ty| ty.is_primitive() || matches!(ty, DataType::Boolean | DataType::Null))
+    };
+    if needs_cast(&binary.right) && needs_cast(&binary.left) {
+        for operand in [&mut binary.left, &mut binary.right] {
+            **operand = cast(std::mem::take(operand), DataType::Utf8);
+        }
+    }
+    Expr::BinaryExpr(binary)
+}
+
+/// DataFusion simplifies `~` and its variants incorrectly: it loses NULL for `.*`, and the `i` flag for `^a$`.
+fn regex_match(cx: &Context<'_>, binary: BinaryExpr) -> DfResult<Expr> {
+    let (flags, negated) = match binary.op {
+        Operator::RegexMatch => ("c", false),
+        Operator::RegexIMatch => ("i", false),
+        Operator::RegexNotMatch => ("c", true),
+        Operator::RegexNotIMatch => ("i", true),
+        _ => return Ok(Expr::BinaryExpr(binary)),
+    };
+    let matches = cx.call("regexp_like", vec![*binary.left, *binary.right, lit(flags)])?;
+    Ok(if negated { !matches } else { matches })
 }
 
 fn is_text_operator(op: Operator) -> bool {

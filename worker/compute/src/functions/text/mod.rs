@@ -1,13 +1,16 @@
 //! String functions. Positions and lengths count characters, and positions start at 1.
 
+mod length;
+
 use std::fmt::Write as _;
 
 use arrow::array::{ArrayRef, ListBuilder, StringBuilder};
-use arrow::datatypes::Float64Type;
+use arrow::datatypes::{DataType, Float64Type};
 use glob::Pattern;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::bounded::check_size;
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
 
@@ -21,6 +24,8 @@ pub(super) fn definitions() -> Vec<Definition> {
     vec![
         Definition::new("concat", &[Text], text, concat).repeats(),
         Definition::new("split", &[Text, Text], |_| Ok(SqlType::Array(Box::new(SqlType::String))), split),
+        Definition::new("length", &[Kind::Any], |_| Ok(SqlType::Int32), length::length),
+        Definition::new("replace", &[Text, Text, Text], text, replace),
         Definition::new("locate", &[Text, Text, Int], number, locate).optional(1),
         Definition::new(
             "strcmp",
@@ -136,6 +141,35 @@ pub(super) fn cached<'k, T>(
         *known = Some((text.to_owned(), make(text)?));
     }
     known.as_ref().map(|(_, made)| made).ok_or_else(|| Error::internal("the cached value is missing"))
+}
+
+/// Returns the call with its first argument as a string. Numbers and times are written as DataFusion's functions write them.
+pub(super) fn with_text<'a>(call: &Call<'a>) -> Result<Call<'a>> {
+    let mut arguments = call.arguments.clone();
+    if let Some(first) = arguments.first_mut().filter(|first| first.array.data_type().is_primitive()) {
+        first.array = arrow::compute::cast(&first.array, &DataType::Utf8)?;
+        first.field = SqlType::String.to_field("value", true).into();
+    }
+    Call { arguments, ..*call }.read_as(0, |_| SqlType::String)
+}
+
+/// The empty string occurs nowhere.
+fn replace(call: &Call<'_>) -> Result<ArrayRef> {
+    let (source, parts, replacements) = (call.text(0)?, call.text(1)?, call.text(2)?);
+    let mut added = 0;
+    call.texts(|row, out| {
+        let (text, part, new) = (source.at(row), parts.at(row), replacements.at(row));
+        let mut end = 0;
+        for (start, _) in text.match_indices(part).take_while(|_| !part.is_empty()) {
+            added += new.len();
+            check_size(call.name, added, call.rows())?;
+            out.push_str(&text[end..start]);
+            out.push_str(new);
+            end = start + part.len();
+        }
+        out.push_str(&text[end..]);
+        Ok(true)
+    })
 }
 
 fn concat(call: &Call<'_>) -> Result<ArrayRef> {
