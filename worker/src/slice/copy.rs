@@ -5,6 +5,7 @@
 //! different types. If a bad row causes its whole file to be skipped, [`whole_files`] buffers the rows until the file is known
 //! to be valid.
 
+mod aliased_fields;
 mod epoch_sample;
 mod epoch_units;
 mod expansion;
@@ -85,6 +86,8 @@ struct Transforms {
     batch_rows: Option<usize>,
     /// Passed to [`Transform::with_foreign_types`].
     foreign_types: Vec<Option<DataType>>,
+    /// The select aliases that text files must be examined for.
+    aliases: Vec<String>,
     folders: HivePartitions,
     /// For positional records, the number of target columns that are not Hive partitions, if some are.
     own_fields: Option<usize>,
@@ -95,6 +98,24 @@ struct Transforms {
 }
 
 impl Transforms {
+    fn depends_on_columns(&self) -> bool {
+        !self.source.transform.is_empty() && (self.format.kind.says_columns() || !self.aliases.is_empty())
+    }
+
+    /// The columns of a file that its transform depends on.
+    async fn columns_of(
+        &self,
+        task: &FileTask,
+        store: &Store,
+        resources: &WorkerResources,
+    ) -> Result<Columns> {
+        if !self.aliases.is_empty() {
+            return aliased_fields::of_file(self, task, store, resources).await;
+        }
+        let columns = file_columns(task, store, &self.format, resources).await?;
+        Ok(columns.into_iter().map(|(name, ty, _)| (name, ty)).collect())
+    }
+
     /// The transform for files with these columns.
     async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
         self.of_layout(columns, self.folders.records_lack_them).await
@@ -146,12 +167,16 @@ impl Transforms {
 
     /// The transform for a failed file, if its columns differ from those that it was read with.
     async fn of_failed(self: &Arc<Self>, task: &FileTask, input: &Input) -> Result<Option<Arc<Transform>>> {
-        let columns = columns_in_sql(task, &input.store, &self.format, &input.resources).await?;
+        let columns = self.columns_of(task, &input.store, &input.resources).await?;
         if input.transform.spec().expected.as_deref() == Some(&ExpectedColumns::Same(columns.clone())) {
             return Ok(None);
         }
-        // The statement is valid for other files, so the error is this file's.
-        self.of(&columns).await.map(Some).map_err(|error| match error.kind() {
+        self.of_file(&columns).await.map(Some)
+    }
+
+    /// Like [`Self::of`], for a statement that is valid for other files, so that an error is this file's.
+    async fn of_file(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
+        self.of(columns).await.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::bad_data(format!(
                 "its columns do not match the SELECT: {}",
                 error.message_with_context()
@@ -221,6 +246,10 @@ impl Input {
         files: Range<usize>,
         consumer: ReadOptions,
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
+        if let Some(transforms) = self.transforms.as_ref().filter(|transforms| !transforms.aliases.is_empty())
+        {
+            return aliased_fields::read(self, transforms, files);
+        }
         let ready = partition_fields::read(self, files, consumer);
         if self.transforms.is_none() || self.transform.spec().expected.is_none() {
             return ready;
@@ -462,7 +491,9 @@ impl SliceRunner {
         let targets = target_columns(table, &target.field_ids)?;
         let (folders, own_fields) =
             self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
+        let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
         let transforms = Transforms {
+            aliases,
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
             rules: Arc::new(LoadRules::new(table, &target.properties, &format)),
@@ -538,14 +569,14 @@ impl SliceRunner {
         scan: &StageScan,
         store: &Store,
     ) -> Result<Result<Arc<Transform>, Vec<(usize, Error)>>, SliceFailure> {
-        if transforms.source.transform.is_empty() || !transforms.format.kind.says_columns() {
+        if !transforms.depends_on_columns() {
             return Ok(Ok(transforms.of(&Vec::new()).await?));
         }
         let mut unreadable = Vec::new();
         let mut refused = None;
         let mut tried = 0;
         for (index, task) in scan.files.iter().enumerate().filter(|(_, task)| task.size > 0) {
-            let columns = match columns_in_sql(task, store, &transforms.format, &self.resources).await {
+            let columns = match transforms.columns_of(task, store, &self.resources).await {
                 Ok(columns) => columns,
                 Err(error) if ErrorPolicy::is_of_file(transforms.source.skips_unreadable, &error) => {
                     unreadable.push((index, error));
@@ -589,16 +620,6 @@ fn add_notes(reports: &mut [FileReport], notes: Vec<Note>) {
             report.note += &format!("; {note}");
         }
     }
-}
-
-async fn columns_in_sql(
-    task: &FileTask,
-    store: &Store,
-    format: &FileFormat,
-    resources: &WorkerResources,
-) -> Result<Columns> {
-    let columns = file_columns(task, store, format, resources).await?;
-    Ok(columns.into_iter().map(|(name, ty, _)| (name, ty)).collect())
 }
 
 /// Loads files row by row. Valid rows go to the writer immediately.

@@ -321,6 +321,7 @@ async fn by_select(
     now: DateTime<Utc>,
 ) -> Result<Compiled> {
     let mut statement = parse(request.sql)?;
+    super::aliases::expand(&mut statement, request, state)?;
     let star_width = star::expand(&mut statement, request, targets)?;
     let mut sources = source_columns(&statement, request, star_width);
     let (mut select, formats) = analyzed(state, &mut statement, request, &sources).await?;
@@ -535,7 +536,7 @@ impl Sources {
 }
 
 /// Whether `name` could refer to a column of a file with named columns.
-fn may_be_named(name: &str) -> bool {
+pub(super) fn may_be_named(name: &str) -> bool {
     let numbered = name.strip_prefix('$').is_some_and(|n| n.bytes().all(|byte| byte.is_ascii_digit()));
     !numbered && Metadata::of_name(name).is_none()
 }

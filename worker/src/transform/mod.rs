@@ -8,6 +8,7 @@
 //! A bad row never fails a batch. A transform never aggregates, joins or sorts: both the coordinator and the compilation here
 //! reject such queries.
 
+mod aliases;
 mod compile;
 mod defaults;
 mod evaluate;

@@ -1,5 +1,6 @@
 //! The steps from a query's text to its running operators. They never yield, so they run on a dedicated thread.
 
+pub mod aliases;
 pub(crate) mod batch_rows;
 pub mod coercion;
 pub mod fields;
@@ -108,6 +109,7 @@ pub(crate) async fn analyze(
         schema.register_table(provided.name, provided.provider).map_err(|e| from_datafusion(&e))?;
     }
     let mut state = with_tables(state, schema)?;
+    aliases::expand(&mut statement, &relations, &state)?;
     names::resolve(&mut statement, &relations);
     spelling.aliases(&statement);
     grouping::prepare(&mut statement, &mut state, &spec.settings)?;

@@ -102,7 +102,7 @@ pub(crate) fn has_star(statement: &Statement) -> bool {
     walk(statement, &mut Star).is_break()
 }
 
-fn is_star(item: &SelectItem) -> bool {
+pub(super) fn is_star(item: &SelectItem) -> bool {
     matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
 }
 

@@ -16,7 +16,7 @@ use stevedore_types::Result;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::sql_type::SqlType;
 
-use super::{Input, Transforms, columns_in_sql};
+use super::{Input, Transforms};
 use crate::transform::Transform;
 
 /// Counted from the first batch that has a number.
@@ -58,10 +58,9 @@ pub(super) async fn count(
 
 /// The transform for the first file that the statement can read.
 async fn first_transform(sample: &Input, transforms: &Arc<Transforms>) -> Result<Option<Arc<Transform>>> {
-    let needs_columns = !transforms.source.transform.is_empty() && transforms.format.kind.says_columns();
     for task in sample.files.iter().filter(|task| task.size > 0) {
-        let columns = match needs_columns {
-            true => columns_in_sql(task, &sample.store, &transforms.format, &sample.resources).await,
+        let columns = match transforms.depends_on_columns() {
+            true => transforms.columns_of(task, &sample.store, &sample.resources).await,
             false => Ok(Vec::new()),
         };
         match async { transforms.of(&columns?).await }.await {

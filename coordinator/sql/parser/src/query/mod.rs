@@ -4,6 +4,7 @@
 //! The `sqlparser` syntax tree never leaves this module. Errors have positions in the user's text and never contain generated
 //! names.
 
+mod aliases;
 mod dialect;
 mod flatten;
 mod mutation;

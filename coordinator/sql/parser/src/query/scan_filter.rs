@@ -11,6 +11,7 @@ use sqlparser::ast::{
 use sqlparser::parser::Parser;
 use stevedore_walk::walk;
 
+use super::aliases;
 use super::dialect::QueryDialect;
 use super::repeatable::is_volatile;
 use super::row_by_row::is_row_by_row;
@@ -95,6 +96,8 @@ fn filter_of(select: &Select, relation: &TableFactor, query: Option<&Query>) -> 
     let mut conditions = select.selection.as_ref().map(conjuncts).unwrap_or_default();
     let all = conditions.len();
     conditions.retain(|condition| walk(*condition, &mut NeedsWholeQuery).is_continue());
+    let reused = aliases::reused(select);
+    conditions.retain(|condition| aliases::names_in(*condition).is_disjoint(&reused));
     let query = query.filter(|query| conditions.len() == all && keeps_rows(query));
     let limit = query.and_then(|query| row_limit(query).filter(|_| orders_by_columns(query, select)));
     let top_k = limit.zip(query.and_then(|query| query.order_by.as_ref()));

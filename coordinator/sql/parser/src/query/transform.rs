@@ -14,7 +14,7 @@ use super::flatten::{is_flatten, is_named, relations};
 use super::names::quoted;
 use super::prepare::{STAGE, TYPE, prepare};
 use super::rewrite::{is_status_name, position_of};
-use super::{at_start, parse_query, rewrite};
+use super::{aliases, at_start, parse_query, rewrite};
 use crate::ast::{AnalyzedTransform, ColumnRef, RelationRef, RelationTarget, StageSource, TransformItem};
 use crate::lexer::Token;
 
@@ -322,6 +322,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
     };
     let has_star = check_star(select, alias.as_deref()).map_err(|e| at_start(e, tokens))?;
     let mut pieces: Vec<(Option<ColumnRef>, Option<SqlType>, Option<String>)> = Vec::new();
+    let reused = aliases::reused(select);
     for (i, item) in select.projection.iter_mut().enumerate() {
         let (expr, written) = match item {
             SelectItem::UnnamedExpr(expr) => (expr.clone(), None),
@@ -332,9 +333,13 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
             }
         };
         let (source, cast) = simple_piece(&expr, alias.as_deref(), &prepared.types);
-        pieces.push((source, cast, written));
         // Name the outputs by position, because two expressions may be identical.
-        *item = SelectItem::ExprWithAlias { expr, alias: quoted(&format!("__col_{i}")) };
+        let name = match written.as_deref().map(str::to_lowercase) {
+            Some(written) if reused.contains(&written) => format!("__col_{i} {written}"),
+            _ => format!("__col_{i}"),
+        };
+        pieces.push((source, cast, written));
+        *item = SelectItem::ExprWithAlias { expr, alias: quoted(&name) };
     }
     let parameters = prepared.parameters;
     let (query, mut rewriter) = rewrite(query, prepared)?;
