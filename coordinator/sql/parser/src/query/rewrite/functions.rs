@@ -152,7 +152,11 @@ pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
     let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() else { return Ok(None) };
     let position = line_and_column_of(ident);
     let name = ident.value.to_lowercase();
+    let is_scalar = name == "decode" || SCALARS.contains(&name.as_str());
     let replaced = match name.as_str() {
+        _ if is_scalar && !is_plain(function) => Err(Error::invalid(format!(
+            "{name} takes only positional arguments, without DISTINCT, ORDER BY, FILTER or OVER"
+        ))),
         "if" | "iff" => conditional(&name, arguments(function)).map(Some),
         "decode" if argument_count(function) > 2 => decode(arguments(function)).map(Some),
         "is_null" | "isnull" => one(&name, function).map(|value| Some(Expr::IsNull(value))),
@@ -196,6 +200,18 @@ pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
         }
     };
     replaced.map_err(|error| error.at(position.0, position.1))
+}
+
+/// Whether a call has nothing that its replacement would lose.
+fn is_plain(function: &Function) -> bool {
+    let FunctionArguments::List(list) = &function.args else { return true };
+    list.args.iter().all(|argument| matches!(argument, FunctionArg::Unnamed(FunctionArgExpr::Expr(_))))
+        && list.duplicate_treatment.is_none()
+        && list.clauses.is_empty()
+        && function.filter.is_none()
+        && function.over.is_none()
+        && function.null_treatment.is_none()
+        && function.within_group.is_empty()
 }
 
 fn rename(function: &mut Function, name: &str) {
