@@ -7,9 +7,9 @@ use stevedore_parser::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation,
 use crate::columns::pipes::{FILES_ADOPTED, FILES_QUEUED, PIPES};
 use crate::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
-    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REVERT, ROLES, SETTINGS,
-    SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS,
-    STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VIEWS, WAREHOUSES, grant_columns,
+    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REPLACE, REVERT, ROLES,
+    SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK,
+    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VIEWS, WAREHOUSES, grant_columns,
     mutation_columns, unload_columns,
 };
 use crate::results::Columns;
@@ -116,6 +116,7 @@ impl<'a> Class<'a> {
                 job(ResultKind::RowsAndChanges(REVERT), Joins::Never)
             }
             Statement::Insert(_) => job(ResultKind::Counts(INSERT), Joins::WithTables),
+            Statement::Replace(_) => job(ResultKind::Counts(REPLACE), Joins::WithTables),
             Statement::Mutation(mutation) => {
                 job(ResultKind::Counts(mutation_columns(mutation)), Joins::WithTables)
             }

@@ -29,6 +29,7 @@ impl Engine {
             Statement::CopyIntoTable(copy) => self.copy_into_table(handle, &copy).await,
             Statement::Unload(unload) => self.copy_into_location(handle, &unload).await,
             Statement::Insert(insert) => self.insert(handle, &insert).await,
+            Statement::Replace(replace) => self.replace(handle, &replace).await,
             Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
             Statement::Revert(revert) => self.revert(handle, &revert, None).await,
             Statement::RevertDeliveries(revert, deliveries) => {

@@ -169,6 +169,7 @@ impl Engine {
             ResultKind::Nothing => (StatementKind::Ddl, Arc::new(Schema::empty())),
         };
         let parameters = match statement {
+            Statement::Replace(replace) => self.insert_parameters(handle, &replace.insert).await?,
             Statement::Insert(insert) => self.insert_parameters(handle, insert).await?,
             _ => vec![DataType::Utf8; statement.parameters()],
         };

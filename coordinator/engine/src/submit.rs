@@ -104,6 +104,7 @@ impl Engine {
                     self.bind_revert(handle, revert, Some(*deliveries)).await?
                 }
                 Statement::Insert(insert) => self.bind_insert(handle, insert).await?,
+                Statement::Replace(replace) => self.bind_replace(handle, JobId(handle.id), replace).await?,
                 Statement::Mutation(mutation) => {
                     self.bind_mutation(handle, JobId(handle.id), mutation).await?
                 }

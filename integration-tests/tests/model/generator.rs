@@ -13,7 +13,7 @@ type Draw = fn(&mut Generator) -> Op;
 
 /// Single statements that write to the store, where they can be held or rejected.
 const WRITERS: &[Draw] = &[
-    |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge]), g.pick(&[0, 1, 2, 3])),
+    |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge, Dml::Replace]), g.pick(&[0, 1, 2, 3])),
     |g| g.pick(&[Op::Deduplicate, Op::Change(Dml::Overwrite, 1)]),
     |g| {
         Op::Revert(
@@ -22,7 +22,7 @@ const WRITERS: &[Draw] = &[
         )
     },
     |g| g.pick(&[Op::Compact, Op::RewriteColumn]),
-    |_| Op::Consume,
+    |g| g.pick(&[Op::Consume, Op::Consume, Op::SumChanges]),
     |_| Op::Rebuild,
 ];
 

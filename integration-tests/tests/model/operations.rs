@@ -41,6 +41,8 @@ pub enum Op {
     Compact,
     /// Moves a stream's changes to another table.
     Consume,
+    /// Sums the consumed changes of each row with REPLACE INTO.
+    SumChanges,
 
     /// Replaces the table with a copy.
     Rebuild,
@@ -112,6 +114,8 @@ pub enum Dml {
     Update,
     /// Deletes with MERGE INTO.
     Merge,
+    /// Deletes with REPLACE INTO.
+    Replace,
     /// Deletes with INSERT OVERWRITE.
     Overwrite,
 }

@@ -69,6 +69,10 @@ pub fn of(intent: &Intent) -> String {
             "MERGE INTO t USING (SELECT token FROM t WHERE {}) AS d ON t.token = d.token WHEN MATCHED THEN DELETE",
             rows()
         ),
+        Op::Change(Dml::Replace, _) => format!(
+            "REPLACE INTO t (token) ON (token) DELETE WHEN gone SELECT token, true AS gone FROM t WHERE {}",
+            rows()
+        ),
         Op::Change(Dml::Overwrite, _) => format!("INSERT OVERWRITE t SELECT * FROM t WHERE NOT ({})", rows()),
         Op::Deduplicate => "INSERT OVERWRITE t SELECT DISTINCT * FROM t".into(),
         Op::Truncate => "TRUNCATE TABLE t".into(),
@@ -82,6 +86,9 @@ pub fn of(intent: &Intent) -> String {
         Op::Consume => {
             "INSERT INTO mirror SELECT token, v, CASE WHEN change$action = 'INSERT' THEN 1 ELSE -1 END FROM changes".into()
         }
+        Op::SumChanges => "REPLACE INTO mirror ON (token, v) DELETE WHEN total = 0 \
+                           SELECT token, v, sum(weight) AS total FROM mirror WHERE v IS NOT NULL GROUP BY token, v"
+            .into(),
         Op::Rebuild => format!("CREATE OR REPLACE TABLE t {}", copy_of("t")),
         Op::Swap => format!("CREATE TABLE fresh {}; RENAME TABLE t TO {name}; RENAME TABLE fresh TO t", copy_of("t")),
         Op::Recreate => create_table(),

@@ -96,6 +96,11 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.files(&unload.location, P::Write);
             needs.query(&unload.query);
         }
+        Statement::Replace(replace) => {
+            needs.relation(P::Insert, &replace.insert.table);
+            needs.relation(P::Delete, &replace.insert.table);
+            needs.query(replace.insert.source.query());
+        }
         Statement::Insert(insert) => {
             needs.relation(P::Insert, &insert.table);
             if insert.overwrite {

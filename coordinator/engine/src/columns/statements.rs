@@ -266,6 +266,8 @@ macro_rules! counts {
     };
 }
 
+pub(crate) const REPLACE: Columns = counts!("inserted", "deleted");
+
 /// Whether a statement can insert, update and delete rows. Its result has one column per possible action, in this order.
 pub(crate) fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
     let clauses = match &mutation.change {

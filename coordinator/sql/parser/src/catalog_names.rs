@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::ast::{
     CATALOG, CatalogStatement, CopyOptions, CreatePipe, FunctionArg, Granted, GrantedOn, GrantsFilter,
-    InsertSource, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart,
+    Insert, InsertSource, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget, Statement,
+    StreamStart,
 };
 
 /// No stored name contains it.
@@ -66,6 +67,12 @@ impl Resolver<'_> {
 
     pub(crate) fn object(&mut self, name: &mut ObjectRef) {
         name.database.iter_mut().for_each(|database| self.database(database));
+    }
+
+    fn insert(&mut self, insert: &mut Insert) {
+        self.object(&mut insert.table);
+        let (InsertSource::Values { query, .. } | InsertSource::Select(query)) = &mut insert.source;
+        self.relations(&mut query.relations);
     }
 
     pub(crate) fn relations(&mut self, relations: &mut [RelationRef]) {
@@ -169,11 +176,8 @@ impl Resolver<'_> {
             }
             S::Revert(revert) | S::RevertDeliveries(revert, _) => self.object(&mut revert.table),
             S::Unload(unload) => self.relations(&mut unload.query.relations),
-            S::Insert(insert) => {
-                self.object(&mut insert.table);
-                let (InsertSource::Values { query, .. } | InsertSource::Select(query)) = &mut insert.source;
-                self.relations(&mut query.relations);
-            }
+            S::Insert(insert) => self.insert(insert),
+            S::Replace(replace) => self.insert(&mut replace.insert),
             S::Mutation(mutation) | S::ExplainMutation { mutation, .. } => {
                 self.object(&mut mutation.table);
                 self.relations(&mut mutation.relations);

@@ -31,6 +31,9 @@
 //!   an array, or else the object field with that name).
 //! - `__flatten(input, 'path', outer, recursive, 'mode')` in FROM is FLATTEN. It always has an alias, and its options are
 //!   literals. Like `UNNEST` in FROM, it may refer to the relations before it, also in a transform.
+//! - `__reject_duplicate(n, key, …)` returns NULL, or fails if n is above 1 and no part of the key is NULL.
+//!
+//! `(VALUES …) AS __col_values (name "TYPE", …)` has values for columns of these types, to be converted as in an INSERT.
 //!
 //! # Operators
 //! Operands are parenthesised as the generic dialect requires. `DIV`, `//`, `^`, `RLIKE`, `->`, `->>` and `?` become calls.
@@ -47,4 +50,5 @@
 //! # Transforms
 //! A transform is rendered as `SELECT e AS "__col_0", … FROM "__rel_0" [AS "alias"] [WHERE …]`. Only the order of the outputs
 //! matters, not their names. A transform of `*` is `SELECT * FROM "__rel_0"`. An item that is a plain column or a cast of one
-//! is described by its `source` and `cast` fields, and can be evaluated without the engine.
+//! is described by its `source` and `cast` fields, and can be evaluated without the engine. An output whose alias may be
+//! referred to is named `"__col_0 alias"`.

@@ -116,6 +116,15 @@ pub fn expand(statement: &mut Statement, lookup: Lookup<'_>) -> Result<()> {
             let (InsertSource::Values { query, .. } | InsertSource::Select(query)) = &mut insert.source;
             expand_query(query, lookup)
         }
+        Statement::Replace(replace) => {
+            let (InsertSource::Values { query, .. } | InsertSource::Select(query)) =
+                &mut replace.insert.source;
+            let expansion =
+                Expansion::of(vec![&mut query.sql], std::mem::take(&mut query.relations), lookup)?;
+            query.relations = expansion.relations;
+            replace.repeatable &= expansion.is_repeatable;
+            Ok(())
+        }
         Statement::Mutation(mutation) | Statement::ExplainMutation { mutation, .. } => {
             let relations = std::mem::take(&mut mutation.relations);
             let expansion = Expansion::of(mutation.pieces_mut(), relations, lookup)?;

@@ -15,6 +15,7 @@ mod checked;
 #[doc(hidden)]
 pub mod dates;
 mod definition;
+mod duplicate_keys;
 #[doc(hidden)]
 pub mod eager;
 mod hashes;
@@ -114,6 +115,7 @@ pub fn all(options: &CastOptions) -> Vec<ScalarUDF> {
     functions.push(now::function(None));
     let mut definitions = dates::definitions();
     definitions.extend(eager::definitions());
+    definitions.push(duplicate_keys::definition());
     definitions.extend(hashes::definitions());
     definitions.extend(text::definitions());
     definitions.extend(regexp::definitions());

@@ -1,11 +1,22 @@
 //! Parses the text of a query.
 
+use std::ops::ControlFlow;
+
 use datafusion::sql::parser::{DFParserBuilder, Statement as DfStatement};
-use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use datafusion::sql::sqlparser::ast::{
+    DataType, DescribeAlias, Statement, TableAliasColumnDef, TableFactor, VisitorMut,
+};
 use stevedore_compute::error::from_datafusion;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
+use stevedore_walk::walk_mut;
 
 use super::limits;
+use super::names::last_part;
+use super::values::cast_to_columns;
+
+/// The alias of VALUES whose column list states the types that they are stored in: `(name "TYPE", …)`.
+const TYPED_VALUES: &str = "__col_values";
 
 /// Parses one SELECT, or EXPLAIN of one.
 ///
@@ -13,9 +24,31 @@ use super::limits;
 /// Returns invalid input for a malformed query, not supported for any other statement, and resource exhausted beyond the
 /// [`limits`].
 pub fn parse(sql: &str) -> Result<Statement> {
-    let statement = parse_query(sql)?;
+    let mut statement = parse_query(sql)?;
     limits::check(&statement)?;
+    if sql.contains(TYPED_VALUES) {
+        let _ = walk_mut(&mut statement, &mut TypedValues);
+    }
     Ok(statement)
+}
+
+struct TypedValues;
+
+impl VisitorMut for TypedValues {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        let take_type = |column: &mut TableAliasColumnDef| match column.data_type.take()? {
+            DataType::Custom(name, _) => SqlType::parse(&last_part(&name)?).ok(),
+            _ => None,
+        };
+        if let TableFactor::Derived { subquery, alias: Some(alias), .. } = factor
+            && alias.name.value == TYPED_VALUES
+        {
+            cast_to_columns(subquery, &Vec::from_iter(alias.columns.iter_mut().map_while(take_type)));
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 fn parse_query(sql: &str) -> Result<Statement> {

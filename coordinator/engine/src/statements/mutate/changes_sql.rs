@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 use crate::names::target_columns;
 
 /// Quotes a name in the form that workers match.
-fn quoted(name: &str) -> String {
+pub(super) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.to_lowercase().replace('"', "\"\""))
 }
 
@@ -18,7 +18,7 @@ fn given<'a>(column: &'a Column, value: Option<&'a str>) -> &'a str {
 }
 
 /// The value cast to the column's type, so that the values of several clauses can form one column.
-fn value_of(column: &Column, value: Option<&str>) -> String {
+pub(super) fn value_of(column: &Column, value: Option<&str>) -> String {
     format!("__cast({}, '{}')", given(column, value), column.ty.to_string().replace('\'', "''"))
 }
 

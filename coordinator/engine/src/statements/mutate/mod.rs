@@ -1,4 +1,4 @@
-//! DELETE, UPDATE and MERGE INTO.
+//! DELETE, UPDATE, MERGE INTO and REPLACE INTO.
 //!
 //! Takes the parts of the statement's query, and creates a job whose query returns one row per change: the target row, the
 //! action, and the replacement row. Workers run the query over their share of the target's files, and rewrite the files that
@@ -8,10 +8,12 @@
 //! a client of another coordinator, the job fails and the statement is rerun on the current rows.
 
 mod changes_sql;
+mod replace;
 
 use std::collections::BTreeMap;
 
 use arrow::datatypes::DataType;
+use futures::future::BoxFuture;
 use iceberg::spec::TableMetadataRef;
 use stevedore_jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::planner::spec::number_target;
@@ -96,16 +98,33 @@ impl Engine {
     }
 
     pub(crate) async fn mutate(&self, handle: &StatementHandle, mutation: &Mutation) -> Result<Execution> {
+        let job = self
+            .change_rows(handle, &mutation.table, &|id| Box::pin(self.bind_mutation(handle, id, mutation)))
+            .await?;
+        let counts =
+            [job.rows, job.rows_updated, job.rows_deleted].into_iter().zip(mutation_actions(mutation));
+        let counts: Vec<Value> =
+            counts.filter(|(_, is_returned)| *is_returned).map(|(count, _)| count.into()).collect();
+        Ok(Execution::rows(mutation_columns(mutation), &[counts])?.with_affected(rows_changed(&job)))
+    }
+
+    /// Runs the job that `bind` specifies, again if it loses a race.
+    async fn change_rows<'a>(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        bind: &(dyn Fn(JobId) -> BoxFuture<'a, Result<JobSpec>> + Sync),
+    ) -> Result<Job> {
         // A retried statement finds its existing job.
         let _turn = match self.job_exists(handle).await? {
             true => None,
-            false => self.lock_table(handle, &mutation.table).await?,
+            false => self.lock_table(handle, table).await?,
         };
         let mut run = 0;
-        let job = loop {
+        loop {
             let id = job_of_run(handle.id, run);
             if jobs::job(&*self.replica.read().await?, id)?.is_none() {
-                let spec = self.bind_mutation(handle, id, mutation).await?;
+                let spec = bind(id).await?;
                 self.create_job(id, spec).await?;
             }
             match self.job_result(id).await {
@@ -114,14 +133,9 @@ impl Engine {
                     tracing::info!(job = %id, %error, "retrying the statement on the current rows");
                     run += 1;
                 }
-                job => break job?,
+                job => return job,
             }
-        };
-        let counts =
-            [job.rows, job.rows_updated, job.rows_deleted].into_iter().zip(mutation_actions(mutation));
-        let counts: Vec<Value> =
-            counts.filter(|(_, is_returned)| *is_returned).map(|(count, _)| count.into()).collect();
-        Ok(Execution::rows(mutation_columns(mutation), &[counts])?.with_affected(rows_changed(&job)))
+        }
     }
 
     /// Whether another statement consumed the changes that this run was to consume.

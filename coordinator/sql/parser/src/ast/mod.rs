@@ -30,6 +30,8 @@ pub use copy::{
     ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode, duration_text,
 };
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
+#[doc(hidden)]
+pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
 pub use pipe::{AdoptFiles, Adopted};
@@ -295,6 +297,8 @@ pub enum Statement {
     Insert(Box<Insert>),
     /// DELETE, UPDATE, MERGE INTO.
     Mutation(Box<Mutation>),
+    #[doc(hidden)]
+    Replace(Box<Replace>),
     Revert(Box<Revert>),
     #[doc(hidden)]
     RevertDeliveries(Box<Revert>, Deliveries),
@@ -560,6 +564,7 @@ impl Statement {
             Self::Unload(_) => "COPY INTO location",
             Self::Insert(insert) if insert.overwrite => "INSERT OVERWRITE",
             Self::Insert(_) => "INSERT INTO",
+            Self::Replace(_) => "REPLACE INTO",
             Self::Mutation(mutation) => match mutation.change {
                 Change::Delete { .. } => "DELETE",
                 Change::Update { .. } => "UPDATE",
@@ -624,7 +629,7 @@ impl Statement {
         }
     }
 
-    /// How many `?` parameters the statement has. Only queries, INSERT, DELETE, UPDATE, MERGE INTO, CREATE
+    /// How many `?` parameters the statement has. Only queries, INSERT, REPLACE, DELETE, UPDATE, MERGE INTO, CREATE
     /// TABLE AS and the transform of COPY can have them.
     pub fn parameters(&self) -> usize {
         match self {
@@ -633,6 +638,7 @@ impl Statement {
             Self::WithSettings { statement, .. } => statement.parameters(),
             Self::Insert(insert) => insert.source.query().parameters,
             Self::Mutation(mutation) | Self::ExplainMutation { mutation, .. } => mutation.parameters,
+            Self::Replace(replace) => replace.insert.source.query().parameters,
             Self::Unload(unload) => unload.query.parameters,
             Self::CreateTable(create) => create.as_query.as_ref().map_or(0, |query| query.parameters),
             Self::CopyIntoTable(copy) | Self::ExplainCopy { copy, .. } => match &copy.source {

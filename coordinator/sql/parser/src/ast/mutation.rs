@@ -3,7 +3,7 @@
 //! Each runs as one query over the target and the source, if there is one. This crate renders the parts of that query. The
 //! caller, which knows the target's columns, assembles them.
 
-use super::{ObjectRef, RelationRef};
+use super::{Insert, ObjectRef, RelationRef};
 
 /// A DELETE, UPDATE or MERGE INTO statement.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,6 +57,21 @@ impl Mutation {
             Change::Delete { .. } | Change::Update { .. } => false,
         }
     }
+}
+
+/// REPLACE INTO. The caller, which knows the columns, turns it into a [`Mutation`].
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq)]
+pub struct Replace {
+    pub insert: Insert,
+    /// The columns after ON, as written.
+    pub keys: Vec<String>,
+    /// DELETE WHEN, rendered.
+    pub delete_when: Option<String>,
+    /// The source columns that it reads, in lower case.
+    pub delete_columns: Vec<String>,
+    /// As [`Mutation::repeatable`].
+    pub repeatable: bool,
 }
 
 /// What happens to the rows of a table.

@@ -7,15 +7,15 @@ use crate::lexer::Token;
 use crate::query::{self, AnalyzedValues};
 use crate::syntax::Parser;
 
+fn is_query(token: Option<&Token>) -> bool {
+    token.is_some_and(|token| {
+        token.is_sym("(") || ["SELECT", "WITH", "VALUES"].iter().any(|word| token.is_word(word))
+    })
+}
+
 impl Parser<'_> {
     pub(super) fn insert(&mut self) -> Result<Statement> {
-        let replace = self.is_kw("REPLACE");
         self.pos += 1;
-        if replace {
-            self.expect_kw("INTO")?;
-            self.skip_rest();
-            return Ok(Statement::NotSupportedYet("REPLACE INTO".into()));
-        }
         if self.is_kw("ALL") || self.is_kw("FIRST") || (self.is_kw("OVERWRITE") && self.is_kw_at(1, "ALL")) {
             self.skip_rest();
             return Ok(Statement::NotSupportedYet("INSERT into several tables".into()));
@@ -30,14 +30,6 @@ impl Parser<'_> {
             self.pos += 1;
         }
         let table = self.object_ref("the name of a table")?;
-        let is_query = |token: Option<&Token>| {
-            token.is_some_and(|token| {
-                token.is_word("SELECT")
-                    || token.is_word("WITH")
-                    || token.is_word("VALUES")
-                    || token.is_sym("(")
-            })
-        };
         let columns =
             if self.is_sym("(") && !is_query(self.peek_at(1)) { Some(self.column_list()?) } else { None };
         if self.is_kw_at(usize::from(self.is_kw("VALUES")), "FROM") {
@@ -54,13 +46,19 @@ impl Parser<'_> {
                 "INSERT of data that follows the statement; write INSERT INTO t FROM @stage/path".into(),
             ));
         }
+        let source = self.insert_source(columns.as_deref())?;
+        Ok(Statement::Insert(Box::new(Insert { table, columns, source, overwrite })))
+    }
+
+    /// Parses the rest of the statement as VALUES or a query.
+    pub(super) fn insert_source(&mut self, columns: Option<&[String]>) -> Result<InsertSource> {
         if !is_query(self.peek()) {
             return Err(self.expected("VALUES or a query"));
         }
         let source = if self.is_kw("VALUES") {
             let AnalyzedValues { query, width, rows, places } =
                 query::analyze_values(self.text, self.rest())?;
-            if let Some(columns) = &columns
+            if let Some(columns) = columns
                 && columns.len() != width
             {
                 let error = Error::invalid(format!(
@@ -74,7 +72,7 @@ impl Parser<'_> {
             InsertSource::Select(query::analyze_statement(self.text, self.rest())?)
         };
         self.skip_rest();
-        Ok(Statement::Insert(Box::new(Insert { table, columns, source, overwrite })))
+        Ok(source)
     }
 
     /// Parses `[VALUES] FROM location [options]` as a COPY INTO that loads the files on every run, since an INSERT always adds

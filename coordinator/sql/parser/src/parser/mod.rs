@@ -12,6 +12,7 @@ mod kill;
 mod mutation;
 mod notification;
 mod pipe;
+mod replace;
 mod revert;
 mod session;
 mod show;
@@ -33,10 +34,11 @@ use crate::query;
 use crate::syntax::Parser;
 
 /// Statements that cannot follow WITH, each with a hint on where to put the CTEs instead.
-const AFTER_WITH: [(&str, &str); 4] = [
+const AFTER_WITH: [(&str, &str); 5] = [
     ("DELETE", "put the query into the subquery: DELETE FROM t WHERE id IN (WITH … SELECT …)"),
     ("UPDATE", "put the query into the subquery: UPDATE t SET … FROM (WITH … SELECT …) AS s WHERE …"),
     ("MERGE", "put the query into the source: MERGE INTO t USING (WITH … SELECT …) AS s ON …"),
+    ("REPLACE", "put it before the query: REPLACE INTO t ON (…) WITH … SELECT …"),
     ("INSERT", "put it before the query: INSERT INTO t WITH … SELECT …"),
 ];
 
@@ -105,7 +107,8 @@ impl Parser<'_> {
                 self.pos += 2;
                 Ok(Statement::ConsumeStream { stream: self.object_ref("the name of a stream")? })
             }
-            "INSERT" | "REPLACE" => self.insert(),
+            "INSERT" => self.insert(),
+            "REPLACE" => self.replace(),
             "DELETE" => self.delete(),
             "UPDATE" => self.update(),
             "MERGE" => self.merge(),

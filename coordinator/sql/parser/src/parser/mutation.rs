@@ -141,7 +141,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn condition(&mut self, words: &[&str]) -> Result<&'a [Token]> {
+    pub(super) fn condition(&mut self, words: &[&str]) -> Result<&'a [Token]> {
         let condition = self.until(words, false);
         if condition.is_empty() { Err(self.expected("a condition")) } else { Ok(condition) }
     }

@@ -569,7 +569,6 @@ fn explain() {
 fn unsupported_features_are_named_and_are_not_syntax_errors() {
     for (sql, what) in [
         ("CREATE TASK t SCHEDULE = 1 MINUTE AS CREATE SEQUENCE n", "CREATE SEQUENCE"),
-        ("REPLACE INTO t ON (a) VALUES (1)", "REPLACE INTO"),
         ("CREATE TABLE t (a VECTOR(4), VECTOR INDEX i(a) distance='cosine')", "VECTOR INDEX in CREATE TABLE"),
         ("CREATE TABLE t (a VARIANT, INVERTED INDEX i (a)) CLUSTER BY (a)", "INVERTED INDEX in CREATE TABLE"),
         ("ROLLBACK TO SAVEPOINT s", "ROLLBACK TO (savepoints)"),
