@@ -144,7 +144,7 @@ def test_amounts_too_precise_for_a_double_are_decimals(loads: Loads) -> None:
 
 
 @pytest.mark.parametrize("where", ["", "WHERE $1 <> ''"])
-def test_binary_format_applies_to_fields_but_not_to_expressions(loads: Loads, where: str) -> None:
+def test_binary_format_applies_to_fields_unless_cast_to_string(loads: Loads, where: str) -> None:
     loads.create("a BINARY, b BINARY, c BINARY, d BINARY")
     copy = f"COPY INTO t FROM (SELECT $1, $2::BINARY, trim($3), $4::STRING FROM {loads.location} {where})"
     for text, encoding in [("6869", "HEX"), (r"\x6869", "HEX"), ("aGk=", "BASE64")]:
@@ -152,7 +152,7 @@ def test_binary_format_applies_to_fields_but_not_to_expressions(loads: Loads, wh
         loads.write({"a.csv": ",".join([text] * 4) + "\n?,,,\n"})
         [result] = loads.sql(f"{copy} FILE_FORMAT = (TYPE = CSV BINARY_FORMAT = {encoding}) ON_ERROR = CONTINUE")
         assert "invalid value '?'" in result[3]
-        assert loads.rows() == [(b"hi", b"hi", text.encode(), text.encode())]
+        assert loads.rows() == [(b"hi", b"hi", b"hi", text.encode())]
 
 
 def test_a_cast_reads_a_decimal_comma_only_in_quoted_elements(loads: Loads) -> None:

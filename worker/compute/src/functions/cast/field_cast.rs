@@ -66,7 +66,7 @@ impl FieldFormat {
         Ok(cast)
     }
 
-    /// Rewrites numbers in SQL's notation, with all their digits.
+    /// Rewrites numbers in SQL's notation, with all their digits. Rejected values become empty, so they remain invalid.
     pub(super) fn plain_numbers(
         &self,
         array: &ArrayRef,
@@ -86,7 +86,9 @@ impl FieldFormat {
                 Some(_) => notation
                     .with_plain_number(texts.value(row), |text| plain.append_value(text))
                     .unwrap_or_else(|| plain.append_null()),
-                None => plain.append_null(),
+                None => {
+                    plain.append_option(rejects.binary_search_by_key(&row, |(row, _)| *row).ok().map(|_| ""))
+                }
             }
         }
         Ok(Cast { values: Arc::new(plain.finish()), rejects })

@@ -12,6 +12,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Cast, Expr, TryCast, lit};
 use stevedore_compute::functions::cast::{FieldFormat, plain_number, target_of, with_format};
 use stevedore_compute::functions::dates::parsed_argument;
+use stevedore_compute::functions::numbers::keys::{EQUALITY_KEY, ORDERING_KEY};
 use stevedore_compute::functions::{CAST, NUMBER, TRY_CAST, argument_cast};
 use stevedore_types::sql_type::SqlType;
 
@@ -19,7 +20,7 @@ use super::origin::{Scope, has_text, sql_type};
 
 pub(super) struct Conversions<'a> {
     pub(super) state: &'a SessionState,
-    pub(super) scope: &'a Scope<'a>,
+    pub(super) scope: &'a Scope,
 }
 
 impl Conversions<'_> {
@@ -32,7 +33,8 @@ impl Conversions<'_> {
                 let count = call.args.len();
                 for (index, argument) in call.args.iter_mut().enumerate() {
                     let cast = match call.func.name() {
-                        NUMBER => Some((SqlType::Float64, false)),
+                        NUMBER | ORDERING_KEY => Some((SqlType::Float64, false)),
+                        EQUALITY_KEY => Some((SqlType::Float64, true)),
                         name => parsed_argument(name, index, count)
                             .map(|ty| (ty, false))
                             .or_else(|| argument_cast(&call.func, index)),

@@ -3,6 +3,9 @@
 
 use datafusion::logical_expr::{Expr, Operator};
 use stevedore_compute::functions::cast::{Edit, PLAIN_NUMBER};
+use stevedore_compute::functions::eager::FIRST_NON_NULL;
+use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
+use stevedore_compute::functions::numbers::{AS_WRITTEN, LOSSLESS_DOUBLE};
 use stevedore_compute::functions::{MAP, NUMBER, VARIANT_GET, VARIANT_TEXT};
 
 /// A string that is assembled from a year, a month and a day has its own order.
@@ -12,9 +15,8 @@ const DATE_PARTS: usize = 3;
 pub(super) fn of_function<'a>(name: &str, arguments: &[&'a Expr]) -> Option<(Edit, Vec<&'a Expr>)> {
     let all = arguments.iter().copied();
     Some(match name {
-        "coalesce" | "nvl" | "ifnull" | "greatest" | "least" | "make_array" | "array_concat"
+        "coalesce" | "nvl" | FIRST_NON_NULL | "greatest" | "least" | "make_array" | "array_concat"
         | "array_append" | "array_prepend" | "struct" | "json_array" => (Edit::Select, all.collect()),
-        "nvl2" => (Edit::Select, all.skip(1).collect()),
         "lag" | "lead" => (Edit::Select, all.step_by(2).collect()),
         MAP | "named_struct" | "json_object" | "object_construct" => {
             (Edit::Select, all.skip(1).step_by(2).collect())
@@ -71,6 +73,8 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "last_value"
         | "nth_value"
         | "array_agg"
+        | "__canonical_float"
+        | "__of_single_row"
         | "__single_value" => Edit::Select,
         VARIANT_TEXT | "__variant_texts" | "as_string" | "get_string" | "btrim" | "trim" | "ltrim"
         | "rtrim" | "upper" | "lower" | "initcap" => Edit::Trim,
@@ -79,7 +83,7 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "regexp_match" => Edit::Cut,
         "parse_json" | "try_parse_json" | "__text_to_variant" => Edit::ToJson,
         NUMBER | PLAIN_NUMBER | "as_integer" | "as_float" | "abs" | "round" | "floor" | "ceil" | "trunc"
-        | "truncate" => Edit::ToNumber,
+        | ROUND | TRUNCATE | AS_WRITTEN | LOSSLESS_DOUBLE => Edit::ToNumber,
         _ => return None,
     })
 }

@@ -1,8 +1,8 @@
 //! Applies a file format wherever a plan converts a field, so that the field has the same value as when it is loaded as is.
 //!
-//! Takes the plan of a query or a COPY after its types are coerced. Traces each column to the files that it derives from
-//! (`origin`), and gives their format to each cast (`conversions`). Returns the plan, with the same names and types, and the
-//! format of each result column, which applies when it is stored.
+//! Takes the plan of a query or a COPY after its types are coerced and its subqueries are joins. Traces each column to the files
+//! that it derives from (`origin`), and gives their format to each cast (`conversions`). Returns the plan, with the same names
+//! and types, and the format of each result column, which applies when it is stored.
 
 mod conversions;
 mod edits;
@@ -11,7 +11,7 @@ mod origin;
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result as DfResult;
@@ -38,19 +38,15 @@ pub fn apply(
     state: &SessionState,
     scanned: &dyn Fn(&TableScan, &str) -> Origin,
 ) -> DfResult<Formatted> {
-    let mut has_fields = false;
-    plan.apply_with_subqueries(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            has_fields |=
-                node.schema().fields().iter().any(|field| scanned(scan, field.name()).format().is_some());
-        }
-        Ok(TreeNodeRecursion::Continue)
+    let has_fields = plan.exists(|node| {
+        let LogicalPlan::TableScan(scan) = node else { return Ok(false) };
+        Ok(node.schema().fields().iter().any(|field| scanned(scan, field.name()).format().is_some()))
     })?;
     if !has_fields {
         let formats = vec![None; plan.schema().fields().len()];
         return Ok((plan, formats));
     }
-    let (plan, origins) = Pass { state, scanned }.rewrite(plan, None)?;
+    let (plan, origins) = Pass { state, scanned }.rewrite(plan, &[])?;
     Ok((plan, origins.into_iter().map(Origin::format).collect()))
 }
 
@@ -69,22 +65,19 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn rewrite(&self, plan: LogicalPlan, outer: Option<&Scope<'_>>) -> DfResult<(LogicalPlan, Vec<Origin>)> {
+    /// `recursive` describes the rows of the enclosing recursive query, which start as those of its first term.
+    fn rewrite(&self, plan: LogicalPlan, recursive: &[Origin]) -> DfResult<(LogicalPlan, Vec<Origin>)> {
         check_planning()?;
-        let mut scope = Scope::new(&plan, outer);
-        // A lateral subquery and a recursive term refer to the input before them.
-        let sees_siblings = matches!(plan, LogicalPlan::Join(_) | LogicalPlan::RecursiveQuery(_));
+        if is_work_table(&plan) && recursive.len() == plan.schema().fields().len() {
+            return Ok((plan, recursive.to_vec()));
+        }
+        let (mut scope, is_recursive) = (Scope::new(&plan), matches!(plan, LogicalPlan::RecursiveQuery(_)));
         let plan = plan.map_children(|input| {
-            let (input, origins) = self.rewrite(input, if sees_siblings { Some(&scope) } else { outer })?;
+            let first_term = scope.inputs.first().filter(|_| is_recursive);
+            let (input, origins) =
+                self.rewrite(input, first_term.map_or(recursive, |(_, origins)| origins))?;
             scope.inputs.push((Arc::clone(input.schema()), origins));
             Ok(Transformed::yes(input))
-        })?;
-        let plan = plan.data.map_subqueries(|subquery| {
-            let (subquery, origins) = self.rewrite(subquery, Some(&scope))?;
-            if let (LogicalPlan::Subquery(node), Some(origin)) = (&subquery, origins.into_iter().next()) {
-                scope.subqueries.push((Arc::clone(&node.subquery), origin));
-            }
-            Ok(Transformed::yes(subquery))
         })?;
         let conversions = Conversions { state: self.state, scope: &scope };
         let plan =
@@ -94,17 +87,14 @@ impl Pass<'_> {
     }
 
     /// The origin of each column of a node.
-    fn outputs(&self, plan: &LogicalPlan, scope: &Scope<'_>) -> DfResult<Vec<Origin>> {
+    fn outputs(&self, plan: &LogicalPlan, scope: &Scope) -> DfResult<Vec<Origin>> {
         let of = |expr: &Expr| scope.origin(expr);
         let input = scope.inputs.first().map_or(&[][..], |(_, origins)| origins);
         let width = plan.schema().fields().len();
         Ok(match plan {
-            LogicalPlan::TableScan(scan) => match work_table(scan, scope) {
-                Some(origins) => origins,
-                None => {
-                    plan.schema().fields().iter().map(|field| (self.scanned)(scan, field.name())).collect()
-                }
-            },
+            LogicalPlan::TableScan(scan) => {
+                plan.schema().fields().iter().map(|field| (self.scanned)(scan, field.name())).collect()
+            }
             LogicalPlan::Projection(node) => node.expr.iter().map(of).collect(),
             LogicalPlan::Distinct(Distinct::On(node)) => node.select_expr.iter().map(of).collect(),
             LogicalPlan::Window(node) => {
@@ -133,11 +123,9 @@ impl Pass<'_> {
     }
 }
 
-/// The rows of a recursive query start as those of its first term.
-fn work_table(scan: &TableScan, scope: &Scope<'_>) -> Option<Vec<Origin>> {
-    source_as_provider(&scan.source).ok().filter(|table| table.as_any().is::<CteWorkTable>())?;
-    let (_, origins) = scope.outer().find(|scope| scope.is_recursive)?.inputs.first()?;
-    Some(origins.clone()).filter(|origins| origins.len() == scan.projected_schema.fields().len())
+fn is_work_table(plan: &LogicalPlan) -> bool {
+    let LogicalPlan::TableScan(scan) = plan else { return false };
+    source_as_provider(&scan.source).is_ok_and(|table| table.as_any().is::<CteWorkTable>())
 }
 
 fn flattened(node: &FlattenNode, input: &[Origin], width: usize) -> Vec<Origin> {

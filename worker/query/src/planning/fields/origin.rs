@@ -1,7 +1,6 @@
 //! Traces the values of an expression to the fields that they derive from.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, ScalarValue};
@@ -71,40 +70,22 @@ impl Origin {
 }
 
 /// What the expressions of a plan node can refer to.
-pub(super) struct Scope<'a> {
+pub(super) struct Scope {
     schema: DFSchema,
     pub(super) inputs: Vec<(DFSchemaRef, Vec<Origin>)>,
-    pub(super) subqueries: Vec<(Arc<LogicalPlan>, Origin)>,
-    pub(super) is_recursive: bool,
-    outer: Option<&'a Scope<'a>>,
 }
 
-impl<'a> Scope<'a> {
-    pub(super) fn new(plan: &LogicalPlan, outer: Option<&'a Scope<'a>>) -> Self {
-        let is_recursive = matches!(plan, LogicalPlan::RecursiveQuery(_));
-        Self {
-            schema: merge_schema(&plan.inputs()),
-            inputs: Vec::new(),
-            subqueries: Vec::new(),
-            is_recursive,
-            outer,
-        }
-    }
-
-    /// The enclosing scopes, innermost first.
-    pub(super) fn outer(&self) -> impl Iterator<Item = &'a Scope<'a>> {
-        std::iter::successors(self.outer, |scope| scope.outer)
-    }
-
-    fn find(&self, column: &Column) -> Option<Origin> {
-        self.inputs
-            .iter()
-            .find_map(|(schema, origins)| origins.get(schema.maybe_index_of_column(column)?))
-            .cloned()
+impl Scope {
+    pub(super) fn new(plan: &LogicalPlan) -> Self {
+        Self { schema: merge_schema(&plan.inputs()), inputs: Vec::new() }
     }
 
     pub(super) fn column(&self, column: &Column) -> Origin {
-        self.find(column).unwrap_or(Origin::Other)
+        let found = self
+            .inputs
+            .iter()
+            .find_map(|(schema, origins)| origins.get(schema.maybe_index_of_column(column)?));
+        found.cloned().unwrap_or(Origin::Other)
     }
 
     pub(super) fn type_of(&self, expr: &Expr) -> Option<SqlType> {
@@ -114,13 +95,6 @@ impl<'a> Scope<'a> {
     pub(super) fn origin(&self, expr: &Expr) -> Origin {
         match expr {
             Expr::Column(column) => self.column(column),
-            Expr::OuterReferenceColumn(_, column) => {
-                self.outer().find_map(|scope| scope.find(column)).unwrap_or(Origin::Other)
-            }
-            Expr::ScalarSubquery(query) => {
-                let found = self.subqueries.iter().find(|(plan, _)| *plan == query.subquery);
-                found.map_or(Origin::Other, |(_, origin)| origin.clone())
-            }
             Expr::Literal(value, _) => Origin::of_literal(value),
             Expr::Alias(alias) => self.origin(&alias.expr),
             Expr::Case(case) => {
