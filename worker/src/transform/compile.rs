@@ -33,6 +33,7 @@ use stevedore_query::flatten::syntax;
 use stevedore_query::planning::coercion;
 use stevedore_query::planning::coercion::text::of_text_file;
 use stevedore_query::planning::fields::{self, Origin};
+use stevedore_query::planning::grouping::reject_ignored_clauses;
 use stevedore_query::planning::names::{RelationColumns, Relations};
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::planning::spelling::planned_names;
@@ -642,6 +643,7 @@ async fn analyzed(
     let relations: Relations = [(request.relation.to_owned(), columns)].into();
     qualify_element_columns(statement, request.source_columns);
     names::resolve(statement, &relations);
+    reject_ignored_clauses(statement, state)?;
     syntax::lower(statement, true);
     let tables = MemorySchemaProvider::new();
     let table = Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))));

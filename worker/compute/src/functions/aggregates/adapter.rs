@@ -1,6 +1,6 @@
 //! Reduces an aggregate to its basic accumulators, and implements DISTINCT for it.
 //!
-//! DataFusion then cannot use the aggregate's implementation for many groups, reverse its window, or assume that its running
+//! DataFusion then cannot use the aggregate's implementation for many groups, reverse its order, or assume that its running
 //! values are sorted.
 
 use std::any::Any;
@@ -23,15 +23,23 @@ pub fn adapted(function: &Arc<AggregateUDF>) -> Arc<AggregateUDF> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Adapter(Arc<AggregateUDF>);
 
-fn with_distinct(
-    args: AccumulatorArgs,
-    create: impl FnOnce(AccumulatorArgs) -> DfResult<Box<dyn Accumulator>>,
-) -> DfResult<Box<dyn Accumulator>> {
-    if !args.is_distinct {
-        return create(args);
+impl Adapter {
+    /// Whether the function's accumulator implements ORDER BY, and DISTINCT together with it.
+    fn sorts_values(&self) -> bool {
+        matches!(self.name(), "array_agg" | "string_agg")
     }
-    let fields = args.expr_fields;
-    Ok(Box::new(Distinct::new(create(AccumulatorArgs { is_distinct: false, ..args })?, fields)?))
+
+    fn with_distinct(
+        &self,
+        args: AccumulatorArgs,
+        create: impl FnOnce(AccumulatorArgs) -> DfResult<Box<dyn Accumulator>>,
+    ) -> DfResult<Box<dyn Accumulator>> {
+        if !args.is_distinct || self.sorts_values() && !args.order_bys.is_empty() {
+            return create(args);
+        }
+        let fields = args.expr_fields;
+        Ok(Box::new(Distinct::new(create(AccumulatorArgs { is_distinct: false, ..args })?, fields)?))
+    }
 }
 
 impl AggregateUDFImpl for Adapter {
@@ -71,18 +79,28 @@ impl AggregateUDFImpl for Adapter {
     }
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        AggregateOrderSensitivity::Insensitive
+        match self.sorts_values() {
+            true => AggregateOrderSensitivity::Beneficial,
+            false => AggregateOrderSensitivity::Insensitive,
+        }
+    }
+
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> DfResult<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> DfResult<Vec<FieldRef>> {
-        if args.is_distinct { Ok(vec![Distinct::state_field(args.name)]) } else { self.0.state_fields(args) }
+        if !args.is_distinct || self.sorts_values() && !args.ordering_fields.is_empty() {
+            return self.0.state_fields(args);
+        }
+        Ok(vec![Distinct::state_field(args.name)])
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        with_distinct(args, |args| self.0.accumulator(args))
+        self.with_distinct(args, |args| self.0.accumulator(args))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        with_distinct(args, |args| self.0.create_sliding_accumulator(args))
+        self.with_distinct(args, |args| self.0.create_sliding_accumulator(args))
     }
 }

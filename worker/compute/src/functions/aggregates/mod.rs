@@ -6,13 +6,20 @@ mod distinct;
 mod quantile;
 pub mod window;
 
+use std::sync::Arc;
+
 pub use adapter::adapted;
 pub use average::decimal_average;
+use datafusion::functions_aggregate::approx_distinct::approx_distinct_udaf;
+use datafusion::functions_aggregate::regr::regr_count_udaf;
 use datafusion::logical_expr::AggregateUDF;
 
 use super::sum;
 
 /// Every aggregate to register. The others replace individual calls in a plan.
-pub fn all() -> Vec<AggregateUDF> {
-    vec![sum::function(), quantile::median(), quantile::percentile_cont()]
+pub fn all() -> Vec<Arc<AggregateUDF>> {
+    let ours = [sum::function(), quantile::median(), quantile::percentile_cont()].map(Arc::new);
+    // The adapter declares that these return 0 for no rows.
+    let counts = [approx_distinct_udaf(), regr_count_udaf()];
+    ours.into_iter().chain(counts.iter().map(adapted)).collect()
 }

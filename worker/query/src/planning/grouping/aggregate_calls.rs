@@ -53,8 +53,13 @@ fn implement_call(call: AggregateFunction, schema: &DFSchema) -> DfResult<Aggreg
     params.filter = params.filter.map(|condition| Box::new(condition.is_true()));
     params.distinct &= counts_duplicates(&func);
     let has_own_distinct = is_ordered || func.name() == "count" && params.args.len() == 1;
-    // Under GROUP BY, `corr` subtracts sums of squares, which cancels the digits of large values.
-    let needs_adapter = params.distinct && !has_own_distinct || func.name() == "corr";
+    let needs_adapter = match func.name() {
+        // Under GROUP BY, it subtracts sums of squares, which cancels the digits of large values.
+        "corr" => true,
+        // They lose their order when DataFusion reverses them to share a sort.
+        "array_agg" | "string_agg" => !params.order_by.is_empty(),
+        _ => params.distinct && !has_own_distinct,
+    };
     Ok(AggregateFunction { func: if needs_adapter { adapted(&func) } else { func }, params })
 }
 

@@ -12,7 +12,6 @@ use datafusion::logical_expr::utils::powerset;
 use datafusion::logical_expr::{
     Aggregate, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, ident, lit, when,
 };
-use stevedore_compute::functions::aggregates::adapted;
 
 /// The column of the list of sets.
 const LISTED_ID: &str = "__listed_grouping_id";
@@ -23,8 +22,7 @@ pub(super) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> 
         return Ok(Transformed::no(plan));
     };
     let sets = sets_of(grouping)?;
-    let mut seen = HashSet::new();
-    let keys: Vec<&Expr> = grouping.distinct_expr().into_iter().filter(|key| seen.insert(*key)).collect();
+    let keys = grouping.distinct_expr();
     let mut seen = HashSet::new();
     let unique: Vec<_> = sets.iter().filter(|set| seen.insert(id_of(set, &keys))).cloned().collect();
     if unique.len() == sets.len() && !sets.iter().any(Vec::is_empty) {
@@ -73,7 +71,7 @@ fn output(aggregate: &Aggregate) -> DfResult<Vec<Expr>> {
     for (index, call) in (first_call..).zip(&aggregate.aggr_expr) {
         let Expr::AggregateFunction(call) = call.clone().unalias_nested().data else { continue };
         let (qualifier, field) = aggregate.schema.qualified_field(index);
-        let of_no_rows = adapted(&call.func).default_value(field.data_type())?;
+        let of_no_rows = call.func.default_value(field.data_type())?;
         if !of_no_rows.is_null() {
             let result = &columns[index];
             let result = when(result.clone().is_not_null(), result.clone()).otherwise(lit(of_no_rows))?;

@@ -2,16 +2,17 @@
 
 use std::ops::ControlFlow;
 
+use datafusion::common::DFSchema;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select,
-    SelectItem, SetExpr, Statement, TableAlias, TableFactor, Visitor,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, JoinOperator, Query,
+    Select, SelectItem, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins, Visitor,
 };
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
 
 use super::break_on_error;
-use crate::planning::names::{last_part, mentioned};
+use crate::planning::names::last_part;
 
 /// # Errors
 /// Returns not supported, with the name of the first such clause.
@@ -29,7 +30,7 @@ impl Visitor for Clauses<'_> {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Error> {
-        break_on_error(check_table(factor))
+        break_on_error(check_table(factor, self.0))
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Error> {
@@ -66,10 +67,56 @@ fn check_select(select: &Select) -> Result<()> {
     let has_pattern = select.projection.iter().any(|item| {
         matches!(item, SelectItem::Wildcard(star) | SelectItem::QualifiedWildcard(_, star) if star.opt_ilike.is_some())
     });
-    reject_if(has_pattern, "ILIKE after *", "list the columns, or write * EXCLUDE (…)")
+    reject_if(has_pattern, "ILIKE after *", "list the columns, or write * EXCLUDE (…)")?;
+    let mut search = TableCount(select.from.iter().flat_map(optional_tables).collect());
+    let is_found = !search.0.is_empty()
+        && (walk(&select.projection, &mut search).is_break() || walk(&select.having, &mut search).is_break());
+    reject_if(
+        is_found,
+        "count(table.*) for the optional side of an outer join",
+        "count that table's join key",
+    )
 }
 
-fn check_table(factor: &TableFactor) -> Result<()> {
+/// The names of the tables that an outer join can fill with NULLs.
+fn optional_tables(from: &TableWithJoins) -> Vec<String> {
+    use JoinOperator::{FullOuter, Left, LeftOuter, Right, RightOuter};
+    let (mut required, mut optional) = (vec![&from.relation], Vec::new());
+    for join in &from.joins {
+        if matches!(join.join_operator, Right(_) | RightOuter(_) | FullOuter(_)) {
+            optional.append(&mut required);
+        }
+        match join.join_operator {
+            Left(_) | LeftOuter(_) | FullOuter(_) => optional.push(&join.relation),
+            _ => required.push(&join.relation),
+        }
+    }
+    let name_of = |table: &TableFactor| match table {
+        TableFactor::Table { name, alias: None, .. } => last_part(name),
+        _ => alias_of(table).map(|alias| alias.name.value.clone()),
+    };
+    optional.into_iter().filter_map(name_of).collect()
+}
+
+/// Breaks at `count(t.*)` for one of these tables. DataFusion reads it as `count(*)`.
+struct TableCount(Vec<String>);
+
+impl Visitor for TableCount {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        if let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = expr
+            && let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))] = &list.args[..]
+            && last_part(table)
+                .is_some_and(|table| self.0.iter().any(|name| name.eq_ignore_ascii_case(&table)))
+        {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn check_table(factor: &TableFactor, state: &SessionState) -> Result<()> {
     match factor {
         TableFactor::Derived { sample, .. } => {
             reject_if(sample.is_some(), "SAMPLE or TABLESAMPLE of a subquery", "write WHERE rand() < 0.1")?;
@@ -78,22 +125,31 @@ fn check_table(factor: &TableFactor) -> Result<()> {
         TableFactor::Table { name, args: Some(list), .. }
             if matches!(last_part(name).as_deref(), Some("generate_series" | "range")) =>
         {
-            let is_constant = |argument: &FunctionArg| matches!(argument, FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) if mentioned(value).is_empty());
+            let is_constant = |argument: &FunctionArg| match argument {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => {
+                    state.create_logical_expr(&value.to_string(), &DFSchema::empty()).is_ok()
+                }
+                _ => false,
+            };
             let remedy = "pass constants by position, or write unnest(generate_series(…))";
             reject_if(
                 !list.args.iter().all(is_constant),
-                "a column or a named argument in a series in FROM",
+                "an argument of a series in FROM that is named or not a valid constant",
                 remedy,
             )?;
         }
         _ => {}
     }
+    alias_of(factor).map_or(Ok(()), check_alias)
+}
+
+fn alias_of(factor: &TableFactor) -> Option<&TableAlias> {
     match factor {
         TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }
         | TableFactor::NestedJoin { alias, .. }
-        | TableFactor::UNNEST { alias, .. } => alias.iter().try_for_each(check_alias),
-        _ => Ok(()),
+        | TableFactor::UNNEST { alias, .. } => alias.as_ref(),
+        _ => None,
     }
 }
 

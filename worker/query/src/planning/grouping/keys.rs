@@ -1,12 +1,16 @@
-//! Spells out the keys of GROUP BY and DISTINCT ON. DataFusion ignores `WITH ROLLUP`, and takes a position for a constant unless
-//! it directly follows GROUP BY.
+//! Spells out the keys of GROUP BY, DISTINCT ON and ORDER BY. DataFusion ignores `WITH ROLLUP`, and takes a position for a
+//! constant unless it directly follows GROUP BY or ORDER BY.
 
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, Distinct, Expr, GroupByExpr, GroupByWithModifier, Select, SelectItem, Value,
+    CastKind, DataType, Distinct, Expr, GroupByExpr, GroupByWithModifier, OrderBy, OrderByKind, Select,
+    SelectItem, Value,
 };
 use stevedore_types::{Error, Result};
 
 use crate::planning::names::mentioned;
+
+/// The longest ROLLUP or CUBE that is rewritten as GROUPING SETS.
+const MAX_ELEMENTS: usize = 12;
 
 /// Turns `a, b WITH ROLLUP` into `ROLLUP (a, b)`, and likewise the other modifiers. Returns whether there was one.
 pub(super) fn apply_modifier(group_by: &mut GroupByExpr) -> Result<bool> {
@@ -37,6 +41,42 @@ fn sets_of(key: &mut Expr) -> Option<&mut Vec<Vec<Expr>>> {
     match key {
         Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) => Some(sets),
         _ => None,
+    }
+}
+
+/// Lists the sets of each `()`, and of each ROLLUP or CUBE with composite or repeated elements, which DataFusion rejects.
+pub(super) fn list_irregular_sets(group_by: &mut GroupByExpr) {
+    let GroupByExpr::Expressions(keys, _) = group_by else { return };
+    let is_irregular = |elements: &[Vec<Expr>]| {
+        elements.len() <= MAX_ELEMENTS
+            && elements
+                .iter()
+                .enumerate()
+                .any(|(index, element)| element.len() != 1 || elements[..index].contains(element))
+    };
+    for key in keys {
+        *key = Expr::GroupingSets(match key {
+            Expr::Tuple(keys) if keys.is_empty() => vec![Vec::new()],
+            Expr::Rollup(elements) if is_irregular(elements) => {
+                (0..=elements.len()).rev().map(|length| elements[..length].concat()).collect()
+            }
+            Expr::Cube(elements) if is_irregular(elements) => {
+                elements.iter().fold(vec![Vec::new()], |sets, element| {
+                    sets.into_iter().flat_map(|set| [[set.as_slice(), element].concat(), set]).collect()
+                })
+            }
+            _ => continue,
+        });
+    }
+}
+
+/// Turns `ORDER BY (1)` into `ORDER BY 1`.
+pub(super) fn unwrap_positions(order_by: &mut OrderBy) {
+    let OrderByKind::Expressions(keys) = &mut order_by.kind else { return };
+    for key in keys.iter_mut().filter(|key| is_integer(&key.expr)) {
+        while let Expr::Nested(inner) = &key.expr {
+            key.expr = inner.as_ref().clone();
+        }
     }
 }
 

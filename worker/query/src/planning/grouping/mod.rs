@@ -8,6 +8,7 @@ mod group_by_all;
 mod grouping_sets;
 mod ignored_clauses;
 mod keys;
+mod opaque_keys;
 mod range_frames;
 mod window_calls;
 mod window_clauses;
@@ -68,6 +69,7 @@ struct Selects<'a> {
 
 impl Selects<'_> {
     fn rewrite(&mut self, query: &mut Query) -> Result<()> {
+        query.order_by.iter_mut().for_each(keys::unwrap_positions);
         let mut bodies = vec![query.body.as_mut()];
         while let Some(body) = bodies.pop() {
             match body {
@@ -77,6 +79,7 @@ impl Selects<'_> {
                     self.has_new_sets |= keys::apply_modifier(&mut select.group_by)?;
                     keys::cast_integer_aliases(select);
                     keys::resolve_positions(select)?;
+                    keys::list_irregular_sets(&mut select.group_by);
                 }
                 SetExpr::SetOperation { left, right, .. } => bodies.extend([left.as_mut(), right.as_mut()]),
                 _ => {}
@@ -100,7 +103,7 @@ fn break_on_error(result: Result<()>) -> ControlFlow<Error> {
 
 /// Adds the dialect's aggregates to a session whose other rules are set.
 pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder {
-    session.aggregate_functions().get_or_insert_default().extend(aggregates::all().into_iter().map(Arc::new));
+    session.aggregate_functions().get_or_insert_default().extend(aggregates::all());
     // This optimization cuts off rows that a negative `lag`, IGNORE NULLS or a second window needs.
     session.config().get_or_insert_default().options_mut().optimizer.enable_window_limits = false;
     // Without its constant keys, a GROUP BY of no rows would return a row.
@@ -119,7 +122,9 @@ pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder
 pub(crate) fn optimize(state: &SessionState, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let plan = state.optimize(&plan.transform_up_with_subqueries(grouping_sets::complete)?.data)?;
     let implemented = plan.transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Aggregate(aggregate) => aggregate_calls::implement(aggregate).map(Transformed::yes),
+        LogicalPlan::Aggregate(aggregate) => {
+            aggregate_calls::implement(opaque_keys::hide(aggregate)?).map(Transformed::yes)
+        }
         LogicalPlan::Window(window) => window_calls::implement(window, state).map(Transformed::yes),
         _ => Ok(Transformed::no(node)),
     });

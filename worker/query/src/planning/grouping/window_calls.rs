@@ -11,14 +11,17 @@ use datafusion::logical_expr::expr::{
     AggregateFunction, NullTreatment, WindowFunction, WindowFunctionParams,
 };
 use datafusion::logical_expr::{
-    AggregateUDF, Expr, ExprSchemable, LogicalPlan, Projection, SortExpr, Window, WindowFrameBound,
-    WindowFrameUnits, WindowFunctionDefinition, WindowUDF, lit,
+    AggregateUDF, Expr, ExprSchemable, LogicalPlan, Projection, SortExpr, Window, WindowFrame,
+    WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, lit,
 };
 use datafusion::physical_planner::create_aggregate_expr_and_maybe_filter;
 use stevedore_compute::functions::aggregates::adapted;
 use stevedore_compute::functions::aggregates::window::{self, Evaluators};
 
 use super::{aggregate_calls, range_frames};
+
+/// The window functions, other than aggregates, whose result depends on the frame.
+const USING_FRAME: &[&str] = &["first_value", "last_value", "nth_value"];
 
 pub(super) fn implement(window: Window, state: &SessionState) -> DfResult<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
@@ -57,6 +60,7 @@ fn implement_call(
     let WindowFunction { fun, params } = call;
     let mut bounds = range_frames::calendar_bounds(params, schema, state)?;
     range_frames::widen_key(params, schema)?;
+    limit_offsets(&mut params.window_frame);
     let evaluators: Option<Evaluators> = match fun {
         WindowFunctionDefinition::AggregateUDF(function) => {
             params.distinct &= aggregate_calls::counts_duplicates(function);
@@ -89,8 +93,16 @@ fn implement_call(
     Ok(())
 }
 
-/// The window functions, other than aggregates, whose result depends on the frame.
-const USING_FRAME: &[&str] = &["first_value", "last_value", "nth_value"];
+/// Keeps the sum of a row number and an offset from wrapping around.
+fn limit_offsets(frame: &mut WindowFrame) {
+    for bound in [&mut frame.start_bound, &mut frame.end_bound] {
+        if let WindowFrameBound::Preceding(offset) | WindowFrameBound::Following(offset) = bound
+            && let ScalarValue::UInt64(Some(rows)) = offset
+        {
+            *rows = (*rows).min(u64::MAX / 2);
+        }
+    }
+}
 
 /// Whether rows only enter the frame, so that DataFusion can keep a running aggregate. If a RANGE ends before the current row,
 /// it would not wait for the peers of a NULL key in the next batch.

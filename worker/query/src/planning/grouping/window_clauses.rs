@@ -54,6 +54,10 @@ impl Windows {
             window.window_frame = window.window_frame.or_else(|| base.window_frame.clone());
             window.window_name.clone_from(&base.window_name);
         }
+        if !window.order_by.is_empty() {
+            // The default frame. DataFusion would leave out the peers of a key that was unique before an unnest.
+            window.window_frame.get_or_insert_default();
+        }
         if let Some(frame) = &mut window.window_frame {
             frame.end_bound.iter_mut().chain([&mut frame.start_bound]).for_each(quote_interval);
         }
