@@ -15,6 +15,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -47,7 +48,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
-use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets};
+use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{
@@ -460,6 +461,7 @@ pub fn simplified(state: &SessionState, expr: Expr, schema: &DFSchema, now: Date
     let simplifier = ExprSimplifier::new(context);
     functions::flatten(expr)
         .and_then(|expr| functions::variant::binding::bind(expr.data, schema))
+        .and_then(|expr| expr.data.transform_up(|expr| Ok(Transformed::yes(settle_round(expr)))))
         .and_then(|expr| simplifier.coerce(expr.data, schema))
         .and_then(|expr| simplifier.simplify(expr))
         .map_err(|e| from_datafusion(&e))

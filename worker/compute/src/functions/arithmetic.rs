@@ -137,9 +137,9 @@ impl ScalarUDFImpl for Division {
         &self.signature
     }
 
-    /// Strings have already been cast to numbers at this point.
+    /// A parameter can be a string until the typing pass casts it.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
-        if types.len() != 2 || !types.iter().all(|ty| ty.is_numeric() || ty.is_null()) {
+        if types.len() != 2 || !types.iter().all(|ty| ty.is_numeric() || ty.is_null() || ty.is_string()) {
             let types: Vec<String> = types.iter().map(ToString::to_string).collect();
             return plan_err!("DIV requires numbers, cannot divide {}", types.join(" by "));
         }

@@ -14,7 +14,7 @@ use arrow::compute::kernels::numeric::{
 };
 use arrow::compute::{self, cast};
 use arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, DecimalType, FieldRef, Int64Type, UInt64Type,
+    DataType, Decimal128Type, Decimal256Type, DecimalType, FieldRef, Float64Type, Int64Type, UInt64Type,
 };
 use arrow::error::ArrowError;
 use arrow::util::display::array_value_to_string;
@@ -118,6 +118,8 @@ impl Arithmetic {
     pub fn result(self, operands: &[DataType]) -> Option<DataType> {
         match operands {
             [operand] if self == Self::Negate => negated(operand),
+            // An operand was taken for exact before its parameter had a value.
+            [left, right] if left.is_floating() || right.is_floating() => Some(DataType::Float64),
             [left, right] if matches!(self, Self::RoundedProduct | Self::LongQuotient) => {
                 Some(self.rounded(Digits::of(left)?, Digits::of(right)?).to_type().to_arrow())
             }
@@ -283,6 +285,7 @@ impl Checked {
         match operands {
             [operand] => self.negate(operand, ty),
             [left, right] if ty.is_integer() => self.integers(left, right, ty),
+            [left, right] if ty.is_floating() => self.doubles(&left.cast(ty)?, &right.cast(ty)?),
             [left, right] => self.decimals(left, right, ty),
             _ => {
                 Err(ArrowError::InvalidArgumentError("an operation must have one or two operands".to_owned()))
@@ -324,6 +327,18 @@ impl Checked {
             (Arithmetic::Multiply, true) => mul_wrapping(&left, &right),
             (Arithmetic::Multiply, false) => mul(&left, &right),
             _ => div(&left, &right),
+        }
+    }
+
+    fn doubles(&self, left: &Operand, right: &Operand) -> std::result::Result<ArrayRef, ArrowError> {
+        let mut divisors = right.array.as_primitive::<Float64Type>().iter();
+        match self.operation.operator() {
+            Operator::Plus => add(left, right),
+            Operator::Minus => sub(left, right),
+            Operator::Multiply => mul(left, right),
+            Operator::Modulo => rem(left, right),
+            _ if divisors.any(|divisor| divisor == Some(0.0)) => Err(ArrowError::DivideByZero),
+            _ => div(left, right),
         }
     }
 

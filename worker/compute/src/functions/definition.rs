@@ -14,7 +14,7 @@ use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
-    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use stevedore_decode::cast::check;
 use stevedore_decode::parse::datetime::Zone;
@@ -82,6 +82,8 @@ pub(super) struct Definition {
     receives_nulls: bool,
     /// Whether a bad row yields NULL.
     lenient: bool,
+    /// Whether the planner inserts the call, which therefore does not appear in column names.
+    is_implicit: bool,
     returns: Returns,
     body: Body,
 }
@@ -101,6 +103,7 @@ impl Definition {
             repeats: false,
             receives_nulls: false,
             lenient: false,
+            is_implicit: false,
             returns: Arc::new(returns),
             body: Arc::new(body),
         }
@@ -123,6 +126,11 @@ impl Definition {
 
     pub(super) fn receives_nulls(mut self) -> Self {
         self.receives_nulls = true;
+        self
+    }
+
+    pub(super) fn implicit(mut self) -> Self {
+        self.is_implicit = true;
         self
     }
 
@@ -334,6 +342,14 @@ impl ScalarUDFImpl for Function {
 
     fn signature(&self) -> &Signature {
         &self.signature
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        let mut names = args.iter().map(|arg| arg.schema_name().to_string());
+        if self.definition.is_implicit {
+            return Ok(names.next().unwrap_or_default());
+        }
+        Ok(format!("{}({})", self.name(), names.collect::<Vec<_>>().join(",")))
     }
 
     /// Arguments are cast during evaluation.

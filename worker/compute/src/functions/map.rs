@@ -11,6 +11,7 @@ use stevedore_types::{Error, Result};
 
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
+use super::numbers::decimals::common_type;
 
 /// The name of the function that `{…}` is planned as.
 pub const MAP: &str = "__map";
@@ -32,7 +33,7 @@ fn common(a: SqlType, b: SqlType) -> SqlType {
     match (&a, &b) {
         _ if a == b => a,
         _ if a.is_integer() && b.is_integer() => SqlType::Int64,
-        _ if a.is_numeric() && b.is_numeric() => SqlType::Float64,
+        _ if a.is_numeric() && b.is_numeric() => common_type(&a, &b),
         _ => SqlType::Variant,
     }
 }

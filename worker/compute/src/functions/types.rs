@@ -9,6 +9,7 @@ use stevedore_types::{Error, Result};
 
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
+use super::numbers::decimals::common_type;
 
 pub(super) fn definitions() -> Vec<Definition> {
     let text = |_: &Inputs<'_>| Ok(SqlType::String);
@@ -69,7 +70,7 @@ fn contains(call: &Call<'_>) -> Result<ArrayRef> {
     let wanted = SqlType::from_arrow_field(call.raw(1)?.1)?;
     // Neither side is rounded to the other's type.
     let common = if item.is_numeric() && wanted.is_numeric() && item != wanted {
-        if item.is_integer() && wanted.is_integer() { SqlType::Decimal(38, 0) } else { SqlType::Float64 }
+        common_type(&item, &wanted)
     } else {
         item
     };

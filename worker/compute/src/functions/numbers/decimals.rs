@@ -51,6 +51,12 @@ impl Digits {
     }
 }
 
+/// A DECIMAL if both types are exact, otherwise DOUBLE.
+pub(crate) fn common_type(left: &SqlType, right: &SqlType) -> SqlType {
+    let digits = Digits::of(&left.to_arrow()).zip(Digits::of(&right.to_arrow()));
+    digits.map_or(SqlType::Float64, |(left, right)| left.union(right).to_type())
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Rounding {
     HalfAwayFromZero,

@@ -18,7 +18,8 @@ pub const ORDERING_KEY: &str = "__number_ordering_key";
 pub const EQUALITY_KEY: &str = "__number_equality_key";
 
 pub(super) fn definitions() -> [Definition; 2] {
-    let ordering = Definition::new(ORDERING_KEY, &[Kind::Text, Kind::Int], |_| Ok(SqlType::Binary), keys);
+    let ordering =
+        Definition::new(ORDERING_KEY, &[Kind::Text, Kind::Int], |_| Ok(SqlType::Binary), keys).implicit();
     [ordering.lenient(EQUALITY_KEY, &[]), ordering]
 }
 

@@ -29,10 +29,11 @@ pub(super) fn definitions() -> Vec<Definition> {
     let named_type = |inputs: &Inputs<'_>| SqlType::parse(inputs.literal(1, "type")?);
     let mut all = vec![
         Definition::new(NUMBER, &[Kind::Text], double, number),
-        Definition::new(LOSSLESS_DOUBLE, &[Kind::Any], double, lossless_double),
+        Definition::new(LOSSLESS_DOUBLE, &[Kind::Any], double, lossless_double).implicit(),
         Definition::new(AS_WRITTEN, &[Kind::Any, Kind::Text], named_type, |call| {
             Ok(call.argument_as(0, call.returns)?.array)
-        }),
+        })
+        .implicit(),
     ];
     all.extend(keys::definitions().into_iter().chain(powers::definitions()).chain(rounding::definitions()));
     all

@@ -12,9 +12,9 @@ use stevedore_types::sql_type::SqlType;
 
 use super::decimals::{Digits, MAX_DIGITS, Rounding, shifted};
 use crate::functions::call::Call;
+use crate::functions::checked::within_precision;
 use crate::functions::definition::{Definition, Inputs, Kind};
 
-/// For integers and floats. DataFusion rounds decimals.
 pub const ROUND: &str = "__round";
 pub const TRUNCATE: &str = "__truncate";
 /// From this magnitude on, a DOUBLE has no fraction.
@@ -37,7 +37,8 @@ pub(super) fn definitions() -> [Definition; 2] {
 fn result_type(inputs: &Inputs<'_>) -> Result<SqlType> {
     Ok(match inputs.ty(0) {
         SqlType::Decimal(precision, scale) => {
-            SqlType::Decimal(*precision, inputs.literal(2, "scale")?.parse().unwrap_or(*scale).min(*scale))
+            let precision = (precision + u8::from(inputs.name() == ROUND)).min(MAX_DIGITS as u8);
+            SqlType::Decimal(precision, inputs.literal(2, "scale")?.parse().unwrap_or(*scale).min(*scale))
         }
         ty @ (SqlType::Int64 | SqlType::UInt64 | SqlType::Float32) => ty.clone(),
         _ => SqlType::Float64,
@@ -72,7 +73,8 @@ fn decimals(call: &Call<'_>, scale: u8, rounding: Rounding) -> Result<ArrayRef> 
     let (values, digits) = (call.argument_as(0, &from.to_type())?, call.int(1)?);
     let (values, scales) = (values.column::<Decimal128Type>()?, (from.scale as i32, scale.into()));
     let result = (0..call.rows()).map(|row| rounded(values.get(row)?, scales, digits.get(row)?, rounding));
-    Ok(Arc::new(result.collect::<Decimal128Array>().with_data_type(call.returns.to_arrow())))
+    within_precision(Arc::new(result.collect::<Decimal128Array>().with_data_type(call.returns.to_arrow())))
+        .map_err(|_| super::out_of_range("a rounded number", call))
 }
 
 fn floats(call: &Call<'_>, rounding: Rounding) -> Result<ArrayRef> {

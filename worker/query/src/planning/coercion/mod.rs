@@ -27,6 +27,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF};
 use datafusion::optimizer::AnalyzerRule;
+pub(crate) use numbers::settle_round;
 pub use planner::{plan_constant, prepare};
 use stevedore_compute::execution::control::check_planning;
 use stevedore_decode::parse::datetime::Zone;

@@ -146,6 +146,11 @@ fn with_final_types(cx: &Context<'_>, plan: LogicalPlan) -> DfResult<LogicalPlan
 }
 
 fn plan_marked(cx: &Context<'_>, mut expr: Expr, keeps_name: bool) -> DfResult<Expr> {
+    // DataFusion wraps a call by a function's second name, such as `ifnull`, in an alias.
+    if let Expr::Alias(mut alias) = expr {
+        *alias.expr = typed(cx, *alias.expr)?;
+        return Ok(Expr::Alias(alias));
+    }
     let name = keeps_name.then(|| NamePreserver::new_for_projection().save(&expr));
     if let Expr::ScalarSubquery(subquery)
     | Expr::InSubquery(InSubquery { subquery, .. })

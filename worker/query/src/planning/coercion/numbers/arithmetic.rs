@@ -28,6 +28,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right:
         Arithmetic::Divide if !l.is_decimal() && !r.is_decimal() => {
             cx.call(DIVIDE, vec![unguarded(left), right])
         }
+        _ if l.is_floating() || r.is_floating() => Ok(binary_expr(left, op, right)),
         Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
         Arithmetic::Multiply if is_written() => cx.call(Arithmetic::RoundedProduct.name(), vec![left, right]),
         _ if operation.result(&[l.clone(), r.clone()]).is_some() => {

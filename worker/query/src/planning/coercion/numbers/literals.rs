@@ -101,6 +101,7 @@ pub(super) fn written_digits(cx: &Context<'_>, expr: &Expr) -> Option<Digits> {
         Expr::Literal(..) => {
             decimal_literal(expr).filter(|(_, all)| all.whole + ROUNDED_SCALE <= MAX_DIGITS)?.1
         }
+        Expr::Alias(alias) => of(&alias.expr)?,
         Expr::Negative(inner) => of(inner)?,
         Expr::Cast(cast) if matches!(cast.expr.as_literal(), Some(ScalarValue::Float64(_))) => return None,
         Expr::Cast(cast) if cast.data_type == DataType::Float64 => of(&cast.expr)?,

@@ -10,11 +10,14 @@ use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
 use stevedore_compute::functions::numbers::powers::DECIMAL_POWER;
 use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
 use stevedore_compute::functions::numbers::{FLOOR_DIV, ROUNDED_SCALE};
-use stevedore_compute::functions::{DIV, NUMBER};
+use stevedore_compute::functions::{DIV, MAP, NUMBER};
 use stevedore_types::sql_type::SqlType;
 
 use super::literals::{has_written_operand, magnitude};
-use super::{Context, Mixed, Operand, arithmetic};
+use super::{Context, Mixed, Operand, arithmetic, unify_like_arithmetic};
+
+/// The largest power of ten that a DOUBLE holds exactly.
+const EXACT_POWERS: u32 = 22;
 
 pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
     let args = &mut call.args;
@@ -27,6 +30,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Ex
         }
         ("div0" | "divnull", 2) if args.iter().any(has_written_operand) => to_doubles(cx, args)?,
         (DIV | FLOOR_DIV, 2) => Mixed::of(cx, args).map_or(Ok(()), |mixed| mixed.exact_or_double(cx))?,
+        (MAP, _) => unify_like_arithmetic(cx, args.iter_mut().skip(1).step_by(2))?,
         // DataFusion prefers their FLOAT forms for integers.
         ("atan2" | "nanvl", 2)
             if args.iter().all(|arg| cx.type_of(arg).is_some_and(|ty| ty.is_integer())) =>
@@ -45,16 +49,26 @@ fn to_doubles(cx: &Context<'_>, args: &mut [Expr]) -> DfResult<()> {
 }
 
 fn rounding(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
+    let digits = call.args.get(1).map_or(Some(0), literal_digits);
+    let is_coerced = matches!(call.args.get(1), Some(Expr::Cast(_)));
     let value = &mut call.args[0];
     let Some(ty) = cx.type_of(value).filter(DataType::is_numeric) else {
         return Ok(Expr::ScalarFunction(call));
     };
     let is_literal = magnitude(value).is_some();
     let is_written = is_literal || matches!(value, Expr::ScalarFunction(call) if call.name() == NUMBER);
+    let is_decimal = ty.is_decimal();
     let is_bigint = Operand { expr: value, ty }.is_bigint();
     let function = match call.func.name() {
         "trunc" => TRUNCATE,
-        "round" if is_written => ROUND,
+        "round" if is_decimal && (digits.is_none() || has_written_operand(value)) => ROUND,
+        "round" if is_decimal && is_coerced => return Ok(settle_round(Expr::ScalarFunction(call))),
+        "round"
+            if is_written
+                || !is_decimal && digits.is_some_and(|digits| digits.unsigned_abs() > EXACT_POWERS) =>
+        {
+            ROUND
+        }
         _ if is_bigint => ROUND,
         _ => return Ok(Expr::ScalarFunction(call)),
     };
@@ -62,12 +76,32 @@ fn rounding(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
         cx.cast(value, &SqlType::Float64)?;
     }
     call.args.resize(2, lit(0i64));
-    let max_scale = match call.args[1] {
-        Expr::Literal(ScalarValue::Int64(Some(digits)), _) => digits.max(0),
-        _ => MAX_DIGITS.into(),
-    };
+    let max_scale = digits.map_or(MAX_DIGITS, |digits| digits.max(0).unsigned_abs());
     call.args.push(lit(max_scale.to_string()));
     cx.call(function, call.args)
+}
+
+fn literal_digits(digits: &Expr) -> Option<i32> {
+    match digits {
+        Expr::Literal(ScalarValue::Int32(digits), _) => *digits,
+        Expr::Literal(ScalarValue::Int64(digits), _) => (*digits)?.try_into().ok(),
+        Expr::Cast(cast) => literal_digits(&cast.expr),
+        _ => None,
+    }
+}
+
+/// Gives `round(decimal, 1)` its final type, so that the next coercion matches the other operands to it.
+///
+/// DataFusion casts the digits to INT, and reduces the scale of the result only once that cast is folded. Result columns have the
+/// earlier type, so the typing pass calls this only in its last run.
+pub(crate) fn settle_round(mut expr: Expr) -> Expr {
+    if let Expr::ScalarFunction(call) = &mut expr
+        && call.name() == "round"
+        && let Some(digits) = call.args.get(1).and_then(literal_digits)
+    {
+        call.args[1] = lit(digits);
+    }
+    expr
 }
 
 /// The power of a DECIMAL is exact if its scale is known and leaves room for whole digits. Otherwise it is a DOUBLE.

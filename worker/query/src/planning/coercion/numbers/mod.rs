@@ -11,6 +11,7 @@ use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{BinaryExpr, Expr};
 use literals::{as_written, decimal_literal, has_written_operand, magnitude, written_digits};
+pub(crate) use math::settle_round;
 use stevedore_compute::functions::Arithmetic;
 use stevedore_compute::functions::numbers::LOSSLESS_DOUBLE;
 use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
@@ -34,7 +35,10 @@ pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) ->
 }
 
 /// Unifies a DECIMAL with a float as arithmetic does.
-pub(super) fn unify_like_arithmetic(cx: &Context<'_>, operands: &mut [Expr]) -> DfResult<()> {
+pub(super) fn unify_like_arithmetic<'a>(
+    cx: &Context<'_>,
+    operands: impl IntoIterator<Item = &'a mut Expr>,
+) -> DfResult<()> {
     Mixed::of(cx, operands).filter(Mixed::has_decimal).map_or(Ok(()), |mixed| mixed.exact_or_double(cx))
 }
 
@@ -120,7 +124,6 @@ impl<'a> Mixed<'a> {
         if !self.has_double() {
             return self.choose(cx);
         }
-        // Plain literals keep the comparison usable for pruning.
         let room = self.exact_digits();
         let literal = |operand: &Operand<'_>| {
             decimal_literal(operand.expr).filter(|(_, digits)| digits.union(room).total() <= MAX_DIGITS)
@@ -128,13 +131,21 @@ impl<'a> Mixed<'a> {
         let Some(literals) = self.floats.iter().map(literal).collect::<Option<Vec<_>>>() else {
             return self.exact_or_double(cx);
         };
-        self.floats.into_iter().zip(literals).for_each(|(operand, (literal, _))| *operand.expr = literal);
-        Ok(())
+        self.floats
+            .into_iter()
+            .zip(literals)
+            .try_for_each(|(float, (_, digits))| as_written(cx, float.expr, digits))
     }
 
     fn choose(mut self, cx: &Context<'_>) -> DfResult<()> {
+        // A DOUBLE holds every short DECIMAL, but no DECIMAL holds every DOUBLE.
+        let is_approximate = || {
+            self.exact_digits().total() <= f64::DIGITS
+                && self.has_double()
+                && self.floats.iter().any(|float| written_digits(cx, float.expr).is_none())
+        };
         match self.has_decimal() {
-            true if !self.has_written_operand() => self.floats_to_decimal(cx),
+            true if !self.has_written_operand() && !is_approximate() => self.floats_to_decimal(cx),
             false if !self.has_big_integer() => {
                 self.guard_bigints(cx)?;
                 self.widen_floats(cx)
