@@ -2,16 +2,24 @@
 //!
 //! - It merges two IN lists as sets and forgets NULL: `x NOT IN (1, 2) OR x NOT IN (3, 4)` becomes true. A cast from BOOLEAN to
 //!   BOOLEAN keeps them apart, and is gone in the physical plan.
-//! - It turns simple regular expressions into LIKE or `=`, without escaping backslashes or keeping the flag `i`, and `.*` into
-//!   IS NOT NULL. An empty group before the pattern prevents that.
+//! - It repeats the operand of BETWEEN and the conditions of a CASE, even if they call `random()`. They become a function call and
+//!   `CASE TRUE WHEN …`.
 
+use std::sync::Arc;
+
+use arrow::compute::and_kleene;
+use arrow::compute::kernels::cmp::{gt_eq, lt_eq};
 use arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{DFSchema, DFSchemaRef};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, cast};
+use datafusion::logical_expr::{
+    Between, BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, Volatility, cast,
+    create_udf, lit,
+};
 use datafusion::optimizer::AnalyzerRule;
+use stevedore_compute::canonical;
 
 use super::rewriting::rewrite_expressions;
 
@@ -20,8 +28,7 @@ pub(crate) struct SimplifierGuards;
 
 impl AnalyzerRule for SimplifierGuards {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> DfResult<LogicalPlan> {
-        let guard_all = |expr: Expr| expr.transform_up(|expr| Ok(guard(expr)));
-        plan.transform_up_with_subqueries(|plan| rewrite_expressions(plan, &guard_all)).data()
+        plan.transform_up_with_subqueries(guard_node).data()
     }
 
     fn name(&self) -> &str {
@@ -29,9 +36,48 @@ impl AnalyzerRule for SimplifierGuards {
     }
 }
 
+pub(super) fn guard_node(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+    let inputs: Vec<_> = node.inputs().into_iter().map(|input| Arc::clone(input.schema())).collect();
+    let guard_part = |expr| match expr {
+        Expr::Between(test) if test.expr.is_volatile() => between_once(test, &inputs).map(Transformed::yes),
+        _ => Ok(guard(expr)),
+    };
+    rewrite_expressions(node, &|expr| expr.transform_up(guard_part))
+}
+
+fn between_once(test: Between, inputs: &[DFSchemaRef]) -> DfResult<Expr> {
+    let mut schema = DFSchema::empty();
+    inputs.iter().for_each(|input| schema.merge(input));
+    let compare = |operands: &[ColumnarValue]| {
+        let operands = ColumnarValue::values_to_arrays(operands)?;
+        let holds = and_kleene(&gt_eq(&operands[0], &operands[1])?, &lt_eq(&operands[0], &operands[2])?)?;
+        Ok(ColumnarValue::Array(Arc::new(holds)))
+    };
+    let ty = test.expr.get_type(&schema)?;
+    let operands = [*test.expr, *test.low, *test.high]
+        .map(|operand| if ty.is_floating() { canonical::call(operand) } else { operand });
+    let function =
+        create_udf("__between", vec![ty; 3], DataType::Boolean, Volatility::Immutable, Arc::new(compare));
+    let call = function.call(operands.into());
+    Ok(if test.negated { !call } else { call })
+}
+
 fn guard(mut expr: Expr) -> Transformed<Expr> {
-    use Operator::{And, Or, RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch};
+    use Operator::{And, Or};
     let changed = match &mut expr {
+        Expr::Case(case)
+            if case.expr.is_none() && case.when_then_expr.iter().any(|(when, _)| when.is_volatile()) =>
+        {
+            case.expr = Some(Box::new(lit(true)));
+            true
+        }
+        // A list that was already hidden.
+        Expr::Cast(Cast { expr: inner, data_type: DataType::Boolean })
+            if matches!(**inner, Expr::Cast(Cast { data_type: DataType::Boolean, .. })) =>
+        {
+            expr = std::mem::take(inner);
+            true
+        }
         // Pushdown can put such a list next to any other.
         Expr::InList(list) if !list.list.iter().all(is_non_null_constant) => hide(&mut expr),
         Expr::BinaryExpr(BinaryExpr { left, op: And | Or, right }) => {
@@ -39,16 +85,6 @@ fn guard(mut expr: Expr) -> Transformed<Expr> {
                 && may_become_list(left)
                 && left.column_refs() == right.column_refs()
                 && hide(right)
-        }
-        Expr::BinaryExpr(BinaryExpr { op: RegexMatch | RegexNotMatch, right, .. }) => {
-            guard_pattern(right, false)
-        }
-        Expr::BinaryExpr(BinaryExpr { op: RegexIMatch | RegexNotIMatch, right, .. }) => {
-            guard_pattern(right, true)
-        }
-        Expr::ScalarFunction(call) if call.name() == "regexp_like" => {
-            let has_flags = call.args.len() > 2;
-            call.args.get_mut(1).is_some_and(|pattern| guard_pattern(pattern, has_flags))
         }
         _ => false,
     };
@@ -78,19 +114,6 @@ fn may_become_list(expr: &Expr) -> bool {
         Expr::Not(inner) => may_become_list(inner),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
             is_element(right) && is_element(left)
-        }
-        _ => false,
-    }
-}
-
-fn guard_pattern(pattern: &mut Expr, has_flags: bool) -> bool {
-    match pattern {
-        Expr::Cast(cast) => guard_pattern(&mut cast.expr, has_flags),
-        Expr::Literal(ScalarValue::Utf8(Some(text)), _)
-            if (has_flags || text.contains('\\') || text == ".*") && !text.starts_with("()") =>
-        {
-            text.insert_str(0, "()");
-            true
         }
         _ => false,
     }

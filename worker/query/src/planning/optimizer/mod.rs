@@ -3,6 +3,7 @@
 
 mod columns;
 mod filters;
+mod joins;
 mod limits;
 
 use std::collections::{HashMap, HashSet};
@@ -28,6 +29,8 @@ use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use stevedore_compute::execution::control::check_planning;
 use stevedore_types::scan_optimizations;
 
+use super::simplifier_guards;
+
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 /// Applies one of DataFusion's logical rules.
 type Rewrite<'a> = &'a dyn Fn(LogicalPlan) -> DfResult<Transformed<LogicalPlan>>;
@@ -39,6 +42,7 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 const STATIC_FILTERS: &str = "FilterPushdown";
 const DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
 const FROM_STATISTICS: &str = "aggregate_statistics";
+const JOIN_SIDES: &str = "join_selection";
 const LIMITS: &str = "LimitPushdown";
 const PROJECTIONS: &str = "ProjectionPushdown";
 const SORTING: &str = "EnforceSorting";
@@ -97,6 +101,8 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
         | "decorrelate_lateral_join" => return None,
         "extract_equijoin_predicate" => extract_join_keys,
         "eliminate_cross_join" => reorder_joins,
+        // Other rules have combined expressions since the analyzer guarded them.
+        "simplify_expressions" => |plan, rule| simplifier_guards::guard_node(plan)?.transform_data(rule),
         "push_down_filter" => filters::push_down,
         "replace_distinct_aggregate" => columns::replace_distinct,
         "optimize_projections" => columns::prune,
@@ -109,6 +115,7 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
 fn physical_rules(rule: PhysicalRule) -> Vec<PhysicalRule> {
     let is_safe = match rule.name() {
         STATIC_FILTERS => return Vec::new(),
+        JOIN_SIDES => return vec![rule, Arc::new(joins::OpaqueJoinInputs)],
         SORTING => return vec![Arc::new(limits::SortBarriers), rule],
         DYNAMIC_FILTERS => allows_dynamic_filters,
         FROM_STATISTICS => has_no_limit,
@@ -278,7 +285,7 @@ mod tests {
     #[test]
     fn the_rules_that_are_named_exist() {
         let rules = PhysicalOptimizer::new().rules;
-        for name in SCAN_RULES.into_iter().chain([STATIC_FILTERS, PROJECTIONS, SORTING]) {
+        for name in SCAN_RULES.into_iter().chain([STATIC_FILTERS, JOIN_SIDES, PROJECTIONS, SORTING]) {
             assert!(rules.iter().any(|rule| rule.name() == name), "{name}");
         }
     }

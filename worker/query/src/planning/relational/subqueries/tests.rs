@@ -44,6 +44,9 @@ async fn several_rows_are_an_error_wherever_one_is_read() {
         "SELECT id FROM p WHERE id = (SELECT x FROM e WHERE x = 1)",
         "SELECT id FROM p WHERE id = (SELECT x FROM e WHERE x = 1) AND id = 1",
         "SELECT (SELECT x FROM e LIMIT 2)",
+        "SELECT (SELECT y FROM e WHERE e.x < p.id) FROM p",
+        "SELECT (SELECT e.y + p.id FROM e WHERE e.x = p.id) FROM p",
+        "SELECT (SELECT y FROM e WHERE e.x = p.id LIMIT 2) FROM p",
         "SELECT (SELECT x FROM e UNION ALL SELECT 1)",
         "SELECT (SELECT (SELECT x FROM e))",
         "SELECT (SELECT y FROM e WHERE e.x = p.id) FROM p",
@@ -90,18 +93,6 @@ async fn a_correlated_subquery_looks_a_value_up() {
 
 #[tokio::test]
 async fn unsupported_subquery_errors_use_sql_terms() {
-    const NOT_HERE: &str = "not supported: a subquery in this position, or with these references to the outer query; \
-                            correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM";
-    for sql in [
-        "SELECT (SELECT y FROM e WHERE e.x < p.id) FROM p",
-        "SELECT (SELECT max(y) FROM e WHERE e.x < p.id) FROM p",
-        "SELECT (SELECT e.y + p.id FROM e WHERE e.x = p.id) FROM p",
-        "SELECT id FROM p ORDER BY (SELECT max(y) FROM e WHERE e.x = p.id)",
-        "SELECT sum((SELECT max(y) FROM e WHERE e.x = p.id)) FROM p",
-        "SELECT (SELECT y FROM e WHERE e.x = p.id LIMIT 2) FROM p",
-    ] {
-        assert_eq!(error(sql).await, NOT_HERE, "{sql}");
-    }
     for sql in ["SELECT (SELECT x, y FROM e)", "SELECT 1 FROM p WHERE id IN (SELECT x, y FROM e)"] {
         assert_eq!(error(sql).await, "a scalar or IN subquery must return exactly one column", "{sql}");
     }
