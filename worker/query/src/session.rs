@@ -140,7 +140,7 @@ impl PlannedQuery {
         Ok(self)
     }
 
-    /// Prepares the result for being stored in columns of these types.
+    /// Prepares the last columns of the result for being stored in columns of these types.
     #[doc(hidden)]
     pub fn stored_as(self, targets: &[SqlType]) -> Result<Self> {
         Ok(Self { plan: fit_to_targets(self.plan, targets).map_err(|e| from_datafusion(&e))?, ..self })

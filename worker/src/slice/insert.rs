@@ -88,7 +88,7 @@ impl SliceRunner {
 }
 
 /// The types of the columns that receive values, in the order of the values.
-fn target_types(target: &TableTarget, table: &TableSchema) -> Vec<SqlType> {
+pub(super) fn target_types(target: &TableTarget, table: &TableSchema) -> Vec<SqlType> {
     if target.field_ids.is_empty() {
         return table.columns.iter().map(|column| column.ty.clone()).collect();
     }

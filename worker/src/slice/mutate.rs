@@ -35,7 +35,7 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use self::sources::{SourceTranslator, select_stored_source};
-use super::insert::Insert;
+use super::insert::{Insert, target_types};
 use super::lineage::Lineage;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
 
@@ -207,6 +207,7 @@ impl SliceRunner {
         }
 
         let planned = self.engine.plan_edited(query, select_stored_source).await?;
+        let planned = planned.stored_as(&target_types(target, table))?;
         let origins = planned.origins();
         let fields = planned.schema().fields().iter();
         let new_rows = Schema::new(fields.skip(LEADING + SOURCE_AND_LINEAGE).cloned().collect::<Vec<_>>());

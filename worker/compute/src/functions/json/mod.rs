@@ -32,7 +32,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         Definition::new("get_string", &[Variant, Key], text, |call| get(call, push_text)),
         Definition::new("json_exists_key", &[Variant, Text], |_| Ok(SqlType::Boolean), exists_key),
         Definition::new(TEXT_TO_VARIANT, &[Text], json, text_to_variant),
-        Definition::new(MINUEND, &[Variant], json, minuend),
+        Definition::new(MINUEND, &[Variant], json, minuend).implicit(),
         Definition::new("get_ignore_case", &[Variant, Text], json, |call| {
             let (source, names) = (call.text(0)?, call.text(1)?);
             call.texts(|row, out| {

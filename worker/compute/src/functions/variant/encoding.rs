@@ -139,6 +139,12 @@ impl ScalarUDFImpl for Conversion {
         }
     }
 
+    /// Column names do not show conversions. A key has its own name, because DataFusion identifies partition keys by name.
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        let value: String = args.iter().map(|value| value.schema_name().to_string()).collect();
+        Ok(if self.encoding == Encoding::Key { format!("{VARIANT_KEY}({value})") } else { value })
+    }
+
     fn signature(&self) -> &Signature {
         &self.signature
     }

@@ -15,7 +15,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
-    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use stevedore_decode::variant::{self, PathStep};
 use stevedore_types::sql_type::SqlType;
@@ -167,6 +167,12 @@ impl ScalarUDFImpl for VariantFunction {
 
     fn aliases(&self) -> &[String] {
         &self.aliases
+    }
+
+    /// Column names do not show the implicit cast to a string.
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        let args = args.iter().map(|arg| arg.schema_name().to_string()).collect::<Vec<_>>().join(",");
+        Ok(if self.operation == Operation::Text { args } else { format!("{}({args})", self.name) })
     }
 
     fn signature(&self) -> &Signature {

@@ -10,15 +10,14 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
+use datafusion::functions_nested::planner::NestedFunctionPlanner;
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannedRelation, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RelationPlanner,
     RelationPlannerContext, RelationPlanning,
 };
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Query, SelectItem, SetExpr, TableFactor, TableWithJoins, Value, VisitMut,
     VisitorMut,
@@ -175,14 +174,15 @@ impl ExprPlanner for Coercion {
         if is_marker(&expr.op) {
             return plan_marked(cx, expr.left, expr.right == lit(true)).map(PlannerResult::Planned);
         }
-        let Some(operator) = operator_of(&expr.op) else { return Ok(PlannerResult::Original(expr)) };
-        Ok(match typed(cx, binary_expr(expr.left, operator, expr.right))? {
-            // Other planners handle the operators of arrays.
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) if op == operator => {
-                PlannerResult::Original(RawBinaryExpr { op: expr.op, left: *left, right: *right })
-            }
-            planned => PlannerResult::Planned(planned),
-        })
+        // The operators of arrays become calls.
+        let planned = match NestedFunctionPlanner.plan_binary_op(expr, schema)? {
+            PlannerResult::Planned(call) => call,
+            PlannerResult::Original(expr) => match operator_of(&expr.op) {
+                Some(operator) => binary_expr(expr.left, operator, expr.right),
+                None => return Ok(PlannerResult::Original(expr)),
+            },
+        };
+        typed(cx, planned).map(PlannerResult::Planned)
     }
 
     fn plan_field_access(
@@ -262,13 +262,6 @@ fn operator_of(op: &BinaryOperator) -> Option<Operator> {
         BinaryOperator::BitwiseAnd => Operator::BitwiseAnd,
         BinaryOperator::BitwiseOr => Operator::BitwiseOr,
         BinaryOperator::BitwiseXor => Operator::BitwiseXor,
-        BinaryOperator::Arrow => Operator::Arrow,
-        BinaryOperator::LongArrow => Operator::LongArrow,
-        BinaryOperator::Question => Operator::Question,
-        BinaryOperator::QuestionAnd => Operator::QuestionAnd,
-        BinaryOperator::QuestionPipe => Operator::QuestionPipe,
-        BinaryOperator::AtArrow => Operator::AtArrow,
-        BinaryOperator::ArrowAt => Operator::ArrowAt,
         BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
         BinaryOperator::PGRegexMatch => Operator::RegexMatch,
         BinaryOperator::PGRegexIMatch => Operator::RegexIMatch,

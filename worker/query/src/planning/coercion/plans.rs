@@ -39,6 +39,7 @@ fn typed_node(cx: &Context<'_>, mut plan: LogicalPlan) -> DfResult<LogicalPlan> 
     match &mut plan {
         LogicalPlan::Sort(sort) => super::time::sort_by_length(cx, &mut sort.expr)?,
         LogicalPlan::Join(join) => sites::unify_keys(cx, join)?,
+        LogicalPlan::RecursiveQuery(query) => super::variant::align_terms(cx, query)?,
         LogicalPlan::Union(union) if is_untyped(union) => type_union(cx, union)?,
         _ => {}
     }

@@ -1,16 +1,11 @@
 //! Canonicalizes the floats that an expression compares.
 
-use std::sync::Arc;
-
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::{
-    AggregateFunction, InList, InSubquery, ScalarFunction, SetComparison, WindowFunction,
-};
+use datafusion::logical_expr::expr::{AggregateFunction, InList, ScalarFunction, WindowFunction};
 use datafusion::logical_expr::{
-    Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery,
-    WindowFunctionDefinition,
+    Between, BinaryExpr, Case, Expr, ExprSchemable, Operator, WindowFunctionDefinition,
 };
 use stevedore_compute::canonical::{self, CANONICAL, canonical_array, has_floats};
 
@@ -54,11 +49,6 @@ pub(super) fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Exp
     expr.transform_up(|mut expr| {
         let mut changed = replace_function(&mut expr, schema);
         changed |= make_canonical(compared_operands(&mut expr), schema);
-        if let Expr::InSubquery(InSubquery { subquery, .. })
-        | Expr::SetComparison(SetComparison { subquery, .. }) = &mut expr
-        {
-            changed |= make_subquery_canonical(subquery)?;
-        }
         Ok(Transformed::new_transformed(expr, changed))
     })
 }
@@ -105,9 +95,6 @@ fn compared_operands(expr: &mut Expr) -> Vec<&mut Expr> {
         }) => vec![left.as_mut(), right.as_mut()],
         Expr::Between(Between { expr, low, high, .. }) => vec![expr.as_mut(), low.as_mut(), high.as_mut()],
         Expr::InList(InList { expr, list, .. }) => list.iter_mut().chain([expr.as_mut()]).collect(),
-        Expr::InSubquery(InSubquery { expr, .. }) | Expr::SetComparison(SetComparison { expr, .. }) => {
-            vec![expr.as_mut()]
-        }
         Expr::Case(Case { expr: Some(expr), when_then_expr, .. }) => {
             when_then_expr.iter_mut().map(|(when, _)| when.as_mut()).chain([expr.as_mut()]).collect()
         }
@@ -145,16 +132,4 @@ fn replace_function(expr: &mut Expr, schema: &DFSchema) -> bool {
             .is_some(),
         _ => false,
     }
-}
-
-fn make_subquery_canonical(subquery: &mut Subquery) -> DfResult<bool> {
-    let schema = subquery.subquery.schema();
-    let mut columns: Vec<Expr> = schema.iter().map(|field| Expr::Column(Column::from(field))).collect();
-    if !make_canonical(&mut columns, schema) {
-        return Ok(false);
-    }
-    let columns = columns.into_iter().map(|column| column.alias(CANONICAL)).collect();
-    let projection = Projection::try_new(columns, Arc::clone(&subquery.subquery))?;
-    subquery.subquery = Arc::new(LogicalPlan::Projection(projection));
-    Ok(true)
 }

@@ -10,23 +10,17 @@ mod choice;
 mod expressions;
 mod min_max;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchema, JoinConstraint};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, Filter, LogicalPlan, Operator, Projection, ident,
-};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection};
 use datafusion::optimizer::AnalyzerRule;
 pub(crate) use expressions::COMPARING_FUNCTIONS;
 use expressions::{is_canonical, make_canonical};
-use stevedore_compute::canonical::CANONICAL;
-use stevedore_compute::functions::variant::encoding::VARIANT_KEY;
-use stevedore_compute::functions::{TRY_CAST, VARIANT_TEXT};
 
 use super::rewriting::{keeping_name, rewrite_expressions};
 
@@ -75,12 +69,6 @@ fn rewrite_keys(mut plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         LogicalPlan::RecursiveQuery(query) if query.is_distinct => {
             make_rows_canonical(&mut query.static_term)? | make_rows_canonical(&mut query.recursive_term)?
         }
-        LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => {
-            if let Some(plan) = with_correlated_keys_as_columns(filter)? {
-                return Ok(Transformed::yes(plan));
-            }
-            false
-        }
         _ => false,
     };
     Ok(Transformed::new_transformed(plan, changed))
@@ -111,34 +99,6 @@ fn make_rows_canonical(plan: &mut Arc<LogicalPlan>) -> DfResult<bool> {
         *plan = projected(columns, Arc::clone(plan))?.into();
     }
     Ok(changed)
-}
-
-/// DataFusion decorrelates an aggregating subquery only if its conditions equate plain columns with outer values, so this
-/// computes the float and VARIANT keys of such a condition below the filter. Returns `None` if there are none.
-fn with_correlated_keys_as_columns(filter: &Filter) -> DfResult<Option<LogicalPlan>> {
-    let mut keys = BTreeMap::new();
-    let mut as_column = |key: &mut Expr, other: &Expr| {
-        let is_call = matches!(key, Expr::ScalarFunction(call) if matches!(call.name(), CANONICAL | VARIANT_KEY | VARIANT_TEXT | TRY_CAST));
-        if is_call && key.any_column_refs() && !key.contains_outer() && other.contains_outer() {
-            let name = key.to_string();
-            keys.insert(name.clone(), std::mem::replace(key, ident(name)));
-        }
-    };
-    let predicate = filter.predicate.clone().transform_up(|mut expr| {
-        if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = &mut expr {
-            as_column(left, right);
-            as_column(right, left);
-        }
-        Ok(Transformed::yes(expr))
-    })?;
-    if keys.is_empty() {
-        return Ok(None);
-    }
-    let columns = columns_of(&filter.input);
-    let with_keys = columns.iter().cloned().chain(keys.into_iter().map(|(name, key)| key.alias(name)));
-    let input = projected(with_keys.collect(), Arc::clone(&filter.input))?;
-    let filtered = LogicalPlan::Filter(Filter::try_new(predicate.data, input.into())?);
-    projected(columns, filtered.into()).map(Some)
 }
 
 fn columns_of(plan: &LogicalPlan) -> Vec<Expr> {

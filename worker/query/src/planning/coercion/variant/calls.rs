@@ -17,7 +17,7 @@ use stevedore_compute::functions::variant::fields::{contains, is_variant, replac
 use stevedore_compute::functions::{CAST, DIV, TRY_CAST, VARIANT_GET};
 use stevedore_types::sql_type::SqlType;
 
-use super::{cast, choices, encode_all, fit_to_target, with_variants};
+use super::{cast, choices, encode_all, fit_to_target, to_variant, with_variants};
 use crate::planning::coercion::{Context, sites};
 use crate::planning::float_order::COMPARING_FUNCTIONS;
 
@@ -26,8 +26,14 @@ const PROBE: &str = "__variant_probe";
 const MAX_SEPARATE_TYPES: usize = 3;
 
 pub(super) fn rewrite(cx: &Context<'_>, mut call: Expr) -> DfResult<Expr> {
-    if let Expr::ScalarFunction(scalar) = &mut call {
-        choose_overload(cx, scalar)?;
+    let as_condition = |filter: &mut Box<Expr>| cast(cx, filter, &SqlType::Boolean);
+    match &mut call {
+        Expr::ScalarFunction(scalar) => choose_overload(cx, scalar)?,
+        Expr::AggregateFunction(aggregate) => {
+            aggregate.params.filter.iter_mut().try_for_each(as_condition)?
+        }
+        Expr::WindowFunction(window) => window.params.filter.iter_mut().try_for_each(as_condition)?,
+        _ => {}
     }
     encode_keys(cx, &mut call);
     // Internal functions are only called with the types that they take.
@@ -57,7 +63,12 @@ fn choose_overload(cx: &Context<'_>, ScalarFunction { func, args }: &mut ScalarF
             *func = cx.function(TEXT_TO_VARIANT)?;
         }
         ("array_length", [value]) if cx.is_variant(value) => *func = cx.function("array_size")?,
-        ("contains", [list, _]) if with_variants(list, cx.schema).is_some_and(|list| !is_variant(&list)) => {
+        (name @ ("contains" | "array_has"), [list, wanted])
+            if with_variants(list, cx.schema).is_some_and(|list| !is_variant(&list)) =>
+        {
+            if name == "contains" || cx.type_of(wanted).is_some_and(|ty| ty.is_numeric()) {
+                to_variant(cx, wanted)?;
+            }
             *func = cx.function("array_has")?;
         }
         ("array_to_string", _) => {

@@ -2,7 +2,7 @@
 //!
 //! Beside a string, boolean, date or timestamp, a VARIANT is cast to that type. Otherwise the other values become VARIANTs.
 
-use arrow::datatypes::Field;
+use arrow::datatypes::{DataType, Field};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, when};
@@ -12,7 +12,7 @@ use stevedore_compute::functions::variant::fields::{contains, is_variant};
 use stevedore_decode::variant::{MAX_NESTING, canonical_into};
 use stevedore_types::sql_type::SqlType;
 
-use super::{cast, encode, encode_all, with_variants};
+use super::{cast, encode, encode_all, to_variant, with_variants};
 use crate::planning::coercion::{Context, sites, typed};
 
 pub(super) fn unify(cx: &Context<'_>, variants: &Field, operands: &mut [&mut Expr]) -> DfResult<()> {
@@ -28,8 +28,7 @@ pub(super) fn unify(cx: &Context<'_>, variants: &Field, operands: &mut [&mut Exp
         return operands.iter_mut().try_for_each(|operand| cast(cx, operand, ty));
     }
     if operands.iter().any(|operand| cx.is_variant(operand)) {
-        let mut others = operands.iter_mut().filter(|operand| !cx.is_variant(operand));
-        return others.try_for_each(|operand| cx.cast(operand, &SqlType::Variant));
+        return operands.iter_mut().try_for_each(|operand| to_variant(cx, operand));
     }
     let ty = SqlType::from_arrow_field(variants).map_err(to_datafusion)?;
     let mut others = operands.iter_mut().filter(|operand| with_variants(operand, cx.schema).is_none());
@@ -56,15 +55,18 @@ pub(super) fn expand(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Exp
     let is_number = |arg: &Expr| cx.type_of(arg).is_some_and(|ty| ty.is_numeric());
     match (call.func.name(), call.args.as_slice()) {
         // The second argument is only compared.
-        ("nullif", args @ [value, other]) if has_variants(args) => {
+        ("nullif", args @ [value, other]) if has_variants(args) && !is_number(other) => {
             return when(typed(cx, value.clone().eq(other.clone()))?, Expr::default())
                 .otherwise(value.clone());
         }
         // These return the type of the number, as they do for a string.
-        ("coalesce" | "greatest" | "least" | "make_array", args)
+        ("coalesce" | "greatest" | "least" | "nullif" | "make_array", args)
             if has_variants(args) && args.iter().any(is_number) =>
         {
             encode_all(&mut call.args, Encoding::Text, cx.schema);
+        }
+        ("nvl", [value, other]) if cx.is_variant(value) && cx.type_of(other) == Some(DataType::Boolean) => {
+            call.args.iter_mut().try_for_each(|arg| to_variant(cx, arg))?;
         }
         _ => {}
     }

@@ -8,11 +8,16 @@ use datafusion::logical_expr::{Between, Expr, ExprSchemable};
 use stevedore_compute::functions::variant::encoding::Encoding;
 use stevedore_types::sql_type::SqlType;
 
-use super::{cast, encode, with_variants};
+use super::{cast, encode, to_variant, with_variants};
 use crate::planning::coercion::{Context, typed};
 
 pub(super) fn unify(cx: &Context<'_>, operands: &mut [&mut Expr]) -> DfResult<()> {
-    if operands.iter().any(|operand| matches!(operand, Expr::Placeholder(_))) {
+    // A column that holds a parameter has type Null until the parameter has a value.
+    let is_unknown = |operand: &Expr| {
+        matches!(operand, Expr::Placeholder(_))
+            || operands.len() == 2 && cx.type_of(operand) == Some(DataType::Null)
+    };
+    if operands.iter().any(|operand| is_unknown(operand)) {
         return Ok(());
     }
     let has_nested_variants = operands
@@ -34,9 +39,7 @@ pub(super) fn unify(cx: &Context<'_>, operands: &mut [&mut Expr]) -> DfResult<()
 }
 
 fn by_value(cx: &Context<'_>, operand: &mut Expr) -> DfResult<()> {
-    if !cx.is_variant(operand) {
-        cx.cast(operand, &SqlType::Variant)?;
-    }
+    to_variant(cx, operand)?;
     encode(operand, Encoding::Key, cx.schema);
     Ok(())
 }

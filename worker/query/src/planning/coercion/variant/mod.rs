@@ -10,12 +10,16 @@ mod rows;
 mod subscript;
 mod targets;
 
+use std::sync::Arc;
+
 use arrow::datatypes::FieldRef;
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Projection, RecursiveQuery,
+};
 pub(crate) use rows::{VariantOrder, bind_calls};
-use stevedore_compute::functions::json::MINUEND;
+use stevedore_compute::functions::json::{MINUEND, TEXT_TO_VARIANT};
 use stevedore_compute::functions::variant::encoding::Encoding;
 use stevedore_compute::functions::variant::fields::{contains, is_variant};
 use stevedore_compute::functions::{VARIANT_TEXT, is_operation};
@@ -101,6 +105,35 @@ fn cast(cx: &Context<'_>, value: &mut Expr, ty: &SqlType) -> DfResult<()> {
     }
 }
 
+fn to_variant(cx: &Context<'_>, value: &mut Expr) -> DfResult<()> {
+    match cx.is_variant(value) {
+        true => Ok(()),
+        false => cx.wrap(if cx.is_text(value) { TEXT_TO_VARIANT } else { "to_variant" }, value),
+    }
+}
+
+/// Makes the recursive term of a query return a VARIANT wherever its first term does.
+pub(super) fn align_terms(cx: &Context<'_>, query: &mut RecursiveQuery) -> DfResult<()> {
+    let term = Arc::clone(&query.recursive_term);
+    let cx = &cx.with_schema(term.schema());
+    let mut columns = Vec::new();
+    for (name, first) in term.schema().columns().into_iter().zip(query.static_term.schema().fields()) {
+        let mut value = Expr::Column(name.clone());
+        if is_variant(first) {
+            to_variant(cx, &mut value)?;
+        }
+        columns.push(if value.try_as_col().is_some() {
+            value
+        } else {
+            value.alias_qualified(name.relation, name.name)
+        });
+    }
+    if columns.iter().any(|value| value.try_as_col().is_none()) {
+        query.recursive_term = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, term)?));
+    }
+    Ok(())
+}
+
 /// Returns the field of a value that is a VARIANT or contains one.
 fn with_variants(value: &Expr, schema: &DFSchema) -> Option<FieldRef> {
     if is_operation(value)
@@ -112,7 +145,7 @@ fn with_variants(value: &Expr, schema: &DFSchema) -> Option<FieldRef> {
 }
 
 /// Encodes the VARIANTs in a value. If there are any, returns the field that the value had.
-fn encode(value: &mut Expr, encoding: Encoding, schema: &DFSchema) -> Option<FieldRef> {
+pub(crate) fn encode(value: &mut Expr, encoding: Encoding, schema: &DFSchema) -> Option<FieldRef> {
     let field = with_variants(value, schema)?;
     *value = encoding.encode(std::mem::take(value).unalias(), &field);
     Some(field)

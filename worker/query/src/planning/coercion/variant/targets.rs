@@ -22,7 +22,7 @@ pub fn fit_to_target(value: &mut Expr, target: &SqlType) {
     }
 }
 
-/// Applies [`fit_to_target`] to the select lists that produce the result of a query.
+/// Applies [`fit_to_target`] to the last items of the select lists that produce the result of a query.
 pub(crate) fn fit_to_targets(plan: LogicalPlan, targets: &[SqlType]) -> DfResult<LogicalPlan> {
     let fitted = plan.transform_down(|mut node| {
         match &mut node {
@@ -33,7 +33,7 @@ pub(crate) fn fit_to_targets(plan: LogicalPlan, targets: &[SqlType]) -> DfResult
                 return Ok(Transformed::no(node));
             }
             LogicalPlan::Projection(projection) => {
-                for (value, target) in projection.expr.iter_mut().zip(targets) {
+                for (value, target) in projection.expr.iter_mut().rev().zip(targets.iter().rev()) {
                     let fit = |mut value| {
                         fit_to_target(&mut value, target);
                         Ok(Transformed::yes(value))

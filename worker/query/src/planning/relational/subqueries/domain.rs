@@ -9,11 +9,14 @@ use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::coalesce;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Operator, Union, binary_expr, ident};
+use stevedore_compute::functions::variant::encoding::Encoding;
+use stevedore_compute::functions::variant::fields::{contains, is_variant};
 
 use super::correlation::{Correlation, follows_left};
 use super::keyed::{Decorrelator, Keyed};
 use super::outer::or_empty_result;
 use super::{Planner, unsupported};
+use crate::planning::coercion::encode_variants;
 use crate::planning::relational::nodes::{self, columns};
 use crate::planning::rewriting::rewrite_expressions;
 
@@ -37,8 +40,13 @@ pub(super) fn rows(
 }
 
 impl Domain<'_> {
+    /// VARIANTs become their JSON text, because a subquery can distinguish the equal values `1` and `1.0`.
     fn outer_columns(&self) -> Vec<Expr> {
-        self.columns.iter().cloned().map(Expr::Column).collect()
+        let mut values: Vec<_> = self.columns.iter().cloned().map(Expr::Column).collect();
+        for value in &mut values {
+            encode_variants(value, Encoding::Json, self.outer.schema());
+        }
+        values
     }
 
     /// Returns new keys, and the select items that give them these values.
@@ -65,9 +73,15 @@ impl Domain<'_> {
             Expr::AggregateFunction(_) if expr.contains_outer() && !expr.any_column_refs() => {
                 Err(unsupported("an aggregate in a subquery that reads only columns of the outer query"))
             }
-            Expr::OuterReferenceColumn(_, column) => {
+            Expr::OuterReferenceColumn(field, column) => {
                 let index = self.columns.iter().position(|known| known == column);
-                Ok(index.map_or(Transformed::no(expr), |index| Transformed::yes(keys[index].clone())))
+                Ok(match index.map(|index| keys[index].clone()) {
+                    Some(key) if contains(field, is_variant) => {
+                        Transformed::yes(Encoding::Json.decode(key, field))
+                    }
+                    Some(key) => Transformed::yes(key),
+                    None => Transformed::no(expr),
+                })
             }
             _ => Ok(Transformed::no(expr)),
         };
