@@ -120,11 +120,13 @@ impl Dialect for QueryDialect {
         }
     }
 
-    /// As in Databend, LIKE binds like a comparison, `&` like `|`, and shifts more tightly than both.
+    /// As in Databend, LIKE binds like a comparison, and shifts (which have the level `Caret`) more tightly than `&`.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         GenericDialect.prec_value(match precedence {
             Precedence::Like => Precedence::Eq,
-            Precedence::Ampersand | Precedence::PgOther => Precedence::Pipe,
+            Precedence::PgOther => Precedence::Pipe,
+            Precedence::Ampersand => Precedence::Caret,
+            Precedence::Caret => Precedence::Ampersand,
             other => other,
         })
     }
