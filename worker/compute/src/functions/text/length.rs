@@ -26,8 +26,9 @@ pub(super) fn length(call: &Call<'_>) -> Result<ArrayRef> {
     let call = &with_text(call)?;
     let texts = call.text(0)?;
     call.values::<Int32Type>(|row| {
+        let Some(text) = texts.get(row) else { return Ok(None) };
         let elements = json.as_ref().and_then(|json| elements(json.as_string::<i32>().value(row)));
-        Ok(i32::try_from(elements.unwrap_or_else(|| texts.at(row).chars().count())).ok())
+        Ok(i32::try_from(elements.unwrap_or_else(|| text.chars().count())).ok())
     })
 }
 

@@ -263,10 +263,6 @@ fn operator_of(op: &BinaryOperator) -> Option<Operator> {
         BinaryOperator::BitwiseOr => Operator::BitwiseOr,
         BinaryOperator::BitwiseXor => Operator::BitwiseXor,
         BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
-        BinaryOperator::PGRegexMatch => Operator::RegexMatch,
-        BinaryOperator::PGRegexIMatch => Operator::RegexIMatch,
-        BinaryOperator::PGRegexNotMatch => Operator::RegexNotMatch,
-        BinaryOperator::PGRegexNotIMatch => Operator::RegexNotIMatch,
         _ => return None,
     })
 }

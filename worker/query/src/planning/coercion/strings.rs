@@ -70,6 +70,12 @@ pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
             Ok(if negated { !matches } else { matches })
         }
         Expr::BinaryExpr(binary) if binary.op == Operator::StringConcat => Ok(concatenation(cx, binary)),
+        Expr::ScalarFunction(call)
+            if call.name() == "character_length"
+                && call.args.iter().any(|value| cx.type_of(value).is_some_and(|ty| ty.is_nested())) =>
+        {
+            cx.call("length", call.args)
+        }
         Expr::BinaryExpr(binary) => regex_match(cx, binary),
         other => Ok(other),
     }
