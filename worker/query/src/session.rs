@@ -49,6 +49,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
+use crate::planning::column_lists::ColumnLists;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{
@@ -436,7 +437,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
             .with_session_id(uuid::Uuid::new_v4().to_string())
             .with_analyzer_rules(rules)
             .with_expr_planners(planners)
-            .with_relation_planners(vec![flatten, coercion])
+            .with_relation_planners(vec![flatten, coercion, Arc::new(ColumnLists)])
             .with_scalar_functions(scalars);
     Ok(functions::list::added_to(grouping::configure(session).build()))
 }

@@ -3,6 +3,7 @@
 pub mod aliases;
 pub(crate) mod batch_rows;
 pub mod coercion;
+pub(crate) mod column_lists;
 pub mod fields;
 pub(crate) mod float_order;
 pub mod grouping;
