@@ -48,6 +48,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
+use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
 use crate::planning::column_lists::ColumnLists;
 use crate::planning::float_order::FloatOrder;
@@ -439,7 +440,8 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
             .with_expr_planners(planners)
             .with_relation_planners(vec![flatten, coercion, Arc::new(ColumnLists)])
             .with_scalar_functions(scalars);
-    Ok(functions::list::added_to(grouping::configure(session).build()))
+    let state = grouping::configure(session).build();
+    Ok(functions::list::added_to(with_series_tables(state, &functions::cast_options(settings)?.timezone)))
 }
 
 /// The sorted names of all functions that a query may call.

@@ -2,6 +2,7 @@
 
 pub mod aliases;
 pub(crate) mod batch_rows;
+mod calls;
 pub mod coercion;
 pub(crate) mod column_lists;
 pub mod fields;

@@ -4,8 +4,8 @@
 //! Wherever possible the final cast is left to the writer, which casts whole columns and names the row of an invalid value.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Query,
-    SelectItem, SetExpr, SetOperator, SetQuantifier, UnaryOperator, Value,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, UnaryOperator, Value,
 };
 use stevedore_compute::functions::CAST;
 use stevedore_types::sql_type::SqlType;
@@ -126,20 +126,5 @@ fn digits_of(value: &Expr) -> Option<String> {
 }
 
 fn cast(value: Expr, ty: &SqlType) -> Expr {
-    let args = [value, Expr::value(Value::SingleQuotedString(ty.to_string()))];
-    let args = args.map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg))).into();
-    Expr::Function(Function {
-        name: vec![Ident::new(CAST)].into(),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList {
-            duplicate_treatment: None,
-            args,
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
+    super::calls::call(CAST, [value, Expr::value(Value::SingleQuotedString(ty.to_string()))])
 }

@@ -55,7 +55,9 @@ pub enum Operation {
     FromKey,
     /// `date_bin(stride, instant[, origin])`.
     Bin,
-    /// The instants of an array of local times.
+    /// The instant of a local time.
+    FromLocalTime,
+    /// The same for an array.
     FromLocalTimes,
 }
 
@@ -97,7 +99,9 @@ impl Operation {
 
     fn result_type(self) -> DataType {
         match self {
-            Self::Midnight | Self::AtTime | Self::AddToInstant | Self::Bin => SqlType::Timestamp.to_arrow(),
+            Self::Midnight | Self::AtTime | Self::AddToInstant | Self::Bin | Self::FromLocalTime => {
+                SqlType::Timestamp.to_arrow()
+            }
             Self::DayNumber | Self::AddToDate => DataType::Date32,
             Self::Multiply | Self::Divide | Self::Count(..) | Self::Comparable | Self::FromKey => {
                 Intervals::DATA_TYPE
@@ -150,6 +154,7 @@ impl Operation {
                 map::<Decimal256Type, Intervals>(keys, |key| Some(intervals::of_key(key)))
             }
             (Self::Bin, [strides, instants, origins @ ..]) => bins(strides, instants, origins.first(), zone),
+            (Self::FromLocalTime, [times]) => local_instants(times, zone),
             (Self::FromLocalTimes, [lists]) => from_local_times(lists, zone),
             _ => Err(Error::internal(format!("{self:?} has {} operands", operands.len()))),
         }
@@ -278,7 +283,7 @@ impl ScalarUDFImpl for Function {
             Operation::ToKey => "__interval_key",
             Operation::FromKey => "__interval_of_key",
             Operation::Bin => "__date_bin",
-            Operation::FromLocalTimes => "__from_local_times",
+            Operation::FromLocalTime | Operation::FromLocalTimes => "__from_local_time",
         }
     }
 

@@ -15,7 +15,7 @@ mod sites;
 mod strings;
 pub mod text;
 mod text_comparison;
-pub(super) mod time;
+pub(crate) mod time;
 mod variant;
 
 use std::collections::HashMap;

@@ -37,6 +37,8 @@ pub(in crate::functions::dates) struct PatternReader {
     has_meridiem: bool,
     /// Whether the pattern spells a zone as a name, rather than as an offset.
     names_zone: bool,
+    /// `%Z` writes nothing for a time without a zone.
+    may_omit_zone: bool,
 }
 
 /// The fields of one string.
@@ -51,7 +53,13 @@ impl PatternReader {
     /// A pattern for a time of day.
     pub fn of_time(pattern: &str) -> Checked<Self> {
         let is_strftime = pattern.contains('%');
-        let mut reader = Self { steps: Vec::new(), is_strftime, has_meridiem: false, names_zone: false };
+        let mut reader = Self {
+            steps: Vec::new(),
+            is_strftime,
+            has_meridiem: false,
+            names_zone: false,
+            may_omit_zone: pattern.contains("%Z"),
+        };
         reader.append(pattern)?;
         reader.has_meridiem = reader.has(&[Element::Meridiem]);
         if reader.has(&[Element::Hour12]) && !reader.has_meridiem && !reader.has(&[Element::Hour]) {
@@ -81,7 +89,7 @@ impl PatternReader {
         let fields = self.read(text)?;
         let local = match fields.offset() {
             Some(_) if !self.names_zone => utc_to_local(fields.instant(session)?, session),
-            _ => fields.local()?.and_utc().timestamp_micros(),
+            _ => fields.local()?.date().and_time(NaiveTime::MIN).and_utc().timestamp_micros(),
         };
         Some(local.div_euclid(MICROS_PER_DAY))
     }
@@ -96,6 +104,10 @@ impl PatternReader {
             match *token {
                 Token::Known(word @ ("Z" | "UTC" | "GMT"), _) if is_within_text(&tokens, index) => {
                     self.append_text(word)
+                }
+                // Only its width separates a fraction from a number after it.
+                Token::Known(fraction @ ("%3f" | "%6f" | "%9f" | "%.3f" | "%.6f" | "%.9f"), _) if matches!(tokens.get(index + 1), Some(Token::Known(_, [next, ..])) if is_number(next)) => {
+                    self.append_directive(fraction)?
                 }
                 Token::Known(spelling, elements) => {
                     if elements == [Element::Zone] {
@@ -147,7 +159,9 @@ impl PatternReader {
         for (index, step) in self.steps.iter().enumerate() {
             text = match step {
                 Step::Shared(Element::Space) => text.trim_start(),
-                Step::Shared(Element::Zone) => fields.read_zone(text.trim_start())?,
+                Step::Shared(Element::Zone) => {
+                    fields.read_zone(text.trim_start(), index + 1 == self.steps.len(), self.may_omit_zone)?
+                }
                 Step::Shared(element) => self.read_element(index, *element, text, &mut fields.parsed)?,
                 Step::Other(item) => read_item(item, text, &mut fields.parsed)?,
             };
@@ -220,15 +234,20 @@ fn read_item<'a>(item: &Item<'_>, text: &'a str, parsed: &mut Parsed) -> Option<
 
 impl<'a> Fields<'a> {
     /// A pattern may spell one zone with two elements, as in `GMT%z` and `%z %Z`.
-    fn read_zone(&mut self, text: &'a str) -> Option<&'a str> {
+    fn read_zone(&mut self, text: &'a str, is_last: bool, is_optional: bool) -> Option<&'a str> {
+        // At the end of a string, the shared element includes a name after the offset, which the pattern may match itself.
         let shared = scan(Element::Zone, text.as_bytes(), 1);
-        if let Some((offset, rest)) = shared {
+        if shared.is_none_or(|(_, rest)| rest.is_empty() != is_last)
+            && let Some(rest) = read_item(&Item::Fixed(Fixed::TimezoneOffset), text, &mut self.parsed)
+        {
+            return Some(rest);
+        }
+        if let Some((offset, rest)) = shared.filter(|(_, rest)| rest.is_empty() || !is_last) {
             self.offset = self.offset.filter(|known| *known != 0).or(Some(offset.cast_signed()));
             return text.get(text.len() - rest.len()..);
         }
         if !text.starts_with(char::is_alphabetic) {
-            let rest = read_item(&Item::Fixed(Fixed::TimezoneOffset), text, &mut self.parsed);
-            return rest.or(self.offset.map(|_| text));
+            return (is_optional || self.offset().is_some()).then_some(text);
         }
         let end = text.find(|c: char| !c.is_alphanumeric() && !"/_+-".contains(c));
         let (name, rest) = text.split_at(end.unwrap_or(text.len()));
@@ -283,7 +302,7 @@ fn fill_missing(parsed: &mut Parsed) -> chrono::ParseResult<()> {
 
 /// Abbreviations such as `CST` are ambiguous, so only those of the session's zone are accepted.
 fn named_zone(name: &str, local: NaiveDateTime, session: Zone) -> Option<Zone> {
-    if name.contains('/') || name.eq_ignore_ascii_case("UTC") || name == "z" {
+    if name.contains('/') || ["UTC", "GMT", "Zulu"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
         return name.parse().map(Zone::Named).ok().or_else(|| Zone::parse(name).ok());
     }
     let Zone::Named(session) = session else { return None };

@@ -4,15 +4,14 @@ use std::mem::take;
 
 use arrow::datatypes::{DataType, TimeUnit};
 use chrono::FixedOffset;
-use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, cast};
 use stevedore_compute::functions::dates::{AT_TIME_ZONE, LOCAL_TIME, Operation, PARSE_TIME};
 use stevedore_decode::parse::datetime::Zone;
 
-use super::arithmetic::{has_time, number};
-use super::{Context, Kind, apply, is_call_of, make_instant, session_zone, wrap, zones};
+use super::arithmetic::number;
+use super::{Context, Kind, apply, is_call_of, make_instant, nested, series, session_zone, wrap, zones};
 
 /// String functions that accept a timestamp and return or test part of its ISO 8601 form.
 const OF_TEXT: &[&str] = &[
@@ -71,7 +70,10 @@ pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Ex
         ("range" | "generate_series", [start, _, step])
             if Kind::of(cx, step) == Kind::Interval && !is_call_of(start, LOCAL_TIME) =>
         {
-            return series(cx, call);
+            return series::of_array(cx, call);
+        }
+        (name, args @ [_, _, ..]) if name.starts_with("array_") => {
+            nested::unify(cx, &mut Vec::from_iter(args))?
         }
         (AT_TIME_ZONE, _) => return zones::at_time_zone(cx, call),
         (name, [time, ..])
@@ -96,7 +98,7 @@ fn is_time(cx: &Context<'_>, expr: &Expr) -> bool {
 }
 
 /// Passes the local time as if it were UTC. UTC needs no conversion, so filters on date parts can still be pushed down.
-fn make_local(cx: &Context<'_>, time: &mut Expr) -> DfResult<()> {
+pub(super) fn make_local(cx: &Context<'_>, time: &mut Expr) -> DfResult<()> {
     make_instant(cx, time)?;
     if cx.is_utc || is_call_of(time, LOCAL_TIME) { Ok(()) } else { cx.wrap(LOCAL_TIME, time) }
 }
@@ -109,35 +111,4 @@ fn local_text(time: Expr, zone: Zone) -> Expr {
         Zone::Named(zone) => Some(zone.name().into()),
     };
     cast(cast(time, DataType::Timestamp(TimeUnit::Microsecond, name)), DataType::Utf8)
-}
-
-/// `range` or `generate_series` with an interval as the step.
-fn series(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
-    let [bounds @ .., step] = call.args.as_mut_slice() else { return Ok(Expr::ScalarFunction(call)) };
-    if bounds.iter().any(|bound| Kind::of(cx, bound) == Kind::Null) {
-        return Ok(Expr::ScalarFunction(call));
-    }
-    let has_time = has_time(cx, step);
-    if !has_time && bounds.iter().all(|bound| Kind::of(cx, bound) != Kind::Timestamp) {
-        return date_series(cx, call);
-    }
-    let has_days = match step.as_literal() {
-        Some(ScalarValue::IntervalMonthDayNano(Some(step))) => (step.months, step.days) != (0, 0),
-        _ => !has_time,
-    };
-    if cx.is_utc || !has_days {
-        bounds.iter_mut().try_for_each(|bound| make_instant(cx, bound))?;
-        return Ok(Expr::ScalarFunction(call));
-    }
-    bounds.iter_mut().try_for_each(|bound| make_local(cx, bound))?;
-    apply(cx, Operation::FromLocalTimes, vec![Expr::ScalarFunction(call)])
-}
-
-/// DataFusion's `range` ends a whole step before its bound, and so omits the last date unless the steps fit exactly.
-fn date_series(cx: &Context<'_>, call: ScalarFunction) -> DfResult<Expr> {
-    let ("range", [_, end, _]) = (call.name(), call.args.as_slice()) else {
-        return Ok(Expr::ScalarFunction(call));
-    };
-    let end = cast(end.clone(), DataType::Date32);
-    cx.call("array_remove", vec![cx.call("generate_series", call.args)?, end])
 }

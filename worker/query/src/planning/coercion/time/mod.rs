@@ -5,8 +5,10 @@
 
 mod arithmetic;
 mod functions;
+mod nested;
 mod order;
 mod parameters;
+mod series;
 mod zones;
 
 use std::mem::take;
@@ -16,6 +18,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Cast, Expr, Operator, cast};
 pub(super) use order::sort_by_length;
 pub(crate) use parameters::with_instants;
+pub(crate) use series::with_series_tables;
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::functions::dates::{AS_DATE, AS_TIMESTAMP, Operation};
 use stevedore_decode::parse::datetime::Zone;
@@ -36,6 +39,7 @@ enum Kind {
     Text,
     Integer,
     Fractional,
+    Nested,
     Null,
     Other,
 }
@@ -52,6 +56,7 @@ impl Kind {
             Some(ty) if ty.is_string() => Self::Text,
             Some(ty) if ty.is_integer() => Self::Integer,
             Some(ty) if ty.is_numeric() => Self::Fractional,
+            Some(ty) if ty.is_nested() => Self::Nested,
             _ => Self::Other,
         }
     }
@@ -59,6 +64,9 @@ impl Kind {
 
 pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
     let kinds: Vec<Kind> = operands.iter().map(|operand| Kind::of(cx, operand)).collect();
+    if kinds.contains(&Kind::Nested) {
+        return nested::unify(cx, operands);
+    }
     let Some(common) =
         [Kind::Timestamp, Kind::Date, Kind::Interval].into_iter().find(|kind| kinds.contains(kind))
     else {

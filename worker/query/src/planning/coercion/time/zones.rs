@@ -3,32 +3,18 @@
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgumentList, FunctionArguments, Ident};
+use datafusion::sql::sqlparser::ast;
 use stevedore_compute::functions::dates::{AT_TIME_ZONE, FROM_ZONE, TO_ZONE};
 
 use super::{Context, Kind};
+use crate::planning::calls;
 
 /// Replaces the operator with a call. DataFusion would plan it as a cast that cannot be told from those that it adds itself.
 pub(in crate::planning::coercion) fn lower_at_time_zone(expr: &mut ast::Expr) {
     let ast::Expr::AtTimeZone { timestamp, time_zone } = expr else { return };
-    let argument = |operand: &mut ast::Expr| {
-        FunctionArg::Unnamed(std::mem::replace(operand, ast::Expr::value(ast::Value::Null)).into())
-    };
-    let args = vec![argument(timestamp), argument(time_zone)];
-    *expr = ast::Expr::Function(ast::Function {
-        name: vec![Ident::new(AT_TIME_ZONE)].into(),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList {
-            duplicate_treatment: None,
-            args,
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    });
+    let operands = [timestamp, time_zone]
+        .map(|operand| std::mem::replace(&mut **operand, ast::Expr::value(ast::Value::Null)));
+    *expr = calls::call(AT_TIME_ZONE, operands);
 }
 
 pub(super) fn at_time_zone(cx: &Context<'_>, call: ScalarFunction) -> DfResult<Expr> {
