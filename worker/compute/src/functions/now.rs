@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, TimeUnit};
 use chrono::{DateTime, Utc};
-use datafusion::common::ScalarValue;
+use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
@@ -54,7 +54,11 @@ impl ScalarUDFImpl for Now {
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        Ok(ColumnarValue::Scalar(timestamp(self.start.unwrap_or_else(Utc::now).timestamp_micros())))
+        // Constant folding tries this before `simplify`, which has the planner's time.
+        let Some(start) = self.start else {
+            return internal_err!("now should have been evaluated during planning");
+        };
+        Ok(ColumnarValue::Scalar(timestamp(start.timestamp_micros())))
     }
 
     fn simplify(&self, _: Vec<Expr>, info: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
