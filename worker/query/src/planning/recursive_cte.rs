@@ -4,8 +4,20 @@
 //! `SELECT * FROM (anchor) AS __anchor(a, b)`. That alias also stops DataFusion from pruning the columns of the CTE, which would
 //! drop those that only the step or a UNION without ALL needs; so anchors without a column list get it too.
 
+use std::any::Any;
 use std::ops::ControlFlow;
 
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::catalog::cte_worktable::CteWorkTable;
+use datafusion::datasource::source_as_provider;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::planner::{
+    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
+};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility,
+};
 use datafusion::sql::sqlparser::ast::{
     Cte, Ident, Query, SetExpr, SetOperator, Statement, TableAlias, TableFactor, VisitorMut,
 };
@@ -14,7 +26,10 @@ use datafusion::sql::sqlparser::parser::Parser;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
+use super::relational::nodes;
 use super::relational::repeated_items::name_by_position;
+
+const ANCHOR: &str = "__anchor";
 
 /// Rewrites all recursive CTEs of a statement.
 pub(crate) fn name_columns(statement: &mut Statement) -> Result<()> {
@@ -48,9 +63,80 @@ fn name_anchor(cte: &mut Cte) -> Result<()> {
             select.from.first_mut().map(|from| &mut from.relation)
     {
         std::mem::swap(&mut subquery.body, anchor);
-        *alias = Some(TableAlias { name: Ident::new("__anchor"), ..cte.alias.clone() });
+        *alias = Some(TableAlias { name: Ident::new(ANCHOR), ..cte.alias.clone() });
         *anchor = named.body;
         return Ok(());
     }
     Err(Error::internal("the anchor of a recursive query cannot be rewritten"))
+}
+
+/// Declares the columns of each anchor nullable. DataFusion assumes that the step returns no NULL where the anchor has none.
+#[derive(Debug)]
+pub(super) struct NullableAnchors;
+
+impl RelationPlanner for NullableAnchors {
+    fn plan_relation(
+        &self,
+        mut relation: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> DfResult<RelationPlanning> {
+        if let TableFactor::Derived { alias, .. } = &mut relation
+            && let Some(alias) = alias.take_if(|alias| alias.name.value == ANCHOR)
+        {
+            let plan = nullable(context.plan(relation)?)?;
+            return Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, Some(alias)))));
+        }
+        Ok(RelationPlanning::Original(Box::new(relation)))
+    }
+}
+
+fn nullable(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    // Volatile, so that a call is not folded into a constant that is not NULL.
+    let function = ScalarUDF::new_from_impl(Nullable(Signature::any(1, Volatility::Volatile)));
+    let items = plan.schema().iter().map(|(table, field)| {
+        function.call(vec![Expr::from((table, field))]).alias_qualified(table.cloned(), field.name())
+    });
+    let items: Vec<_> = items.collect();
+    nodes::project(plan, items)
+}
+
+/// Returns its argument as a nullable field.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Nullable(Signature);
+
+impl ScalarUDFImpl for Nullable {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn name(&self) -> &str {
+        "__nullable"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        Ok(types[0].clone())
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        Ok(args.arg_fields[0].as_ref().clone().with_nullable(true).into())
+    }
+
+    fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        Ok(args.args.swap_remove(0))
+    }
+}
+
+/// Whether a part of a step reads the rows of the previous iteration, which it can do only once.
+pub(super) fn reads_work_table(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => {
+            source_as_provider(&scan.source).is_ok_and(|table| table.as_any().is::<CteWorkTable>())
+        }
+        LogicalPlan::RecursiveQuery(_) => false,
+        _ => plan.inputs().into_iter().any(reads_work_table),
+    }
 }

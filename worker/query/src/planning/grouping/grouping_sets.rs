@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
 /// The column of the list of sets.
 const LISTED_ID: &str = "__listed_grouping_id";
 
-pub(super) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+pub(crate) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
     let [Expr::GroupingSet(grouping)] = aggregate.group_expr.as_slice() else {
         return Ok(Transformed::no(plan));

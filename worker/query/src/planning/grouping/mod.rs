@@ -5,7 +5,7 @@
 
 mod aggregate_calls;
 mod group_by_all;
-mod grouping_sets;
+pub(super) mod grouping_sets;
 mod ignored_clauses;
 mod keys;
 mod opaque_keys;

@@ -8,13 +8,11 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Statistics};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::EquivalenceProperties;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
@@ -22,24 +20,7 @@ use datafusion::physical_plan::{
 use stevedore_compute::execution::wrapped_exec::Plan;
 
 /// Runs after the build sides are chosen.
-#[derive(Debug)]
-pub(super) struct OpaqueJoinInputs;
-
-impl PhysicalOptimizerRule for OpaqueJoinInputs {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> DfResult<Plan> {
-        plan.transform_up(hide_properties).data()
-    }
-
-    fn name(&self) -> &str {
-        "OpaqueJoinInputs"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
-}
-
-fn hide_properties(node: Plan) -> DfResult<Transformed<Plan>> {
+pub(super) fn hide_properties(node: Plan) -> DfResult<Transformed<Plan>> {
     let hashed = node.as_any().downcast_ref().map(HashJoinExec::join_type);
     let hidden = match hashed.or_else(|| node.as_any().downcast_ref().map(NestedLoopJoinExec::join_type)) {
         Some(JoinType::Full) => [true, true],

@@ -2,40 +2,22 @@
 
 use std::sync::Arc;
 
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use stevedore_compute::execution::wrapped_exec::Plan;
 
 /// Puts a projection of all columns above each limit. Sorts do not pass it, and a later rule removes it.
-#[derive(Debug)]
-pub(super) struct SortBarriers;
-
-impl PhysicalOptimizerRule for SortBarriers {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> DfResult<Plan> {
-        let guarded = plan.transform_up(|node| {
-            if !node.as_any().is::<GlobalLimitExec>() {
-                return Ok(Transformed::no(node));
-            }
-            let schema = node.schema();
-            let columns = schema.fields().iter().enumerate().map(|(index, field)| {
-                (Arc::new(Column::new(field.name(), index)) as Arc<dyn PhysicalExpr>, field.name().clone())
-            });
-            Ok(Transformed::yes(Arc::new(ProjectionExec::try_new(columns, node)?) as Plan))
-        });
-        guarded.data()
+pub(super) fn block_sorts(node: Plan) -> DfResult<Transformed<Plan>> {
+    if !node.as_any().is::<GlobalLimitExec>() {
+        return Ok(Transformed::no(node));
     }
-
-    fn name(&self) -> &str {
-        "SortBarriers"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+    let schema = node.schema();
+    let columns = schema.fields().iter().enumerate().map(|(index, field)| {
+        (Arc::new(Column::new(field.name(), index)) as Arc<dyn PhysicalExpr>, field.name().clone())
+    });
+    Ok(Transformed::yes(Arc::new(ProjectionExec::try_new(columns, node)?) as Plan))
 }

@@ -2,6 +2,7 @@
 //! and, if `enable_scan_optimizations` is off, those that read less of a relation.
 
 mod columns;
+mod cross_joins;
 mod filters;
 mod joins;
 mod limits;
@@ -27,6 +28,7 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use stevedore_compute::execution::control::check_planning;
+use stevedore_compute::execution::wrapped_exec::Plan;
 use stevedore_types::scan_optimizations;
 
 use super::simplifier_guards;
@@ -115,8 +117,14 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
 fn physical_rules(rule: PhysicalRule) -> Vec<PhysicalRule> {
     let is_safe = match rule.name() {
         STATIC_FILTERS => return Vec::new(),
-        JOIN_SIDES => return vec![rule, Arc::new(joins::OpaqueJoinInputs)],
-        SORTING => return vec![Arc::new(limits::SortBarriers), rule],
+        JOIN_SIDES => {
+            return vec![
+                rule,
+                Arc::new(OperatorRule("SingleRowFirst", cross_joins::single_row_first)),
+                Arc::new(OperatorRule("OpaqueJoinInputs", joins::hide_properties)),
+            ];
+        }
+        SORTING => return vec![Arc::new(OperatorRule("SortBarriers", limits::block_sorts)), rule],
         DYNAMIC_FILTERS => allows_dynamic_filters,
         FROM_STATISTICS => has_no_limit,
         LIMITS => has_no_offset,
@@ -200,6 +208,24 @@ impl OptimizerRule for GuardedRule {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         self.1(plan, &|plan| self.0.rewrite(plan, config))
+    }
+}
+
+/// A name, and a function that rewrites each operator after its inputs.
+#[derive(Debug)]
+struct OperatorRule(&'static str, fn(Plan) -> DfResult<Transformed<Plan>>);
+
+impl PhysicalOptimizerRule for OperatorRule {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> DfResult<Plan> {
+        plan.transform_up(self.1).data()
+    }
+
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn schema_check(&self) -> bool {
+        true
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) fn prepare(
     volatile_ctes::mark(statement, state)?;
     state
         .register_relation_planner(Arc::new(volatile_ctes::VolatileCtes))
+        .and_then(|()| state.register_relation_planner(Arc::new(recursive_cte::NullableAnchors)))
         .and_then(|()| state.register_relation_planner(Arc::new(dependencies::VerifiedRelations::default())))
         .map_err(|e| from_datafusion(&e))
 }

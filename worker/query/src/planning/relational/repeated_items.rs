@@ -20,11 +20,12 @@ impl VisitorMut for Namer {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let is_operand = matches!(*query.body, SetExpr::SetOperation { .. });
         let mut bodies = vec![(query.body.as_mut(), false)];
         while let Some((body, is_positional)) = bodies.pop() {
             match body {
                 SetExpr::Select(select) if is_positional => name_by_position(select),
-                SetExpr::Select(select) => number_repeats(select),
+                SetExpr::Select(select) => number_repeats(select, is_operand),
                 SetExpr::SetOperation { left, right, set_quantifier, .. } => {
                     let by_position = matches!(
                         set_quantifier,
@@ -57,14 +58,16 @@ pub(crate) fn name_by_position(select: &mut Select) {
     }
 }
 
-/// The first repetition of `a` is named `a_2`.
-fn number_repeats(select: &mut Select) {
+/// The first repetition of `a` is named `a_2`. In the operand of a set operation, `u.a` also repeats `t.a`.
+fn number_repeats(select: &mut Select, is_operand: bool) {
     let mut taken: HashSet<String> =
         select.projection.iter().filter_map(item_name).map(str::to_owned).collect();
     let mut seen = HashSet::new();
     for item in &mut select.projection {
         let SelectItem::UnnamedExpr(expr) = item else { continue };
-        let text = naming_part(expr).to_string();
+        let text = column_name(expr)
+            .filter(|_| is_operand)
+            .map_or_else(|| naming_part(expr).to_string(), str::to_owned);
         if let Some(text) = seen.replace(text) {
             let name = column_name(expr).unwrap_or(&text);
             let alias = (2..usize::MAX)

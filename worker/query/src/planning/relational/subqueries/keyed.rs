@@ -9,7 +9,9 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, Join, Limit, LogicalPlan, SortExpr, ident, lit};
+use datafusion::logical_expr::{
+    Aggregate, Distinct, Expr, GroupingSet, Join, Limit, LogicalPlan, SortExpr, grouping_set, ident, lit,
+};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use super::correlation::Correlation;
@@ -88,6 +90,14 @@ impl Decorrelator<'_> {
         match (plan, self.domain, plan.inputs().as_slice()) {
             (_, None, _) if !is_correlated => Ok(Keyed::new(plan.clone(), Vec::new())),
             (_, Some(domain), _) if !is_correlated => domain.repeat(plan),
+            // DataFusion prefers an outer column to an inner one that is not selected.
+            (LogicalPlan::Distinct(Distinct::On(distinct)), ..)
+                if distinct.on_expr.iter().any(Expr::contains_outer) =>
+            {
+                Err(unsupported(
+                    "DISTINCT ON a name that an outer query has and the subquery does not select",
+                ))
+            }
             (LogicalPlan::Join(join), None, _) => self.join(join),
             (LogicalPlan::Join(join), Some(domain), _) => domain.join(self, join),
             (LogicalPlan::Union(union), Some(domain), _) => domain.union(self, union),
@@ -154,8 +164,11 @@ impl Decorrelator<'_> {
 
     fn aggregate(&self, rows: Keyed, aggregate: Aggregate) -> DfResult<Keyed> {
         match (aggregate.group_expr.as_slice(), self.domain) {
-            ([Expr::GroupingSet(_), ..], _) => {
-                Err(unsupported("ROLLUP, CUBE or GROUPING SETS over rows that depend on an outer query"))
+            ([Expr::GroupingSet(GroupingSet::GroupingSets(sets))], _) => {
+                // With the keys first, each set keeps its id.
+                let sets = sets.iter().map(|set| [rows.keys.as_slice(), set].concat()).collect();
+                let plan = nodes::aggregate(rows.plan, vec![grouping_set(sets)], aggregate.aggr_expr)?;
+                Ok(Keyed { plan, order: Vec::new(), ..rows })
             }
             ([], Some(domain)) => domain.aggregate(rows, aggregate.aggr_expr),
             _ => rows.group(aggregate.group_expr, aggregate.aggr_expr),

@@ -2,20 +2,17 @@
 
 use std::mem::take;
 
-use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, JoinType, ScalarValue};
+use datafusion::common::{DFSchema, JoinType};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::execution_props::ExecutionProps;
-use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, ident, lit, when};
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::physical_planner::create_aggregate_expr_and_maybe_filter;
+use stevedore_compute::functions::aggregates::adapted;
 
 use super::correlation::Correlation;
 use super::keyed::{Decorrelator, Keyed};
 use super::predicates::Predicate;
 use super::{Planner, domain};
+use crate::planning::grouping::grouping_sets;
 use crate::planning::relational::nodes::{self, columns};
 use crate::planning::relational::shared;
 
@@ -45,6 +42,12 @@ impl<'a> Outer<'a> {
     /// Computes a subquery for all outer rows. With `one_key`, the rows for an outer row have equal keys.
     pub(super) fn rows(&mut self, subquery: &LogicalPlan, one_key: bool) -> DfResult<Keyed> {
         let (planner, correlation) = (self.planner, &self.correlation);
+        let complete = |node| match matches!(node, LogicalPlan::Aggregate(_)) && correlation.is_in_plan(&node)
+        {
+            true => grouping_sets::complete(node),
+            false => Ok(Transformed::no(node)),
+        };
+        let subquery = &subquery.clone().transform_up(complete)?.data;
         if correlation.can_defer(subquery, one_key) {
             return Decorrelator { planner, correlation, domain: None }.rewrite(subquery);
         }
@@ -105,26 +108,11 @@ impl<'a> Outer<'a> {
 
 /// Replaces the NULL of a missing group with what the aggregate returns for no rows, such as the 0 of `count`.
 pub(super) fn or_empty_result(result: Expr, call: &Expr, input: &DFSchema) -> DfResult<Expr> {
-    let metadata = call.metadata(input)?;
-    let constant = call.clone().unalias().transform_up(|part| match part {
-        Expr::OuterReferenceColumn(field, _) => {
-            Ok(Transformed::yes(lit(ScalarValue::try_new_null(field.data_type())?)))
-        }
-        _ => Ok(Transformed::no(part)),
-    })?;
-    let context = SimplifyContext::default().with_schema(input.clone().into());
-    let call = ExprSimplifier::new(context).simplify(constant.data)?;
-    let (function, ..) =
-        create_aggregate_expr_and_maybe_filter(&call, input, input.as_arrow(), &ExecutionProps::new())?;
-    let empty = function.create_accumulator()?.evaluate()?;
+    let Expr::AggregateFunction(aggregate) = call.clone().unalias_nested().data else { return Ok(result) };
+    let empty = adapted(&aggregate.func).default_value(&call.get_type(input)?)?;
     if empty.is_null() {
-        return Ok(result);
+        Ok(result)
+    } else {
+        when(result.clone().is_not_null(), result).otherwise(lit(empty))
     }
-    let empty = Expr::Literal(empty, Some(metadata.clone()).filter(|metadata| !metadata.is_empty()));
-    Ok(with_metadata(when(result.clone().is_not_null(), result).otherwise(empty)?, metadata))
-}
-
-/// Restores the field metadata that a CASE drops, which marks a VARIANT.
-pub(super) fn with_metadata(case: Expr, metadata: FieldMetadata) -> Expr {
-    if metadata.is_empty() { case } else { case.alias_with_metadata("value", Some(metadata)) }
 }

@@ -9,12 +9,13 @@ use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::expr_fn::{count, max, min};
 use datafusion::logical_expr::expr::SetQuantifier;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, not,
+    Distinct, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, ident, lit, not,
 };
 
 use super::keyed::{Keyed, bounds};
 use super::outer::Outer;
 use super::{is_subquery, unsupported};
+use crate::planning::recursive_cte::reads_work_table;
 use crate::planning::relational::{nodes, shared};
 
 pub(super) struct Predicate<'a> {
@@ -84,6 +85,9 @@ impl Outer<'_> {
     /// Returns the value of a predicate: true, false or NULL.
     pub(super) fn truth(&mut self, predicate: &Predicate<'_>) -> DfResult<Expr> {
         let holds = match predicate.comparison {
+            None if reads_work_table(&self.plan) && !self.correlation.can_defer(predicate.subquery, true) => {
+                self.mark(predicate.subquery)?
+            }
             None => {
                 let rows = self.rows(predicate.subquery, true)?;
                 self.exists(rows)?
@@ -106,6 +110,15 @@ impl Outer<'_> {
             rows.plan = LogicalPlanBuilder::from(rows.plan).limit(0, Some(1))?.build()?;
         }
         Ok(self.summarize(rows, vec![count(lit(1_i64))])?.remove(0).gt(lit(0_i64)))
+    }
+
+    /// EXISTS without a second read of the outer rows. DataFusion fails to optimize many plans with such a join.
+    fn mark(&mut self, subquery: &LogicalPlan) -> DfResult<Expr> {
+        let (rows, name) = (self.rows(subquery, false)?.select(Vec::new())?, self.planner.new_name());
+        let output = nodes::columns(&self.plan).into_iter().chain([ident("mark").alias(&name)]);
+        let marked = nodes::join(take(&mut self.plan), JoinType::LeftMark, rows.plan, rows.conditions)?;
+        self.plan = nodes::project(marked, output)?;
+        Ok(ident(name))
     }
 
     fn equals_any(&mut self, operand: &Expr, subquery: &LogicalPlan) -> DfResult<Expr> {

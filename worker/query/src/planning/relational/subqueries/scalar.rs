@@ -3,14 +3,12 @@
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::expr_fn::first_value;
-use datafusion::logical_expr::{
-    Aggregate, AggregateUDF, Expr, ExprSchemable, LogicalPlan, ScalarUDF, ident, when,
-};
+use datafusion::logical_expr::{Aggregate, AggregateUDF, Expr, ExprSchemable, LogicalPlan, ScalarUDF, when};
 use stevedore_compute::functions::single_value::SingleValue;
 
 use super::items_without_from;
 use super::keyed::bounds;
-use super::outer::{Outer, with_metadata};
+use super::outer::Outer;
 use super::single_row::OfSingleRow;
 
 impl Outer<'_> {
@@ -47,10 +45,8 @@ impl Outer<'_> {
 
     fn only_value(&mut self, subquery: &LogicalPlan) -> DfResult<Expr> {
         let (rows, value) = self.values(subquery, true)?;
-        let name = self.planner.new_name();
         let single = AggregateUDF::new_from_impl(SingleValue::default()).call(vec![value]);
-        let found = vec![ident(&name)];
-        self.attach(rows.group(Vec::new(), vec![single.alias(name)])?, found.clone())?;
+        let found = self.summarize(rows, vec![single])?;
         Ok(ScalarUDF::new_from_impl(OfSingleRow::default()).call(found))
     }
 
@@ -70,7 +66,9 @@ impl Outer<'_> {
         };
         let value = outside(total.item)?;
         let Some(having) = total.having else { return Ok(value) };
-        Ok(with_metadata(when(outside(having)?, value).end()?, total.item.metadata(schema)?))
+        let (case, metadata) = (when(outside(having)?, value).end()?, total.item.metadata(schema)?);
+        // A CASE drops the metadata that marks a VARIANT.
+        Ok(if metadata.is_empty() { case } else { case.alias_with_metadata("value", Some(metadata)) })
     }
 }
 

@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, Join, JoinConstraint, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, SetQuantifier,
     Statement, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
+use stevedore_compute::error::ambiguous_column;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
@@ -21,6 +22,9 @@ use self::scope::{Column, Name, Role, constraint_of, merge_keys, table_columns};
 use super::syntax::{self, item_name};
 use crate::flatten::syntax::Call;
 use crate::planning::names::{Relations, last_part};
+
+/// The table of the names that a select list defines.
+const OUTPUT: &str = "";
 
 /// Rewrites a statement whose names are resolved.
 pub(super) fn rewrite(statement: &mut Statement, relations: &Relations) -> Result<()> {
@@ -30,11 +34,18 @@ pub(super) fn rewrite(statement: &mut Statement, relations: &Relations) -> Resul
     Binder { relations, ctes: Vec::new(), scopes: Vec::new(), generated_tables: 0 }.bind(statement, &[])
 }
 
-/// Breaks at a join with USING or NATURAL.
+/// Breaks at a join with USING or NATURAL, and at a subquery that can refer to an outer query.
 struct Search;
 
 impl VisitorMut for Search {
     type Break = ();
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        }
+    }
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let mut bodies = vec![query.body.as_mut()];
@@ -82,10 +93,17 @@ impl Binder<'_> {
     }
 
     /// The value of an unqualified name, if it refers to a merged key.
-    fn key(&self, name: &str) -> Option<Expr> {
-        let scope = self.scopes.iter().rfind(|scope| scope.iter().any(|column| column.is_called(name)))?;
-        let mut found = scope.iter().filter(|column| column.is_called(name));
-        found.next().filter(|column| column.role != Role::Plain && found.next().is_none()).map(Column::value)
+    fn key(&self, name: &str) -> Result<Option<Expr>> {
+        let mut scopes =
+            self.scopes.iter().rev().filter(|scope| scope.iter().any(|column| column.is_called(name)));
+        let found: Vec<_> =
+            scopes.next().into_iter().flatten().filter(|column| column.is_called(name)).collect();
+        match found.as_slice() {
+            [column] if column.role != Role::Plain => Ok(Some(column.value())),
+            // DataFusion would silently take the column of the outer query.
+            [_, .., last] if last.table != OUTPUT && scopes.next().is_some() => Err(ambiguous_column(name)),
+            _ => Ok(None),
+        }
     }
 
     fn new_table_name(&mut self) -> String {
@@ -135,7 +153,7 @@ impl Binder<'_> {
             }
             _ => Vec::new(),
         };
-        self.bind(order, &table_columns("", columns.clone()))?;
+        self.bind(order, &table_columns(OUTPUT, columns.clone()))?;
         Ok(columns)
     }
 
@@ -151,12 +169,12 @@ impl Binder<'_> {
             select.projection.iter().flat_map(|item| wildcards::output_names(item, &scope)).collect();
         if merges {
             select.projection = wildcards::expand(take(&mut select.projection), &scope)?;
-            sort_by_items(order, &select.projection);
         }
+        sort_by_items(order, &select.projection);
         // In the remaining clauses, an alias hides a key.
         for item in &select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item {
-                scope.extend(table_columns("", vec![Name::Known(alias.value.clone())]));
+                scope.extend(table_columns(OUTPUT, vec![Name::Known(alias.value.clone())]));
             }
         }
         self.bind(&mut conditions, &scope)?;
@@ -242,7 +260,9 @@ impl Binder<'_> {
             self.scopes.push(if *lateral { before.to_vec() } else { Vec::new() });
             let names = self.query(subquery, None)?;
             self.scopes.pop();
-            return Ok((self.new_table_name(), names));
+            let name =
+                inherited_name(subquery).filter(|name| before.iter().all(|column| column.table != *name));
+            return Ok((name.unwrap_or_else(|| self.new_table_name()), names));
         }
         self.bind(factor, before)?;
         Ok(match (Call::of(factor), &*factor) {
@@ -267,6 +287,18 @@ impl Binder<'_> {
             |name| if relation.hidden.contains(&name) { Name::Hidden(name) } else { Name::Known(name) };
         relation.columns.iter().cloned().map(name).collect()
     }
+}
+
+/// Without an alias, a subquery that selects columns of one table can be referred to by the name of that table.
+fn inherited_name(subquery: &Query) -> Option<String> {
+    let select = subquery.body.as_select()?;
+    let [TableWithJoins { relation: TableFactor::Table { alias: Some(alias), .. }, joins }] =
+        select.from.as_slice()
+    else {
+        return None;
+    };
+    let has_aliases = select.projection.iter().any(|item| matches!(item, SelectItem::ExprWithAlias { .. }));
+    (joins.is_empty() && !has_aliases).then(|| alias.name.value.clone())
 }
 
 fn renamed(names: Vec<Name>, alias: &TableAlias) -> Vec<Name> {
@@ -311,10 +343,12 @@ impl VisitorMut for References<'_, '_> {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        if let (0, Expr::Identifier(name)) = (self.depth, &*expr)
-            && let Some(key) = self.binder.key(&name.value)
-        {
-            *expr = key;
+        if let (0, Expr::Identifier(name)) = (self.depth, &*expr) {
+            match self.binder.key(&name.value) {
+                Ok(Some(key)) => *expr = key,
+                Ok(None) => {}
+                Err(error) => return ControlFlow::Break(error),
+            }
         }
         ControlFlow::Continue(())
     }

@@ -10,10 +10,16 @@ use super::scope::{Column, Name, Role};
 use crate::planning::names::last_part;
 use crate::planning::relational::syntax::{column_name, omitted, quoted};
 
+/// DataFusion names this call by its text.
+const COUNT: &str = "count(*)";
+
 pub(super) fn output_names(item: &SelectItem, scope: &[Column]) -> Vec<Name> {
     let name = |column: &Column| column.name.clone();
     match item {
         SelectItem::ExprWithAlias { alias, .. } => vec![Name::Known(alias.value.clone())],
+        SelectItem::UnnamedExpr(Expr::Function(call)) if call.to_string().eq_ignore_ascii_case(COUNT) => {
+            vec![Name::Known(COUNT.to_owned())]
+        }
         SelectItem::UnnamedExpr(expr) => {
             // The last part of a name can also be the field of a TUPLE.
             let known = column_name(expr).filter(|name| scope.iter().any(|column| column.is_called(name)));
