@@ -28,7 +28,8 @@ def test_star_does_not_omit_a_json_field_beyond_the_sample(loads: Loads) -> None
     assert "line 1501: field 'late' first appears" in loads.error(f"CREATE TABLE t AS SELECT * FROM {loads.location}")
     assert loads.sql(f"SELECT o:b::INT, $1:late::INT FROM {loads.location} WHERE id = 2") == [(3, 5)]
     assert loads.sql(f"SELECT max(id) FROM (SELECT * FROM {loads.location})") == [(2,)]
-    assert len(loads.sql(f"SELECT * FROM {loads.location} LIMIT 5")) == 5
+    for where in ["", "WHERE id = 1"]:
+        assert len(loads.sql(f"SELECT * FROM {loads.location} {where} LIMIT 1500")) == 1500
 
 
 def test_excel_numbers_are_ordered_by_value(loads: Loads) -> None:

@@ -8,7 +8,7 @@ use stevedore_types::Result;
 use stevedore_types::file_format::MissingFieldAs;
 
 use super::TransformRequest;
-use super::compile::may_be_named;
+use super::sources::may_be_named;
 
 pub(super) fn expand(
     statement: &mut Statement,

@@ -16,6 +16,7 @@ mod expand;
 mod rows;
 mod rules;
 mod select;
+mod sources;
 mod star;
 
 use std::collections::HashMap;

@@ -680,6 +680,11 @@ impl ExecutionPlan for StageExec {
         let (start, format) = (self.scan_start_us, self.spec.format.clone());
         let begun = if partition == 0 { self.begun.lock().take() } else { None };
         let stream = begun.unwrap_or_else(|| self.read(scan));
+        let finds_new_fields = format.kind.is_json() && self.spec.expected.is_some();
+        let stream = stream.flat_map(move |batch| {
+            let before = batch.as_ref().ok().filter(|_| finds_new_fields).and_then(rows_before_error);
+            stream::iter(before.map(Ok).into_iter().chain([batch]))
+        });
         let stream = stream.map(move |batch| {
             batch
                 .and_then(|batch| assemble(&batch, &sources, &schema, start, &cast, &format))
@@ -693,6 +698,17 @@ impl ExecutionPlan for StageExec {
 #[doc(hidden)]
 pub fn names_elements(format: &FileFormat) -> bool {
     matches!(format.kind, FormatKind::Json | FormatKind::Xml) || !format.record_path.is_empty()
+}
+
+/// The rows before a batch's first error, which may be all that a LIMIT needs.
+fn rows_before_error(batch: &StageBatch) -> Option<StageBatch> {
+    let first = batch.rows.errors.first()?.row;
+    let count = batch.rows.row_numbers.partition_point(|row| *row < first);
+    let mut before = batch.clone();
+    before.rows.batch = batch.rows.batch.slice(0, count);
+    before.rows.row_numbers.truncate(count);
+    before.rows.errors.clear();
+    (count > 0).then_some(before)
 }
 
 fn assemble(

@@ -1,0 +1,157 @@
+//! Finds the columns that the SELECT of a COPY can refer to: fields, metadata and Hive partitions.
+
+use std::collections::{HashMap, HashSet};
+
+use datafusion::sql::sqlparser::ast::Statement;
+use stevedore_compute::functions::cast::{Edit, FieldFormat};
+use stevedore_decode::spec::{ColumnSource, OutputColumn};
+use stevedore_query::planning::fields::Origin;
+use stevedore_query::planning::names;
+use stevedore_query::planning::spelling::planned_names;
+use stevedore_query::scans::file_columns::{FileColumn, Metadata};
+use stevedore_query::scans::hive_partitions::{HivePartitionColumn, is_same_name};
+use stevedore_query::scans::stage_scan::{WHOLE_ROW, position};
+use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::sql_type::SqlType;
+
+use super::{HivePartitions, TransformRequest};
+
+/// A column that the SELECT may refer to.
+#[derive(Debug, Clone)]
+pub(super) enum SourceColumn {
+    Decoded(OutputColumn),
+    File(FileColumn),
+}
+
+impl SourceColumn {
+    pub(super) fn sql_type(&self) -> SqlType {
+        match self {
+            Self::Decoded(column) => column.ty.clone().unwrap_or(SqlType::String),
+            Self::File(column) => column.sql_type(),
+        }
+    }
+}
+
+/// The source columns in order, keyed by their names in the SELECT.
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    columns: Vec<(String, SourceColumn)>,
+    /// The names of columns that the file lacks, which * does not expand to.
+    pub(super) lacking: HashSet<String>,
+    /// By column name, the Hive partition key that provides the value when a record lacks the column.
+    pub(super) path_fallbacks: HashMap<String, String>,
+}
+
+impl Sources {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(String, SourceColumn)> {
+        self.columns.iter()
+    }
+
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut SourceColumn> {
+        self.columns.iter_mut().find(|(known, _)| known == name).map(|(_, column)| column)
+    }
+
+    pub(super) fn origin(&self, name: &str, format: Option<&FieldFormat>) -> Origin {
+        let Some(format) = format.cloned() else { return Origin::Other };
+        match self.iter().find(|(known, _)| known == name) {
+            Some((_, SourceColumn::Decoded(_))) => Origin::Field(format),
+            Some((_, SourceColumn::File(FileColumn::Folder(_)))) => {
+                Origin::Field(format.after(Edit::Normalize))
+            }
+            _ => Origin::Other,
+        }
+    }
+
+    /// Adds a named field of a text file. If the field is missing, the path may provide its value.
+    fn add_field(&mut self, name: &str, ty: SqlType, folders: &HivePartitions) {
+        self.add(name, name, ty, ColumnSource::Name(name.to_owned()));
+        let folder = folders.names.iter().find(|folder| is_same_name(folder, name));
+        self.path_fallbacks.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
+    }
+
+    fn add(&mut self, planned: &str, name: &str, ty: SqlType, source: ColumnSource) {
+        let column =
+            OutputColumn { name: name.to_owned(), ty: Some(ty), source, nullable: true, has_default: false };
+        self.columns.push((planned.to_owned(), SourceColumn::Decoded(column)));
+    }
+}
+
+/// Whether `name` could refer to a column of a file with named columns.
+pub(super) fn may_be_named(name: &str) -> bool {
+    let numbered = name.strip_prefix('$').is_some_and(|n| n.bytes().all(|byte| byte.is_ascii_digit()));
+    !numbered && Metadata::of_name(name).is_none()
+}
+
+pub(super) fn source_columns(
+    statement: &Statement,
+    request: &TransformRequest<'_>,
+    star_width: Option<usize>,
+) -> Sources {
+    let mentioned = names::mentioned(statement);
+    let mut sources = Sources::default();
+    if request.format.kind.is_delimited() {
+        let last = mentioned.iter().filter_map(|name| position(name)).max().unwrap_or(0);
+        for n in 1..=last {
+            let name = format!("${n}");
+            sources.add(&name, &name, SqlType::String, ColumnSource::Position(n - 1));
+        }
+        if request.format.parse_header {
+            // Each file's header determines whether it has these columns.
+            for name in mentioned.iter().filter(|name| may_be_named(name)) {
+                sources.add_field(name, SqlType::String, request.folders);
+            }
+        }
+    } else {
+        if request.format.kind.is_json() {
+            for name in &mentioned {
+                if may_be_named(name) {
+                    sources.add_field(name, SqlType::Variant, request.folders);
+                }
+            }
+        } else {
+            let planned = planned_names(request.source_columns.iter().map(|(name, _)| name.as_str()));
+            for ((name, ty), planned) in request.source_columns.iter().zip(planned) {
+                sources.add(&planned, name, ty.clone(), ColumnSource::Name(name.clone()));
+            }
+            // MISSING_FIELD_AS determines whether a file may lack a column.
+            let may_lack = request.format.missing_field_as != MissingFieldAs::Error;
+            let in_folder =
+                |name: &str| request.folders.names.iter().any(|folder| is_same_name(folder, name));
+            for name in mentioned.iter().filter(|name| may_lack && may_be_named(name) && !in_folder(name)) {
+                let planned = name.to_lowercase();
+                if sources.get_mut(&planned).is_none() {
+                    sources.add(&planned, name, SqlType::Variant, ColumnSource::Name(name.clone()));
+                    sources.lacking.insert(planned);
+                }
+            }
+        }
+        if mentioned.contains(WHOLE_ROW) {
+            sources.add(WHOLE_ROW, WHOLE_ROW, SqlType::Variant, ColumnSource::WholeRow);
+        }
+    }
+    for (name, metadata) in Metadata::ALL {
+        if mentioned.iter().any(|mentioned| mentioned.eq_ignore_ascii_case(name)) {
+            sources.columns.push((name.to_owned(), SourceColumn::File(FileColumn::Metadata(metadata))));
+        }
+    }
+    let folders: Vec<&String> = request
+        .folders
+        .names
+        .iter()
+        .filter(|folder| sources.get_mut(&folder.to_lowercase()).is_none())
+        .collect();
+    // A * expands to the files' columns, plus the Hive partition columns if the total then matches the target.
+    let known = request.source_columns.len();
+    let in_star = known > 0 && star_width == Some(known + folders.len());
+    for folder in folders {
+        if in_star || mentioned.iter().any(|name| is_same_name(name, folder)) {
+            let planned = folder.to_lowercase();
+            if !in_star {
+                sources.lacking.insert(planned.clone());
+            }
+            let column = HivePartitionColumn::new(folder, SqlType::Variant);
+            sources.columns.push((planned, SourceColumn::File(FileColumn::Folder(column))));
+        }
+    }
+    sources
+}
