@@ -13,6 +13,7 @@ use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
@@ -228,6 +229,7 @@ pub fn argument_cast(function: &ScalarUDF, index: usize) -> Option<(SqlType, boo
     Some((definition.kind(index).target(&SqlType::String)?, definition.lenient))
 }
 
+#[derive(Clone)]
 struct Function {
     definition: Definition,
     options: CastOptions,
@@ -350,6 +352,16 @@ impl ScalarUDFImpl for Function {
             return Ok(names.next().unwrap_or_default());
         }
         Ok(format!("{}({})", self.name(), names.collect::<Vec<_>>().join(",")))
+    }
+
+    /// Once the columns are named, an implicit call takes its own name. A join key must not be named like an input column.
+    fn simplify(&self, args: Vec<Expr>, _: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        if !self.definition.is_implicit {
+            return Ok(ExprSimplifyResult::Original(args));
+        }
+        let mut named = self.clone();
+        named.definition.is_implicit = false;
+        Ok(ExprSimplifyResult::Simplified(ScalarUDF::new_from_impl(named).call(args)))
     }
 
     /// Arguments are cast during evaluation.

@@ -114,7 +114,7 @@ pub fn all(options: &CastOptions) -> Vec<ScalarUDF> {
     functions.extend(vector::functions());
     functions.push(now::function(None));
     let mut definitions = dates::definitions();
-    definitions.extend(eager::definitions());
+    definitions.push(eager::definition());
     definitions.push(duplicate_keys::definition());
     definitions.extend(hashes::definitions());
     definitions.extend(text::definitions());

@@ -17,8 +17,8 @@ use super::definition::{Definition, Inputs, Kind};
 
 /// Converts a string operand of arithmetic to a DOUBLE, and fails if that would change an integer.
 pub const NUMBER: &str = "__number";
-/// Converts a BIGINT to a DOUBLE, and fails if that would change it.
-pub const LOSSLESS_DOUBLE: &str = "__lossless_double";
+/// Converts a number to the nearest DOUBLE, and fails if that would change an integer.
+pub const AS_DOUBLE: &str = "__as_double";
 /// Casts literals such as `0.1` to the DECIMAL type in its second argument. The planner tells it apart from a user's cast.
 pub const AS_WRITTEN: &str = "__as_written";
 /// The number of digits that a DOUBLE always represents exactly.
@@ -29,7 +29,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     let named_type = |inputs: &Inputs<'_>| SqlType::parse(inputs.literal(1, "type")?);
     let mut all = vec![
         Definition::new(NUMBER, &[Kind::Text], double, number),
-        Definition::new(LOSSLESS_DOUBLE, &[Kind::Any], double, lossless_double).implicit(),
+        Definition::new(AS_DOUBLE, &[Kind::Any], double, as_double).implicit(),
         Definition::new(AS_WRITTEN, &[Kind::Any, Kind::Text], named_type, |call| {
             Ok(call.argument_as(0, call.returns)?.array)
         })
@@ -53,7 +53,7 @@ fn number(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-fn lossless_double(call: &Call<'_>) -> Result<ArrayRef> {
+fn as_double(call: &Call<'_>) -> Result<ArrayRef> {
     let converted = call.argument_as(0, &SqlType::Float64)?;
     let doubles = converted.column::<Float64Type>()?;
     let is_small = |row| doubles.get(row).is_none_or(|double| double.abs() < 1e15);

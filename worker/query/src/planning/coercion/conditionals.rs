@@ -1,12 +1,12 @@
-//! Gives `nvl` and `nvl2` the types of their results, and evaluates a volatile operand of `coalesce` or BETWEEN only once.
+//! Gives `nvl` and `nvl2` the types of their results, and evaluates a volatile operand of `coalesce` only once.
 
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Field};
 use datafusion::common::utils::take_function_args;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_list;
-use datafusion::logical_expr::{Between, Case, Expr, ExprSchemable};
-use stevedore_compute::functions::eager::{BETWEEN, FIRST_NON_NULL};
+use datafusion::logical_expr::{Case, Expr, ExprSchemable, cast};
+use stevedore_compute::functions::eager::FIRST_NON_NULL;
+use stevedore_compute::functions::kernel;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Context, numbers};
@@ -15,6 +15,12 @@ use super::{Context, numbers};
 pub(super) fn expand(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
     let Expr::ScalarFunction(mut call) = expr else { return Ok(expr) };
     match (call.name(), call.args.len()) {
+        // As in `nvl(closed_on, 'never')`.
+        ("nvl", 2) if call.args.iter().any(|arg| cx.is_text(arg) && !is_date_literal(cx, arg)) => {
+            for arg in call.args.iter_mut().filter(|arg| cx.type_of(arg).is_some_and(|ty| ty.is_temporal())) {
+                *arg = cast(std::mem::take(arg), DataType::Utf8);
+            }
+        }
         ("nvl", 2) => numbers::unify_like_arithmetic(cx, &mut call.args)?,
         ("nvl2", 3) => {
             let [tested, then, otherwise] = take_function_args("nvl2", call.args)?.map(Box::new);
@@ -29,11 +35,20 @@ pub(super) fn expand(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
     Ok(Expr::ScalarFunction(call))
 }
 
+fn is_date_literal(cx: &Context<'_>, text: &Expr) -> bool {
+    // A number such as '0' would be cast as an epoch.
+    let literal = text.as_literal().filter(|value| value.to_string().parse::<f64>().is_err());
+    literal.and_then(|value| value.to_array().ok()).is_some_and(|value| {
+        let field = Field::new("value", value.data_type().clone(), true);
+        kernel::cast(&value, &field, &SqlType::Timestamp, cx.options)
+            .is_ok_and(|cast| cast.rejects.is_empty())
+    })
+}
+
 pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
     match expr {
         Expr::ScalarFunction(call) if call.name() == "nvl" => coalesce_once(cx, nvl(cx, call)?),
         Expr::ScalarFunction(call) if call.name() == "coalesce" => coalesce_once(cx, call),
-        Expr::Between(between) if between.expr.is_volatile() => between_once(cx, between),
         other => Ok(other),
     }
 }
@@ -66,20 +81,4 @@ fn coalesce_once(cx: &Context<'_>, call: ScalarFunction) -> DfResult<Expr> {
         let arg = arg?;
         cx.call(if is_unstable(&arg) { FIRST_NON_NULL } else { "coalesce" }, vec![arg, rest])
     })
-}
-
-fn between_once(cx: &Context<'_>, between: Between) -> DfResult<Expr> {
-    let types = [&between.expr, &between.low, &between.high].map(|operand| cx.type_of(operand));
-    let ty = match types {
-        [Some(tested), Some(low), Some(high)] if !low.is_null() && !high.is_null() => {
-            get_coerce_type_for_list(&tested, &[low, high])
-        }
-        _ => None,
-    };
-    let Some(ty) = ty.filter(|ty| !ty.is_nested() && SqlType::from_arrow(ty).is_ok()) else {
-        return Ok(Expr::Between(between));
-    };
-    let args = [between.expr, between.low, between.high].map(|operand| operand.cast_to(&ty, cx.schema));
-    let test = cx.call(BETWEEN, args.into_iter().collect::<DfResult<_>>()?)?;
-    Ok(if between.negated { !test } else { test })
 }

@@ -5,7 +5,7 @@ use datafusion::logical_expr::{Expr, Operator};
 use stevedore_compute::functions::cast::{Edit, PLAIN_NUMBER};
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
 use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
-use stevedore_compute::functions::numbers::{AS_WRITTEN, LOSSLESS_DOUBLE};
+use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN};
 use stevedore_compute::functions::{MAP, NUMBER, VARIANT_GET, VARIANT_TEXT};
 
 /// A string that is assembled from a year, a month and a day has its own order.
@@ -83,7 +83,7 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "regexp_match" => Edit::Cut,
         "parse_json" | "try_parse_json" | "__text_to_variant" => Edit::ToJson,
         NUMBER | PLAIN_NUMBER | "as_integer" | "as_float" | "abs" | "round" | "floor" | "ceil" | "trunc"
-        | ROUND | TRUNCATE | AS_WRITTEN | LOSSLESS_DOUBLE => Edit::ToNumber,
+        | ROUND | TRUNCATE | AS_WRITTEN | AS_DOUBLE => Edit::ToNumber,
         _ => return None,
     })
 }

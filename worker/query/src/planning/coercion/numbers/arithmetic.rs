@@ -3,8 +3,8 @@
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
-use stevedore_compute::functions::numbers::LOSSLESS_DOUBLE;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, cast, lit};
+use stevedore_compute::functions::numbers::AS_DOUBLE;
 use stevedore_compute::functions::{Arithmetic, DIVIDE};
 
 use super::literals::{as_written, decimal_literal, has_written_operand, magnitude, reciprocal};
@@ -57,9 +57,9 @@ fn unguarded(mut dividend: Expr) -> Expr {
     if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right }) = &mut dividend {
         for factor in [left, right] {
             if let Expr::ScalarFunction(call) = factor.as_mut()
-                && call.name() == LOSSLESS_DOUBLE
+                && call.name() == AS_DOUBLE
             {
-                **factor = call.args.swap_remove(0);
+                **factor = cast(call.args.swap_remove(0), DataType::Float64);
             }
         }
     }

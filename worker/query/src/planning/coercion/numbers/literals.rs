@@ -10,7 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast;
 use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
 use stevedore_compute::functions::numbers::rounding::TRUNCATE;
-use stevedore_compute::functions::numbers::{AS_WRITTEN, LOSSLESS_DOUBLE, ROUNDED_SCALE};
+use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN, ROUNDED_SCALE};
 use stevedore_compute::functions::{CAST, DIVIDE, TRY_CAST};
 
 use super::Context;
@@ -120,10 +120,7 @@ pub(super) fn written_digits(cx: &Context<'_>, expr: &Expr) -> Option<Digits> {
             product(reciprocal(call.args.last()?)?.1, of(call.args.first()?)?)
         }
         Expr::ScalarFunction(call)
-            if matches!(
-                call.name(),
-                LOSSLESS_DOUBLE | "coalesce" | "nullif" | "greatest" | "least" | "abs"
-            ) =>
+            if matches!(call.name(), AS_DOUBLE | "coalesce" | "nullif" | "greatest" | "least" | "abs") =>
         {
             call.args.iter().try_fold(Digits::default(), union)?
         }

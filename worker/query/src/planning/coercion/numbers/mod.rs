@@ -13,7 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr};
 use literals::{as_written, decimal_literal, has_written_operand, magnitude, written_digits};
 pub(crate) use math::settle_round;
 use stevedore_compute::functions::Arithmetic;
-use stevedore_compute::functions::numbers::LOSSLESS_DOUBLE;
+use stevedore_compute::functions::numbers::AS_DOUBLE;
 use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
 use stevedore_types::sql_type::SqlType;
 
@@ -158,7 +158,10 @@ impl<'a> Mixed<'a> {
     fn exact_or_double(self, cx: &Context<'_>) -> DfResult<()> {
         let digits: Option<Vec<_>> = self.floats.iter().map(|float| written_digits(cx, float.expr)).collect();
         let Some(digits) = digits else {
-            return self.exact.into_iter().try_for_each(|operand| cx.cast(operand.expr, &SqlType::Float64));
+            return self.exact.into_iter().try_for_each(|operand| match operand.ty.is_decimal() {
+                true => cx.wrap(AS_DOUBLE, operand.expr),
+                false => cx.cast(operand.expr, &SqlType::Float64),
+            });
         };
         self.floats.into_iter().zip(digits).try_for_each(|(float, digits)| as_written(cx, float.expr, digits))
     }
@@ -185,6 +188,6 @@ impl<'a> Mixed<'a> {
             return Ok(());
         }
         let mut bigints = self.exact.iter_mut().filter(|operand| operand.is_bigint());
-        bigints.try_for_each(|operand| cx.wrap(LOSSLESS_DOUBLE, operand.expr))
+        bigints.try_for_each(|operand| cx.wrap(AS_DOUBLE, operand.expr))
     }
 }
