@@ -4,6 +4,7 @@
 //! aggregate and window function last, so that all other rules see the calls as they were written.
 
 mod aggregate_calls;
+mod distinct_limits;
 mod group_by_all;
 pub(super) mod grouping_sets;
 mod ignored_clauses;
@@ -115,7 +116,7 @@ pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder
     let rules = &mut session.analyzer().get_or_insert_default().rules;
     let coercion = rules.iter().position(|rule| rule.name() == "type_coercion").unwrap_or_default();
     rules.insert(coercion, Arc::new(range_frames::RangeOffsets));
-    session
+    session.with_physical_optimizer_rule(Arc::new(distinct_limits::DistinctLimits))
 }
 
 /// Optimizes an analyzed plan. The result must not be analyzed or optimized again.

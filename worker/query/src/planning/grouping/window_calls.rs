@@ -6,6 +6,7 @@ use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
+use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::{
     AggregateFunction, NullTreatment, WindowFunction, WindowFunctionParams,
@@ -15,8 +16,11 @@ use datafusion::logical_expr::{
     WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, lit,
 };
 use datafusion::physical_planner::create_aggregate_expr_and_maybe_filter;
+use stevedore_compute::error::to_datafusion;
+use stevedore_compute::functions::CAST;
 use stevedore_compute::functions::aggregates::adapted;
 use stevedore_compute::functions::aggregates::window::{self, Evaluators};
+use stevedore_types::sql_type::SqlType;
 
 use super::{aggregate_calls, range_frames};
 
@@ -78,7 +82,10 @@ fn implement_call(
             bounds = None;
             match function.name() {
                 "ntile" => Some(window::ntile(&params.args[0].clone().unalias())?),
-                "lag" | "lead" => shift(function, params, result.data_type(), schema)?,
+                "lag" | "lead" => {
+                    round_default(params, result.data_type(), schema, state)?;
+                    shift(function, params, result.data_type(), schema)?
+                }
                 _ => None,
             }
         }
@@ -134,6 +141,25 @@ fn sliding(
         create_aggregate_expr_and_maybe_filter(&call, schema, schema.as_arrow(), state.execution_props())?;
     params.args.push(params.filter.take().map_or(lit(true), |condition| condition.is_true()));
     Ok(window::sliding(call))
+}
+
+/// Converts the default of `lag` or `lead` to an integer result as a cast does. DataFusion would truncate it.
+fn round_default(
+    params: &mut WindowFunctionParams,
+    ty: &DataType,
+    schema: &DFSchema,
+    state: &SessionState,
+) -> DfResult<()> {
+    let Some(default) = params.args.get_mut(2).filter(|_| ty.is_integer()) else { return Ok(()) };
+    let from = default.get_type(schema)?;
+    let is_whole = |value: &ScalarValue| {
+        value.cast_to(ty).and_then(|whole| whole.cast_to(&from)).is_ok_and(|whole| whole == *value)
+    };
+    if from.is_numeric() && !default.as_literal().is_some_and(is_whole) {
+        let target = SqlType::from_arrow(ty).map_err(to_datafusion)?;
+        *default = state.udf(CAST)?.call(vec![std::mem::take(default), lit(target.to_string())]);
+    }
+    Ok(())
 }
 
 /// Also fills in the optional arguments. Returns `None` for the calls of `lag` and `lead` that DataFusion gets right.

@@ -1,4 +1,5 @@
-//! Keeps sorts from moving below LIMIT and OFFSET, where they would change which rows are taken and how many.
+//! Keeps sorts from moving below LIMIT and OFFSET, where they would change which rows are taken and how many. Below
+//! the last stage of an aggregate, a sort with a limit would count partial groups.
 
 use std::sync::Arc;
 
@@ -6,13 +7,16 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use stevedore_compute::execution::wrapped_exec::Plan;
 
-/// Puts a projection of all columns above each limit. Sorts do not pass it, and a later rule removes it.
+/// Puts a projection of all columns above each limit and aggregate. Sorts do not pass it, and a later rule removes it.
 pub(super) fn block_sorts(node: Plan) -> DfResult<Transformed<Plan>> {
-    if !node.as_any().is::<GlobalLimitExec>() {
+    let aggregate = node.as_any().downcast_ref::<AggregateExec>();
+    let completes_groups = aggregate.is_some_and(|aggregate| *aggregate.mode() != AggregateMode::Partial);
+    if !completes_groups && !node.as_any().is::<GlobalLimitExec>() {
         return Ok(Transformed::no(node));
     }
     let schema = node.schema();
