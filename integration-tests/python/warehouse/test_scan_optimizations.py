@@ -5,16 +5,15 @@ STEVEDORE_SEED         the seed (default 1)
 """
 
 import os
-from collections import Counter
 from random import Random
 
-import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
 from stevedore_server import arrow, run
 from support.data.random_queries import COLUMNS, condition, in_our_dialect, join_condition, random_query, random_rows
+from support.random_sql.reference import connect, counted
 
 pytestmark = pytest.mark.usefixtures("database")
 cases = pytest.mark.parametrize("case", range(int(os.environ.get("STEVEDORE_SCAN_CASES", "3"))))
@@ -22,19 +21,12 @@ SEED = os.environ.get("STEVEDORE_SEED", "1")
 PARQUET = "FILE_FORMAT = (TYPE = PARQUET)"
 
 
-def counted(table):
-    """The rows in any order, where -0.0 equals 0.0 and NaN equals NaN."""
-    columns = ([repr(x + 0.0) if isinstance(x, float) else x for x in column.to_pylist()] for column in table.columns)
-    return Counter(zip(*columns, strict=True))
-
-
 class Tables:
     """The tables `t` and `u`, here and in DuckDB. Each part of a table is one source file and one data file."""
 
     def __init__(self, connection, files, parts, partition_by="", **parquet_options):
         self.connection, self.stage = connection, f"@{files.stage}"
-        self.reference = duckdb.connect(config={"autoinstall_known_extensions": False})
-        self.reference.execute("PRAGMA disable_optimizer")
+        self.reference = connect()
         for name, tables in parts.items():
             self.reference.from_arrow(pa.concat_tables(tables)).create(name)
             for number, table in enumerate(tables):

@@ -1,0 +1,1 @@
+"""The results of expressions and queries."""

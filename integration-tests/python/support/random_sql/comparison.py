@@ -1,0 +1,110 @@
+"""Runs a case in Stevedore and in DuckDB, and describes how they differ."""
+
+import re
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+import adbc_driver_manager.dbapi
+import duckdb
+import pyarrow as pa
+
+from stevedore_server import run
+from support.random_sql import reference
+from support.random_sql.grammar import Tree
+from support.random_sql.routes import STAGE, Route, Script
+from support.random_sql.tables import COLUMNS, Row, create_table, json_line
+
+MAX_SHOWN_ROWS = 6
+
+
+@dataclass(frozen=True)
+class Case:
+    zone: str
+    tables: dict[str, list[Row]]
+    route: Route
+    trees: tuple[Tree, ...]
+
+    def script(self) -> Script:
+        return self.route(self.trees, self.tables["t"])
+
+    def __str__(self) -> str:
+        """Statements that reproduce the case, with only the tables and columns that it names."""
+        statements = self.script().statements
+        words = set(re.findall(r"\w+", " ".join(statements)))
+        names = [name for name in COLUMNS if name in words]
+        setup = [f"SET timezone = '{self.zone}'"]
+        for table in sorted(words & self.tables.keys()):
+            setup += create_table(table, self.tables[table], names)
+        records = [{name: row[name] for name in ("id", *names)} for row in self.tables["t"] if STAGE in words]
+        lines = [f"-- In @{STAGE}: {json_line(record)}" for record in records]
+        return "".join(lines + [f"{statement};\n" for statement in setup + statements])
+
+
+@dataclass(frozen=True)
+class Failure:
+    case: Case
+    is_error: bool
+    details: str
+
+    def __str__(self) -> str:
+        return f"{self.case}-- {self.details}\n"
+
+
+def shown(rows: reference.Rows) -> str:
+    def value(x: object) -> str:
+        return "NULL" if x is None else repr(x) if isinstance(x, str) else str(x)
+
+    return " ".join(f"({', '.join(map(value, row))})" for row in list(rows.elements())[:MAX_SHOWN_ROWS]) or "none"
+
+
+class Comparison:
+    def __init__(self, connection: adbc_driver_manager.dbapi.Connection, file: Path) -> None:
+        self.connection, self.file, self.reference = connection, file, reference.connect()
+        self.zone = ""
+        self.tables: dict[str, list[Row]] = {}
+        self.outcomes: Counter[str] = Counter()
+        run(connection, f"CREATE OR REPLACE STAGE {STAGE} URL = 'fs://{file.parent}/'")
+
+    def failure(self, case: Case) -> Failure | None:
+        expected = self.expected(case)
+        if expected is None:
+            return None
+        try:
+            results = [self.execute(statement) for statement in case.script().statements]
+        except (adbc_driver_manager.Error, pa.ArrowException, OSError) as error:
+            return Failure(case, True, " ".join(str(error).split()))
+        rows = reference.counted(results[-1])
+        if rows != expected:
+            return Failure(case, False, f"Unexpected: {shown(rows - expected)}. Missing: {shown(expected - rows)}.")
+        self.outcomes["equal"] += len(case.trees)
+        return None
+
+    def expected(self, case: Case) -> reference.Rows | None:
+        """DuckDB's rows, or None if a number overflows there or it does not support the query."""
+        self.prepare(case)
+        query = reference.with_reference_types(case.script().reference_query)
+        try:
+            return reference.counted(self.reference.sql(query).to_arrow_table())
+        except (duckdb.DataError, duckdb.NotSupportedError):
+            self.outcomes["no reference"] += len(case.trees)
+            return None
+
+    def prepare(self, case: Case) -> None:
+        statements = [f"SET timezone = '{case.zone}'"] if case.zone != self.zone else []
+        for table, rows in case.tables.items():
+            if rows != self.tables.get(table):
+                statements += create_table(table, rows, list(COLUMNS))
+        for statement in statements:
+            self.execute(statement)
+            self.reference.execute(reference.with_reference_types(statement))
+        if statements:
+            self.file.write_text("".join(map(json_line, case.tables["t"])))
+        self.zone, self.tables = case.zone, case.tables
+
+    def execute(self, sql: str) -> pa.Table:
+        """Runs a statement without preparing it, which would plan it once more."""
+        with self.connection.cursor() as cursor:
+            cursor.adbc_statement.set_sql_query(sql)
+            stream, _ = cursor.adbc_statement.execute_query()
+            return pa.RecordBatchReader.from_stream(stream).read_all()
