@@ -168,6 +168,7 @@ pub(crate) async fn run(
 ) -> DfResult<SendableRecordBatchStream> {
     let plan =
         grouping::optimize(state, flatten::paths::evaluate_early(coercion::bind_calls(plan.clone())?)?)?;
+    let plan = coercion::prepare_joins(plan)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =

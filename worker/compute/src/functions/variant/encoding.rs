@@ -155,8 +155,11 @@ impl ScalarUDFImpl for Conversion {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
         let [field] = args.arg_fields else { return internal_err!("{} takes one argument", self.name()) };
+        // Such a conversion is also added to optimized plans, whose schemas must not change.
+        let is_nested_copy = self.encoding == Encoding::Json && field.data_type().is_nested();
         let leaf = if self.decodes { SqlType::Variant } else { SqlType::String }.to_field("", true);
-        let field = Field::new(self.name(), field.data_type().clone(), true);
+        let field =
+            Field::new(self.name(), field.data_type().clone(), field.is_nullable() || !is_nested_copy);
         Ok(Arc::new(replaced(&field, &self.pattern, is_variant, &leaf)))
     }
 

@@ -33,7 +33,9 @@ use stevedore_compute::execution::control::check_planning;
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::spec::CastOptions;
 pub use variant::fit_to_target;
-pub(crate) use variant::{VariantOrder, bind_calls, encode as encode_variants, fit_to_targets};
+pub(crate) use variant::{
+    VariantOrder, bind_calls, encode as encode_variants, fit_to_targets, prepare_joins,
+};
 
 /// Why operands must share a type. In a comparison, the first operand is tested against the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

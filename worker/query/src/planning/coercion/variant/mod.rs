@@ -6,6 +6,7 @@
 mod calls;
 mod choices;
 mod comparisons;
+mod joins;
 mod rows;
 mod subscript;
 mod targets;
@@ -18,6 +19,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Projection, RecursiveQuery,
 };
+pub(crate) use joins::prepare_joins;
 pub(crate) use rows::{VariantOrder, bind_calls};
 use stevedore_compute::functions::json::{MINUEND, TEXT_TO_VARIANT};
 use stevedore_compute::functions::variant::encoding::Encoding;
