@@ -22,7 +22,7 @@ pub const AS_DATE: &str = "__as_date";
 
 pub(super) fn definitions() -> [Definition; 2] {
     [(AS_TIMESTAMP, SqlType::Timestamp), (AS_DATE, SqlType::Date)]
-        .map(|(name, ty)| Definition::new(name, &[Kind::Any], move |_| Ok(ty.clone()), convert))
+        .map(|(name, ty)| Definition::new(name, &[Kind::Any], move |_| Ok(ty.clone()), convert).implicit())
 }
 
 /// The type that a function parses a string argument as, where its `Kind` does not show that. A field with a declared format is

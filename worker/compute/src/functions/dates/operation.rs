@@ -18,7 +18,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::interval_arithmetic::Interval as Bounds;
 use datafusion::logical_expr::preimage::PreimageResult;
-use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
@@ -43,6 +43,8 @@ pub enum Operation {
     AddToInstant,
     /// A DATE plus an interval of whole days.
     AddToDate,
+    /// The interval of an integer that is added to a DATE.
+    Days,
     /// An interval times a number.
     Multiply,
     Divide,
@@ -84,7 +86,8 @@ impl Operation {
             Self::Count(..) => Signature::any(1, Volatility::Immutable),
             _ => Signature::variadic_any(Volatility::Immutable),
         };
-        ScalarUDF::new_from_impl(Function { operation: self, zone, signature })
+        let is_implicit = matches!(self, Self::Midnight | Self::DayNumber | Self::Days | Self::Comparable);
+        ScalarUDF::new_from_impl(Function { operation: self, zone, is_implicit, signature })
     }
 
     /// The operation that an expression applies last, and its operands.
@@ -103,9 +106,12 @@ impl Operation {
                 SqlType::Timestamp.to_arrow()
             }
             Self::DayNumber | Self::AddToDate => DataType::Date32,
-            Self::Multiply | Self::Divide | Self::Count(..) | Self::Comparable | Self::FromKey => {
-                Intervals::DATA_TYPE
-            }
+            Self::Days
+            | Self::Multiply
+            | Self::Divide
+            | Self::Count(..)
+            | Self::Comparable
+            | Self::FromKey => Intervals::DATA_TYPE,
             Self::ToKey => Decimal256Type::DATA_TYPE,
             Self::FromLocalTimes => DataType::new_list(SqlType::Timestamp.to_arrow(), true),
         }
@@ -124,6 +130,9 @@ impl Operation {
                 zip::<Micros, Intervals, Micros>(instants, added, |instant, added| {
                     intervals::add_to_instant(instant, added, zone)
                 })
+            }
+            (Self::Days, [counts]) => {
+                map::<Int64Type, Intervals>(counts, |days| Some(Interval::new(0, days.try_into().ok()?, 0)))
             }
             (Self::AddToDate, [dates, added]) => add_to_dates(dates, added),
             (Self::Multiply, [units, factors]) => {
@@ -252,10 +261,12 @@ fn zip<A: ArrowPrimitiveType, B: ArrowPrimitiveType, O: ArrowPrimitiveType>(
     result.map(finished::<O>).map_err(|_| out_of_range())
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Function {
     operation: Operation,
     zone: Zone,
+    /// Whether the call is a conversion that does not appear in column names.
+    is_implicit: bool,
     signature: Signature,
 }
 
@@ -276,6 +287,7 @@ impl ScalarUDFImpl for Function {
             Operation::AtTime => "__at_time",
             Operation::DayNumber => "__day_number",
             Operation::AddToInstant | Operation::AddToDate => "__add_interval",
+            Operation::Days => "__days",
             Operation::Multiply => "__multiply_interval",
             Operation::Divide => "__divide_interval",
             Operation::Count(name, _) => name,
@@ -289,6 +301,27 @@ impl ScalarUDFImpl for Function {
 
     fn signature(&self) -> &Signature {
         &self.signature
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        let name = |operand: &Expr| operand.schema_name().to_string();
+        let is_sum =
+            matches!(self.operation, Operation::AddToInstant | Operation::AddToDate | Operation::AtTime);
+        Ok(match args {
+            [operand] if self.is_implicit => name(operand),
+            [left, Expr::Negative(right)] if is_sum => format!("{} - {}", name(left), name(right)),
+            [left, right] if is_sum => format!("{} + {}", name(left), name(right)),
+            _ => format!("{}({})", self.name(), args.iter().map(name).collect::<Vec<_>>().join(",")),
+        })
+    }
+
+    /// Once the columns are named, a conversion takes its own name. A join key must not be named like an input column.
+    fn simplify(&self, args: Vec<Expr>, _: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        if !self.is_implicit {
+            return Ok(ExprSimplifyResult::Original(args));
+        }
+        let named = Self { is_implicit: false, ..self.clone() };
+        Ok(ExprSimplifyResult::Simplified(ScalarUDF::new_from_impl(named).call(args)))
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {

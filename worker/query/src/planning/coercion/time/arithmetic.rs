@@ -3,7 +3,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr};
 use stevedore_compute::functions::dates::{AS_DATE, NANOS_PER_DAY, Operation};
 use stevedore_types::sql_type::SqlType;
 
@@ -27,13 +27,8 @@ pub(super) fn rewrite(cx: &Context<'_>, binary: BinaryExpr) -> DfResult<Expr> {
         (Text, Minus, Date) => Ok(cx.call(AS_DATE, vec![left])? - right),
         (Date, Plus, TimeOfDay) => apply(cx, Operation::AtTime, vec![left, right]),
         (Date, Plus | Minus, Integer) => {
-            let day = IntervalMonthDayNano::new(0, if op == Plus { 1 } else { -1 }, 0);
-            let days = apply(
-                cx,
-                Operation::Multiply,
-                vec![lit(ScalarValue::IntervalMonthDayNano(Some(day))), right],
-            )?;
-            apply(cx, Operation::AddToDate, vec![left, days])
+            let days = apply(cx, Operation::Days, vec![right])?;
+            apply(cx, Operation::AddToDate, vec![left, signed(op, days)])
         }
         (Date, Plus | Minus, Interval) if !has_time(cx, &right) => {
             apply(cx, Operation::AddToDate, vec![left, signed(op, right)])
