@@ -62,6 +62,7 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "nullif"
         | "assume_not_null"
         | "to_nullable"
+        | "__nullable"
         | "array_element"
         | "array_slice"
         | "array_distinct"
