@@ -77,6 +77,9 @@ impl AnalyzerRule for Coercion {
 }
 
 fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
+    if role != Role::Choice {
+        sites::unify_tuples(cx, role, operands)?;
+    }
     [variant::unify, text::unify, text_comparison::unify, time::unify, numbers::unify]
         .iter()
         .try_for_each(|unify| unify(cx, role, operands))

@@ -73,6 +73,17 @@ pub(super) fn unify_all<'a>(
     if operands.len() < 2 { Ok(()) } else { unify(cx, role, &mut operands) }
 }
 
+/// Unifies each position of compared tuples, as in `(a, b) IN ((1, 2), (3, 4))`.
+pub(super) fn unify_tuples(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
+    let tuples = operands.iter_mut().map(|operand| match &mut **operand {
+        Expr::ScalarFunction(call) if call.name() == "struct" => Some(&mut call.args),
+        _ => None,
+    });
+    let mut tuples: Vec<_> = tuples.collect::<Option<_>>().unwrap_or_default();
+    (0..tuples.first().map_or(0, |tuple| tuple.len()))
+        .try_for_each(|index| unify_all(cx, role, tuples.iter_mut().filter_map(|tuple| tuple.get_mut(index))))
+}
+
 fn branches(case: &mut Case) -> impl Iterator<Item = &mut Expr> {
     case.when_then_expr.iter_mut().map(|(_, then)| then.as_mut()).chain(case.else_expr.as_deref_mut())
 }

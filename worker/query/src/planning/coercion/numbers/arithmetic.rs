@@ -3,12 +3,12 @@
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, cast, lit};
-use stevedore_compute::functions::numbers::AS_DOUBLE;
+use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit};
 use stevedore_compute::functions::{Arithmetic, DIVIDE};
 
-use super::literals::{as_written, decimal_literal, has_written_operand, magnitude, reciprocal};
+use super::literals::{as_written, decimal_literal, has_written_operand, reciprocal};
 use super::{Context, Mixed};
+use crate::planning::relational::nodes::contains;
 
 pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right: Expr) -> DfResult<Expr> {
     let Some(operation) = Arithmetic::of(op) else { return Ok(binary_expr(left, op, right)) };
@@ -25,11 +25,12 @@ pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right:
     let is_written =
         || l.is_decimal() && has_written_operand(&left) || r.is_decimal() && has_written_operand(&right);
     match operation {
-        Arithmetic::Divide if !l.is_decimal() && !r.is_decimal() => {
-            cx.call(DIVIDE, vec![unguarded(left), right])
-        }
+        Arithmetic::Divide if !l.is_decimal() && !r.is_decimal() => cx.call(DIVIDE, vec![left, right]),
         _ if l.is_floating() || r.is_floating() => Ok(binary_expr(left, op, right)),
         Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
+        Arithmetic::Divide if l.is_decimal() => {
+            cx.call(operation.name(), vec![with_fixed_scale(left, l), right])
+        }
         Arithmetic::Multiply if is_written() => cx.call(Arithmetic::RoundedProduct.name(), vec![left, right]),
         _ if operation.result(&[l.clone(), r.clone()]).is_some() => {
             cx.call(operation.name(), vec![of_unsigned(left, &r), of_unsigned(right, &l)])
@@ -42,28 +43,21 @@ fn convert(cx: &Context<'_>, operation: Arithmetic, mut mixed: Mixed<'_>) -> DfR
     if mixed.has_double() && (mixed.has_decimal() || mixed.has_big_integer()) || mixed.has_written_operand() {
         return mixed.exact_or_double(cx);
     }
-    // Scaling by a fraction, as in `nanoseconds * 0.001`, is approximate like any quotient.
-    let is_fraction =
-        mixed.floats.iter().any(|float| magnitude(float.expr).is_some_and(|size| size.fract() != 0.0));
     match operation {
-        Arithmetic::Divide => Ok(()),
-        Arithmetic::Multiply if is_fraction => Ok(()),
+        // Scaling, as in `nanoseconds * 0.001` or `a * 1.0 / b`, asks for an approximate result.
+        Arithmetic::Multiply | Arithmetic::Divide => Ok(()),
         _ => mixed.guard_bigints(cx),
     }
 }
 
-/// `a * 1.0 / b` asks for an approximate quotient, so `a` may be rounded.
-fn unguarded(mut dividend: Expr) -> Expr {
-    if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right }) = &mut dividend {
-        for factor in [left, right] {
-            if let Expr::ScalarFunction(call) = factor.as_mut()
-                && call.name() == AS_DOUBLE
-            {
-                **factor = cast(call.args.swap_remove(0), DataType::Float64);
-            }
-        }
+/// The optimizer reduces the scale of `round(price, 1)`, which must not shorten a quotient.
+fn with_fixed_scale(dividend: Expr, ty: DataType) -> Expr {
+    let is_round = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.name() == "round");
+    if !matches!(dividend, Expr::Cast(_)) && contains(&dividend, is_round) {
+        cast(dividend, ty)
+    } else {
+        dividend
     }
-    dividend
 }
 
 /// Only a constant divisor bounds the digits of a quotient. Any other quotient is the DOUBLE nearest to it.
