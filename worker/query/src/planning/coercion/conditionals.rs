@@ -5,8 +5,9 @@ use datafusion::common::utils::take_function_args;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, cast};
+use stevedore_compute::functions::cast::target_of;
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
-use stevedore_compute::functions::kernel;
+use stevedore_compute::functions::{CAST, kernel};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Context, numbers};
@@ -43,6 +44,23 @@ fn is_date_literal(cx: &Context<'_>, text: &Expr) -> bool {
         kernel::cast(&value, &field, &SqlType::Timestamp, cx.options)
             .is_ok_and(|cast| cast.rejects.is_empty())
     })
+}
+
+/// Reads the string in `coalesce(price, 0)::DOUBLE` as the type of the cast, and not as an integer. This waits for the analyzer,
+/// because the SQL planner must still recognize the call as a group key.
+pub(super) fn cast_operands(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
+    if let Expr::ScalarFunction(outer) = &mut expr
+        && outer.name() == CAST
+        && let Some(target) = target_of(outer).filter(SqlType::is_numeric)
+        && let Expr::ScalarFunction(choice) = &mut outer.args[0]
+        && choice.name() == "coalesce"
+        && choice.args.iter().any(|arg| cx.is_text(arg))
+        && choice.args.iter().any(|arg| cx.type_of(arg).is_some_and(|ty| ty.is_integer()))
+        && !target.to_arrow().is_integer()
+    {
+        choice.args.iter_mut().try_for_each(|arg| cx.cast(arg, &target))?;
+    }
+    Ok(expr)
 }
 
 pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {

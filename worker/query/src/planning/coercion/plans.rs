@@ -33,7 +33,9 @@ fn typed_node(cx: &Context<'_>, mut plan: LogicalPlan) -> DfResult<LogicalPlan> 
     let cx = &cx.with_schema(&schema);
     let typed_tree = |expr: Expr| match expr {
         Expr::Column(_) => Ok(Transformed::no(expr)),
-        _ => flatten(expr)?.data.transform_up(|expr| super::typed(cx, expr).map(Transformed::yes)),
+        _ => flatten(expr)?.data.transform_up(|expr| {
+            super::typed(cx, super::conditionals::cast_operands(cx, expr)?).map(Transformed::yes)
+        }),
     };
     plan = rewrite_expressions(plan, &typed_tree)?.data;
     match &mut plan {
