@@ -12,6 +12,8 @@ DIFFERENCES = {
     "Days and longer units keep a DATE a DATE": "CREATE MACRO still_date(t) AS t::DATE",
     "EXCEPT and INTERSECT keep the type of their left input": "CREATE MACRO left_type(t) AS t::DATE",
     "Sunday is day 7 of the week": "CREATE MACRO dayofweek(t) AS isodow(t)",
+    "date_trunc stays within the same occurrence of a repeated hour": """
+        CREATE MACRO truncate_time(unit, t) AS t - (t::TIMESTAMP - date_trunc(unit, t::TIMESTAMP))""",
     "A local time that occurs twice means the first": """
         CREATE MACRO first_occurrence(t) AS
         if((t - INTERVAL 1 HOUR)::TIMESTAMP = t::TIMESTAMP, t - INTERVAL 1 HOUR, t)""",

@@ -218,7 +218,7 @@ FORMS = {
         date_add('{time_unit}', {count}, {timestamp}) => ({2} + INTERVAL {1} {0})
         date_add('{date_unit}', {1|-1|7}, {timestamp}) => first_occurrence({2} + INTERVAL ({1}) {0})
         date_trunc('{date_unit}', {timestamp})
-        date_trunc('{time_unit}', {timestamp})
+        date_trunc('{time_unit}', {timestamp}) => truncate_time('{0}', {1})
         {coalesce|greatest|least}({timestamp}, {date})
         coalesce({timestamp}, '{day} 12:00:00')
         from_unixtime(to_unix_timestamp({timestamp})) => to_timestamp(floor(epoch({0})))
