@@ -41,11 +41,11 @@ class Tables:
             run(self.connection, f"COPY INTO {table} FROM {self.stage}/{source}/{number}.parquet {PARQUET}")
 
     def expected(self, query):
-        return counted(self.reference.sql(query).to_arrow_table())
+        return counted(self.reference.sql(query).to_arrow_table(), float_digits=17)
 
     def result(self, enabled, sql):
         settings = f"SETTINGS (enable_scan_optimizations = {enabled})"
-        return counted(arrow(self.connection, f"{settings} {in_our_dialect(sql)}"))
+        return counted(arrow(self.connection, f"{settings} {in_our_dialect(sql)}"), float_digits=17)
 
     def check_query(self, query, reference_query=None):
         expected = self.expected(reference_query or query)

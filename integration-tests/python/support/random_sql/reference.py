@@ -24,16 +24,16 @@ def with_reference_types(sql: str) -> str:
     return sql.replace("TIMESTAMP", "TIMESTAMPTZ").replace("VARIANT", "JSON")
 
 
-def counted(table: pa.Table) -> Rows:
+def counted(table: pa.Table, float_digits: int = FLOAT_DIGITS) -> Rows:
     """The rows in any order. Numbers compare by value, NaN equals NaN, and timestamps compare as instants."""
-    return Counter(zip(*map(comparable, table.columns), strict=True))
+    return Counter(zip(*(comparable(column, float_digits) for column in table.columns), strict=True))
 
 
-def comparable(column: pa.ChunkedArray) -> list[object]:
+def comparable(column: pa.ChunkedArray, float_digits: int) -> list[object]:
     if pa.types.is_timestamp(column.type):
         column = column.cast(pa.timestamp("us"))
-    return [rounded(value) if isinstance(value, float) else value for value in column.to_pylist()]
+    return [rounded(value, float_digits) if isinstance(value, float) else value for value in column.to_pylist()]
 
 
-def rounded(value: float) -> Decimal | str:
-    return "NaN" if math.isnan(value) else Decimal(f"{value:.{FLOAT_DIGITS}g}")
+def rounded(value: float, digits: int) -> Decimal | str:
+    return "NaN" if math.isnan(value) else Decimal(f"{value:.{digits}g}")
