@@ -11,6 +11,7 @@ pub mod grouping;
 pub(crate) mod hidden_columns;
 pub(crate) mod limits;
 pub mod names;
+mod opaque;
 pub mod optimizer;
 mod parsing;
 pub(crate) mod recursive_cte;

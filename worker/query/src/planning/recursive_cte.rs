@@ -4,20 +4,15 @@
 //! `SELECT * FROM (anchor) AS __anchor(a, b)`. That alias also stops DataFusion from pruning the columns of the CTE, which would
 //! drop those that only the step or a UNION without ALL needs; so anchors without a column list get it too.
 
-use std::any::Any;
 use std::ops::ControlFlow;
 
-use arrow::datatypes::{DataType, FieldRef};
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::sql::sqlparser::ast::{
     Cte, Ident, Query, SetExpr, SetOperator, Statement, TableAlias, TableFactor, VisitorMut,
 };
@@ -26,6 +21,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
+use super::opaque::opaque;
 use super::relational::nodes;
 use super::relational::repeated_items::name_by_position;
 
@@ -92,42 +88,12 @@ impl RelationPlanner for NullableAnchors {
 
 fn nullable(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     // Volatile, so that a call is not folded into a constant that is not NULL.
-    let function = ScalarUDF::new_from_impl(Nullable(Signature::any(1, Volatility::Volatile)));
     let items = plan.schema().iter().map(|(table, field)| {
-        function.call(vec![Expr::from((table, field))]).alias_qualified(table.cloned(), field.name())
+        opaque(vec![Expr::from((table, field))], Volatility::Volatile)
+            .alias_qualified(table.cloned(), field.name())
     });
     let items: Vec<_> = items.collect();
     nodes::project(plan, items)
-}
-
-/// Returns its argument as a nullable field.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Nullable(Signature);
-
-impl ScalarUDFImpl for Nullable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn name(&self) -> &str {
-        "__nullable"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
-        Ok(types[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
-        Ok(args.arg_fields[0].as_ref().clone().with_nullable(true).into())
-    }
-
-    fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        Ok(args.args.swap_remove(0))
-    }
 }
 
 /// Whether a part of a step reads the rows of the previous iteration, which it can do only once.

@@ -7,23 +7,23 @@
 //! - The physical planner takes an IN list for constant if its items yield scalars for no rows, as a CASE can. Items that read
 //!   columns pass through a function that returns an array.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::compute::and_kleene;
 use arrow::compute::kernels::cmp::{gt_eq, lt_eq};
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
-    Between, BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast, create_udf, lit,
+    Between, BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, Volatility, cast,
+    create_udf, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 use stevedore_compute::canonical;
 
+use super::opaque::{OPAQUE, opaque};
 use super::rewriting::rewrite_expressions;
 
 #[derive(Debug)]
@@ -44,9 +44,8 @@ pub(super) fn guard_node(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>
     let guard_part = |expr| match expr {
         Expr::Between(test) if test.expr.is_volatile() => between_once(test, &inputs).map(Transformed::yes),
         Expr::InList(mut test) if test.list.iter().any(may_seem_constant) => {
-            let per_row = ScalarUDF::new_from_impl(PerRow(Signature::any(1, Volatility::Immutable)));
             for item in test.list.iter_mut().filter(|item| may_seem_constant(item)) {
-                *item = per_row.call(vec![std::mem::take(item)]);
+                *item = opaque(vec![std::mem::take(item)], Volatility::Immutable);
             }
             Ok(Transformed::yes(guard(Expr::InList(test)).data))
         }
@@ -57,37 +56,7 @@ pub(super) fn guard_node(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>
 
 fn may_seem_constant(item: &Expr) -> bool {
     (item.any_column_refs() || item.is_volatile())
-        && !matches!(item, Expr::ScalarFunction(call) if call.func.inner().as_any().is::<PerRow>())
-}
-
-/// Returns its argument as an array.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct PerRow(Signature);
-
-impl ScalarUDFImpl for PerRow {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn name(&self) -> &str {
-        "__per_row"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
-        Ok(types[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
-        Ok(Arc::clone(&args.arg_fields[0]))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        args.args[0].to_array(args.number_rows).map(ColumnarValue::Array)
-    }
+        && !matches!(item, Expr::ScalarFunction(call) if call.name() == OPAQUE)
 }
 
 fn between_once(test: Between, inputs: &[DFSchemaRef]) -> DfResult<Expr> {

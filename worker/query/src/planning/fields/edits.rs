@@ -1,6 +1,7 @@
 //! Classifies functions by what they do to the notation of a field. The result of a function that is not listed is refused
 //! wherever the notation would matter.
 
+use crate::planning::opaque::OPAQUE;
 use datafusion::logical_expr::{Expr, Operator};
 use stevedore_compute::functions::cast::{Edit, PLAIN_NUMBER};
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
@@ -62,7 +63,7 @@ fn of_first_argument(name: &str) -> Option<Edit> {
         | "nullif"
         | "assume_not_null"
         | "to_nullable"
-        | "__nullable"
+        | OPAQUE
         | "array_element"
         | "array_slice"
         | "array_distinct"
