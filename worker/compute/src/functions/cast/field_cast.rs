@@ -16,7 +16,7 @@ use super::value_format::ValueFormat;
 use crate::functions::kernel::{self, Cast};
 
 const AMBIGUOUS: &str = "it has different values with and without a file format option, such as DECIMAL_SEPARATOR or \
-     DATE_FORMAT; declare the FILE_FORMAT, and cast the field before changing it or combining it with other text";
+     DATE_FORMAT; with a declared FILE_FORMAT, cast the field or JSON path itself, as in qty::DOUBLE or doc:n::DOUBLE";
 
 /// The formats of the rows of an array.
 struct Choice {

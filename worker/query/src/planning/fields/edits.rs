@@ -1,13 +1,14 @@
 //! Classifies functions by what they do to the notation of a field. The result of a function that is not listed is refused
 //! wherever the notation would matter.
 
-use crate::planning::opaque::OPAQUE;
 use datafusion::logical_expr::{Expr, Operator};
 use stevedore_compute::functions::cast::{Edit, PLAIN_NUMBER};
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
 use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
 use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN};
 use stevedore_compute::functions::{MAP, NUMBER, VARIANT_GET, VARIANT_TEXT};
+
+use crate::planning::opaque::OPAQUE;
 
 /// A string that is assembled from a year, a month and a day has its own order.
 const DATE_PARTS: usize = 3;
@@ -41,7 +42,7 @@ pub(super) fn of_function<'a>(name: &str, arguments: &[&'a Expr]) -> Option<(Edi
     })
 }
 
-fn of_first_argument(name: &str) -> Option<Edit> {
+pub(super) fn of_first_argument(name: &str) -> Option<Edit> {
     Some(match name {
         VARIANT_GET
         | "__variant"

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, ScalarValue};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 use stevedore_compute::functions::cast::{Edit, FieldFormat, PLAIN_NUMBER, target_of};
+use stevedore_compute::functions::{VARIANT_GET, argument_cast};
 use stevedore_decode::cast::natural_type;
 use stevedore_types::sql_type::SqlType;
 
@@ -113,6 +115,10 @@ impl Scope {
             }
             Expr::ScalarFunction(call) => match target_of(call).filter(|_| call.name() != PLAIN_NUMBER) {
                 Some(to) => self.of_cast(&call.args[0], &to),
+                None if self.parses_json(call) => {
+                    let edit = edits::of_first_argument(call.name()).unwrap_or(Edit::Unknown);
+                    self.origin(&call.args[0]).after(Edit::ToJson).after(edit)
+                }
                 None => self.of_call(call.name(), &Vec::from_iter(&call.args)),
             },
             Expr::AggregateFunction(call) => {
@@ -121,6 +127,12 @@ impl Scope {
             Expr::WindowFunction(call) => self.of_call(call.fun.name(), &Vec::from_iter(&call.params.args)),
             _ => Origin::Other,
         }
+    }
+
+    /// Whether a call reads a string as JSON without a cast, as a path does.
+    fn parses_json(&self, call: &ScalarFunction) -> bool {
+        (call.name() == VARIANT_GET || matches!(argument_cast(&call.func, 0), Some((SqlType::Variant, _))))
+            && self.type_of(&call.args[0]) == Some(SqlType::String)
     }
 
     fn of_cast(&self, value: &Expr, to: &SqlType) -> Origin {
