@@ -86,6 +86,7 @@ pub(crate) async fn analyze(
     edit(&mut statement);
     let mentions = Arc::new(Mentions {
         names: names::mentioned(&statement),
+        joins_by_name: relational::using::joins_by_name(&mut statement),
         star: names::has_star(&statement),
         source_columns: SourceColumn::mentioned_in(&spec.sql),
     });

@@ -50,6 +50,8 @@ pub(crate) struct Mentions {
     pub(crate) names: BTreeSet<String>,
     /// Whether there is a `*` in a select list.
     pub(crate) star: bool,
+    /// Whether USING or NATURAL can read columns that no expression names.
+    pub(crate) joins_by_name: bool,
     pub(crate) source_columns: Vec<SourceColumn>,
 }
 

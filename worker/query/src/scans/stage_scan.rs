@@ -288,9 +288,10 @@ impl StageTable {
                 add(name, SqlType::String, source, format.parse_header || mentions.star);
             }
         }
+        let needs_all = mentions.star || mentions.joins_by_name;
         if format.is_positional() {
             // `c1`, `c2`, …, as `infer_schema` names them.
-            if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
+            if needs_all || mentions.names.iter().any(|name| is_made_up(name)) {
                 for (index, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
                     let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(index));
                     add(name, ty, source, false);
@@ -301,7 +302,7 @@ impl StageTable {
                 true => position(name).is_none() && Metadata::of_name(name).is_none(),
                 false => name != WHOLE_ROW && Metadata::of_name(name).is_none(),
             };
-            let named = mentions.star || mentions.names.iter().any(is_named);
+            let named = needs_all || mentions.names.iter().any(is_named);
             if named && !scan.files.is_empty() {
                 let found = reader.infer(&scan).await?;
                 if mentions.star && found.len() > MAX_DISPLAYED {
@@ -340,7 +341,7 @@ impl StageTable {
             }
         }
         let is_mentioned =
-            |name: &str| mentions.star || mentions.names.iter().any(|other| is_same_name(other, name));
+            |name: &str| needs_all || mentions.names.iter().any(|other| is_same_name(other, name));
         for (name, ty) in hive_partitions::columns_of(&scan) {
             let planned = name.to_lowercase();
             // Columns in the files take precedence.

@@ -7,7 +7,7 @@ pub(super) mod repeated_items;
 pub(super) mod shared;
 mod subqueries;
 pub(super) mod syntax;
-mod using;
+pub(super) mod using;
 mod volatile_ctes;
 
 use std::sync::Arc;

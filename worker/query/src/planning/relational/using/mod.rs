@@ -28,21 +28,31 @@ const OUTPUT: &str = "";
 
 /// Rewrites a statement whose names are resolved.
 pub(super) fn rewrite(statement: &mut Statement, relations: &Relations) -> Result<()> {
-    if walk_mut(statement, &mut Search).is_continue() {
+    if walk_mut(statement, &mut Search { finds_subqueries: true }).is_continue() {
         return Ok(());
     }
     Binder { relations, ctes: Vec::new(), scopes: Vec::new(), generated_tables: 0 }.bind(statement, &[])
 }
 
-/// Breaks at a join with USING or NATURAL, and at a subquery that can refer to an outer query.
-struct Search;
+/// Whether a statement has a join with USING or NATURAL.
+pub(crate) fn joins_by_name(statement: &mut Statement) -> bool {
+    walk_mut(statement, &mut Search { finds_subqueries: false }).is_break()
+}
+
+/// Breaks at a join with USING or NATURAL.
+struct Search {
+    /// Also at a subquery that can refer to an outer query.
+    finds_subqueries: bool,
+}
 
 impl VisitorMut for Search {
     type Break = ();
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         match expr {
-            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } if self.finds_subqueries => {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         }
     }
