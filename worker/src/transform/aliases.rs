@@ -2,10 +2,10 @@
 
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::Statement;
-use stevedore_query::planning::aliases::expand_in_transform;
+use stevedore_query::planning::aliases::{expand_in_transform, operands_of_transform};
 use stevedore_query::scans::hive_partitions::is_same_name;
-use stevedore_types::Result;
 use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::{Error, Result};
 
 use super::TransformRequest;
 use super::sources::may_be_named;
@@ -15,11 +15,19 @@ pub(super) fn expand(
     request: &TransformRequest<'_>,
     state: &SessionState,
 ) -> Result<()> {
-    // If files may lack columns, any name can be one.
-    let is_open = !request.format.is_positional() && request.format.missing_field_as != MissingFieldAs::Error;
     let is_column = |name: &str| {
         let mut columns = request.source_columns.iter().map(|(name, _)| name).chain(&request.folders.names);
-        is_open || !may_be_named(name) || columns.any(|column| is_same_name(column, name))
+        !may_be_named(name) || columns.any(|column| is_same_name(column, name))
     };
-    expand_in_transform(statement, &is_column, state)
+    if request.format.is_positional() || request.format.missing_field_as == MissingFieldAs::Error {
+        return expand_in_transform(statement, &is_column, state);
+    }
+    // If files may lack columns, any name can be one.
+    match operands_of_transform(statement).into_iter().find(|alias| !is_column(alias)) {
+        Some(alias) => Err(Error::invalid(format!(
+            "'{alias}' is ambiguous: it is an alias and, under MISSING_FIELD_AS, a field that the file lacks"
+        ))
+        .hint("repeat the expression, or rename the alias to read the field")),
+        None => Ok(()),
+    }
 }

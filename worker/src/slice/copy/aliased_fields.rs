@@ -11,7 +11,7 @@ use stevedore_proto::v1::FileTask;
 use stevedore_query::QueryEngine;
 use stevedore_query::planning::{aliases, parse};
 use stevedore_storage::Store;
-use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{ErrorKind, Result};
 
@@ -24,7 +24,7 @@ const CONCURRENCY: usize = 8;
 /// The aliases of a transform that the files must be examined for.
 pub(super) async fn names(engine: &QueryEngine, sql: &str, format: &FileFormat) -> Result<Vec<String>> {
     let has_fields = format.kind.is_text() && !format.is_positional();
-    if sql.is_empty() || !has_fields || format.missing_field_as != MissingFieldAs::Error {
+    if sql.is_empty() || !has_fields {
         return Ok(Vec::new());
     }
     let sql = sql.to_owned();

@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
 use super::limits;
-use super::names::Relations;
+use super::names::{Relations, mentioned};
 
 /// The maximum number of operators and operands that are copied for one statement.
 const MAX_COPIED_TERMS: usize = 25_000;
@@ -56,6 +56,22 @@ pub fn of_transform(statement: &Statement) -> Vec<String> {
     let Statement::Query(query) = statement else { return Vec::new() };
     let SetExpr::Select(select) = query.body.as_ref() else { return Vec::new() };
     select.projection.iter().filter_map(alias_of).filter_map(written_alias).map(str::to_owned).collect()
+}
+
+/// Those of [`of_transform`] that WHERE or an expression reads. Others are only selected, as in `a AS b, b AS a`.
+pub fn operands_of_transform(statement: &Statement) -> Vec<String> {
+    let Statement::Query(query) = statement else { return Vec::new() };
+    let SetExpr::Select(select) = query.body.as_ref() else { return Vec::new() };
+    let computed = select
+        .projection
+        .iter()
+        .filter(|item| !matches!(item, SelectItem::ExprWithAlias { expr: Expr::Identifier(_), .. }));
+    let operands: HashSet<_> = computed
+        .flat_map(mentioned)
+        .chain(mentioned(&select.selection))
+        .map(|name| name.to_lowercase())
+        .collect();
+    of_transform(statement).into_iter().filter(|alias| operands.contains(alias)).collect()
 }
 
 fn alias_of(item: &SelectItem) -> Option<&str> {
