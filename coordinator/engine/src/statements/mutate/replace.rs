@@ -126,9 +126,10 @@ fn cast_rows(replace: &Replace, names: &[String], columns: &[&Column]) -> Result
     }
     let alias = |(index, name)| if is_tested(name) { quoted(name) } else { format!("__col_{index}") };
     let aliases: Vec<String> = names.iter().enumerate().map(alias).collect();
-    // In a source that is wider than the target, the tested columns are not stored.
-    let stored =
-        aliases.iter().zip(names).filter(|(_, name)| names.len() <= columns.len() || !is_tested(name));
+    // In a source that is wider than the target, the tested columns that the target lacks are not stored.
+    let is_flag =
+        |name: &String| is_tested(name) && columns.iter().all(|column| column.name.to_lowercase() != *name);
+    let stored = aliases.iter().zip(names).filter(|(_, name)| names.len() <= columns.len() || !is_flag(name));
     check_width(replace, stored.clone().count(), columns.len())?;
     let values =
         list(stored.zip(columns).map(|((alias, _), column)| {
