@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Date32Array, Int64Array, RecordBatch, StringArray};
 use futures::TryStreamExt;
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::datetime_pattern::HINT;
 use stevedore_types::sql_type::SqlType;
 
 use crate::test_support::{Fixture, rows_relation, text_rows};
@@ -207,7 +208,7 @@ async fn dates_are_read_and_written_by_a_format() {
             ("to_date('31.02.2024', '%d.%m.%Y')", "error: to_date of '31.02.2024': does not match the format '%d.%m.%Y'"),
             ("try_to_date('31.02.2024', '%d.%m.%Y')", NULL),
             ("try_to_timestamp('x', '%Y')", NULL),
-            ("to_date('x', '%Q')", "error: '%Q' is not a valid format for to_date: it has an unknown element at '%Q'"),
+            ("to_date('x', '%Q')", &format!("error: '%Q' is not a valid format for to_date: it has an unknown element at '%Q'; {HINT}")),
             ("to_date(NULL, '%Y')", NULL),
             ("to_date('2022-12-25')", "2022-12-25"),
             ("date_format($d, '%d/%m/%y')", "29/02/24"),
@@ -321,7 +322,11 @@ async fn variant_access_and_construction() {
         ("get_path($v, 'a:b')", "[10,20]"),
         ("get_path($v, '[\"a\"][\"b\"][0]')", "10"),
         ("json_path_query_first($v, '$.a.b[0]')", "10"),
-        ("get_path($v, '$.a[*]')", "error: not supported yet: wildcards and filters in the path '$.a[*]'"),
+        (
+            "get_path($v, '$.a[*]')",
+            "error: not supported yet: wildcards and filters in the path '$.a[*]'; use FLATTEN with WHERE; \
+             write a key that contains operators in double quotes",
+        ),
         ("json_path_exists($v, '$.a.c')", "false"),
         ("json_extract_path_text('{\"a\":\"x\"}', 'a')", "x"),
         ("json_extract_path_text($v, 'n')", NULL),

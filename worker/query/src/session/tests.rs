@@ -88,10 +88,11 @@ async fn variants_are_coerced_to_the_other_operand() {
         fixture.rows(&format!("SELECT {n} - 1 FROM \"__rel_0\" WHERE id = 2"), vec![people()]).await,
         ["11.0"]
     );
-    let error = fixture.error(&format!("SELECT sum({n}) FROM \"__rel_0\""), vec![people()]).await;
+    assert_eq!(fixture.rows(&format!("SELECT sum({n}) FROM \"__rel_0\""), vec![people()]).await, ["17.0"]);
+    let error = fixture.error("SELECT sum(id = 1) FROM \"__rel_0\"", vec![people()]).await;
     assert_eq!(
         error,
-        "no function matches these argument types: sum(Utf8); cast the arguments, as in f(x::DOUBLE)"
+        "no function matches these argument types: sum(Boolean); cast the arguments, as in f(x::DOUBLE)"
     );
     assert_eq!(
         fixture
