@@ -13,7 +13,7 @@ use datafusion::logical_expr::expr::{
 };
 use datafusion::logical_expr::{
     AggregateUDF, Expr, ExprSchemable, LogicalPlan, Projection, SortExpr, Window, WindowFrame,
-    WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, lit,
+    WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, ident, lit,
 };
 use datafusion::physical_planner::create_aggregate_expr_and_maybe_filter;
 use stevedore_compute::error::to_datafusion;
@@ -23,18 +23,21 @@ use stevedore_compute::functions::aggregates::window::{self, Evaluators};
 use stevedore_types::sql_type::SqlType;
 
 use super::{aggregate_calls, range_frames};
+use crate::planning::relational::nodes;
 
 /// The window functions, other than aggregates, whose result depends on the frame.
 const USING_FRAME: &[&str] = &["first_value", "last_value", "nth_value"];
 
 pub(super) fn implement(window: Window, state: &SessionState) -> DfResult<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
+    let mut window_expr: Vec<_> = window_expr.into_iter().map(Expr::unalias).collect();
+    let (width, keys) = (input.schema().fields().len(), take_computed_keys(&mut window_expr));
+    let has_keys = !keys.is_empty();
+    let input = if has_keys { nodes::extend(Arc::unwrap_or_clone(input), keys)?.into() } else { input };
     // The calls of one operator share their sort keys, so those with a widened key get another operator.
     let mut operators: Vec<(Option<Vec<SortExpr>>, Vec<Expr>)> = Vec::new();
-    for (expr, (qualifier, result)) in
-        window_expr.into_iter().zip(schema.iter().skip(input.schema().fields().len()))
-    {
-        let Expr::WindowFunction(mut call) = expr.unalias() else {
+    for (expr, (qualifier, result)) in window_expr.into_iter().zip(schema.iter().skip(width)) {
+        let Expr::WindowFunction(mut call) = expr else {
             return internal_err!("{} is not a window function", result.name());
         };
         let written = call.params.order_by.clone();
@@ -46,13 +49,37 @@ pub(super) fn implement(window: Window, state: &SessionState) -> DfResult<Logica
             None => operators.push((widened, vec![call])),
         }
     }
-    if let [(_, calls)] = operators.as_mut_slice() {
+    if !has_keys && let [(_, calls)] = operators.as_mut_slice() {
         return Ok(LogicalPlan::Window(Window { input, window_expr: std::mem::take(calls), schema }));
     }
     let stacked = operators.into_iter().try_fold(input, |input, (_, calls)| {
         Window::try_new(calls, input).map(|window| Arc::new(LogicalPlan::Window(window)))
     })?;
     Ok(LogicalPlan::Projection(Projection::new_from_schema(stacked, schema)))
+}
+
+/// Replaces computed partition keys with columns, and returns their definitions. DataFusion does not recognize its own sort by such
+/// a key if the key reads a column that equals another, as after a join.
+fn take_computed_keys(calls: &mut [Expr]) -> Vec<Expr> {
+    let windows = calls.iter_mut().filter_map(|call| match call {
+        Expr::WindowFunction(call) => Some(&mut call.params),
+        _ => None,
+    });
+    let (windows, mut computed): (Vec<_>, Vec<Expr>) = (windows.collect(), Vec::new());
+    for key in windows.iter().flat_map(|window| &window.partition_by) {
+        if key.try_as_col().is_none() && key.any_column_refs() && !computed.contains(key) {
+            computed.push(key.clone());
+        }
+    }
+    let name = |index| format!("__partition_key_{index}");
+    for window in windows {
+        for key in window.partition_by.iter_mut().chain(window.order_by.iter_mut().map(|key| &mut key.expr)) {
+            if let Some(index) = computed.iter().position(|known| known == key) {
+                *key = ident(name(index));
+            }
+        }
+    }
+    computed.into_iter().enumerate().map(|(index, key)| key.unalias().alias(name(index))).collect()
 }
 
 fn implement_call(

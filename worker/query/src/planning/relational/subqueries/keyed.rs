@@ -10,8 +10,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, GroupingSet, Join, Limit, LogicalPlan, SortExpr, Volatility, grouping_set,
-    ident, lit,
+    Aggregate, Distinct, Expr, GroupingSet, Join, Limit, LogicalPlan, SortExpr, grouping_set, ident, lit,
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
@@ -19,7 +18,6 @@ use super::correlation::Correlation;
 use super::domain::Domain;
 use super::{Planner, unsupported};
 use crate::flatten::FlattenNode;
-use crate::planning::opaque::opaque;
 use crate::planning::relational::nodes::{self, columns};
 use crate::planning::rewriting::rewrite_expressions;
 
@@ -71,9 +69,7 @@ impl Keyed {
     fn windowed(self, window: LogicalPlan) -> DfResult<Self> {
         let partition = |expr| {
             let Expr::WindowFunction(mut call) = expr else { return Ok(Transformed::no(expr)) };
-            // DataFusion would omit a sort key that a correlated condition makes redundant, and then miss it.
-            let keys = self.keys.iter().map(|key| opaque(vec![key.clone()], Volatility::Immutable));
-            call.params.partition_by.extend(keys);
+            call.params.partition_by.extend(self.keys.clone());
             Ok(Transformed::yes(Expr::WindowFunction(call)))
         };
         let window = rewrite_expressions(window, &|expr| expr.transform_up(partition))?.data;
