@@ -2,8 +2,9 @@
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit};
 use stevedore_compute::functions::{Arithmetic, DIVIDE};
 
 use super::literals::{as_written, decimal_literal, has_written_operand, reciprocal};
@@ -29,7 +30,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right:
         _ if l.is_floating() || r.is_floating() => Ok(binary_expr(left, op, right)),
         Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
         Arithmetic::Divide if l.is_decimal() => {
-            cx.call(operation.name(), vec![with_fixed_scale(left, l), right])
+            cx.call(operation.name(), vec![with_fixed_scale(cx, left)?, right])
         }
         Arithmetic::Multiply if is_written() => cx.call(Arithmetic::RoundedProduct.name(), vec![left, right]),
         _ if operation.result(&[l.clone(), r.clone()]).is_some() => {
@@ -51,13 +52,22 @@ fn convert(cx: &Context<'_>, operation: Arithmetic, mut mixed: Mixed<'_>) -> DfR
 }
 
 /// The optimizer reduces the scale of `round(price, 1)`, which must not shorten a quotient.
-fn with_fixed_scale(dividend: Expr, ty: DataType) -> Expr {
+fn with_fixed_scale(cx: &Context<'_>, dividend: Expr) -> DfResult<Expr> {
     let is_round = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.name() == "round");
-    if !matches!(dividend, Expr::Cast(_)) && contains(&dividend, is_round) {
-        cast(dividend, ty)
-    } else {
-        dividend
+    if matches!(dividend, Expr::Cast(_)) || !contains(&dividend, is_round) {
+        return Ok(dividend);
     }
+    // Unless its digits are a bare literal, a call has the scale of its argument.
+    let unreduced = dividend.clone().transform_up(|mut part| {
+        if is_round(&part)
+            && let Expr::ScalarFunction(call) = &mut part
+            && let Some(digits) = call.args.get_mut(1)
+        {
+            *digits = cast(std::mem::take(digits), DataType::Int32);
+        }
+        Ok(Transformed::yes(part))
+    })?;
+    Ok(cast(dividend, unreduced.data.get_type(cx.schema)?))
 }
 
 /// Only a constant divisor bounds the digits of a quotient. Any other quotient is the DOUBLE nearest to it.
