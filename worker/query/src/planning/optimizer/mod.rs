@@ -80,6 +80,8 @@ pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     options.enable_aggregate_dynamic_filter_pushdown = false;
     // This optimization confuses renamed columns, and evaluates volatile expressions twice.
     options.enable_leaf_expression_pushdown = false;
+    // The optimizer makes the columns of DISTINCT ON nullable, but not those of a UNION above it.
+    config.options_mut().execution.skip_physical_aggregate_schema_check = true;
     if !optimizes_scans {
         config.set_extension(Arc::new(FullScans));
     }
