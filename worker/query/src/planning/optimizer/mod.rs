@@ -1,6 +1,7 @@
 //! Selects the DataFusion optimizations that a session uses. It excludes those with which DataFusion 53 would change a result
 //! and, if `enable_scan_optimizations` is off, those that read less of a relation.
 
+mod build_sides;
 mod columns;
 mod cross_joins;
 mod filters;
@@ -126,7 +127,13 @@ fn physical_rules(rule: PhysicalRule) -> Vec<PhysicalRule> {
                 Arc::new(OperatorRule("OpaqueJoinInputs", joins::hide_properties)),
             ];
         }
-        SORTING => return vec![Arc::new(OperatorRule("SortBarriers", limits::block_sorts)), rule],
+        SORTING => {
+            return vec![
+                Arc::new(OperatorRule("SortBarriers", limits::block_sorts)),
+                rule,
+                Arc::new(OperatorRule("MergedBuildSides", build_sides::merge)),
+            ];
+        }
         DYNAMIC_FILTERS => allows_dynamic_filters,
         FROM_STATISTICS => has_no_limit,
         LIMITS => has_no_offset,
