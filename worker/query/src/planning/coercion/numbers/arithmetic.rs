@@ -4,11 +4,13 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit};
+use datafusion::logical_expr::expr::Alias;
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, Operator, binary_expr, cast, lit};
 use stevedore_compute::functions::{Arithmetic, DIVIDE};
 
 use super::literals::{as_written, decimal_literal, has_written_operand, reciprocal};
 use super::{Context, Mixed};
+use crate::planning::coercion::sites;
 use crate::planning::relational::nodes::contains;
 
 pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right: Expr) -> DfResult<Expr> {
@@ -27,6 +29,9 @@ pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right:
         || l.is_decimal() && has_written_operand(&left) || r.is_decimal() && has_written_operand(&right);
     match operation {
         Arithmetic::Divide if !l.is_decimal() && !r.is_decimal() => cx.call(DIVIDE, vec![left, right]),
+        Arithmetic::Divide if is_of_integers(cx, &left) && is_of_integers(cx, &right) => {
+            cx.call(DIVIDE, vec![left, right])
+        }
         _ if l.is_floating() || r.is_floating() => Ok(binary_expr(left, op, right)),
         Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
         Arithmetic::Divide if l.is_decimal() => {
@@ -48,6 +53,22 @@ fn convert(cx: &Context<'_>, operation: Arithmetic, mut mixed: Mixed<'_>) -> DfR
         // Scaling, as in `nanoseconds * 0.001` or `a * 1.0 / b`, asks for an approximate result.
         Arithmetic::Multiply | Arithmetic::Divide => Ok(()),
         _ => mixed.guard_bigints(cx),
+    }
+}
+
+/// Whether this is an integer or a choice of integers. `nullif(array_length(a), 0)` is a DECIMAL only because one of them is unsigned.
+pub(super) fn is_of_integers(cx: &Context<'_>, expr: &Expr) -> bool {
+    match (cx.type_of(expr), expr) {
+        (
+            Some(DataType::Decimal128(20, 0)),
+            Expr::Cast(Cast { expr, .. }) | Expr::Alias(Alias { expr, .. }),
+        ) => is_of_integers(cx, expr),
+        (Some(DataType::Decimal128(20, 0)), _) => {
+            let mut choice = expr.clone();
+            let operands = sites::choices(&mut choice);
+            !operands.is_empty() && operands.iter().all(|operand| is_of_integers(cx, operand))
+        }
+        (ty, _) => ty.is_some_and(|ty| ty.is_integer() || ty.is_null()),
     }
 }
 

@@ -28,6 +28,12 @@ pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Ex
             let [dividend, divisor] = take_function_args(call.func.name(), call.args)?;
             return arithmetic::rewrite(cx, dividend, Operator::Divide, divisor);
         }
+        ("div0" | "divnull", 2)
+            if args.iter().any(|arg| cx.type_of(arg).is_some_and(|ty| ty.is_decimal()))
+                && args.iter().all(|arg| arithmetic::is_of_integers(cx, arg)) =>
+        {
+            to_doubles(cx, args)?
+        }
         ("div0" | "divnull", 2) if args.iter().any(has_written_operand) => to_doubles(cx, args)?,
         (DIV | FLOOR_DIV, 2) => Mixed::of(cx, args).map_or(Ok(()), |mixed| mixed.exact_or_double(cx))?,
         (MAP, _) => unify_like_arithmetic(cx, args.iter_mut().skip(1).step_by(2))?,
