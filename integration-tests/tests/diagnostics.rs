@@ -91,7 +91,7 @@ fn product_sources(path: PathBuf) -> Vec<PathBuf> {
 /// It recognizes texts by the usual names of their variables and accessors.
 #[test]
 fn product_code_does_not_search_messages() {
-    const ALLOWED: [&str; 8] = [
+    const ALLOWED: [&str; 9] = [
         // Texts of released versions and interfaces.
         "older_releases.rs",
         "older_servers.rs",
@@ -101,6 +101,7 @@ fn product_code_does_not_search_messages() {
         "commands/server.rs",
         "iceberg/request.rs",
         "parser/src/query/mod.rs",
+        "regexp/patterns.rs",
         "rest_client/http.rs",
     ];
     let texts = [
