@@ -133,7 +133,8 @@ FORMS = {
     "rows.timestamp": """
         ({rows.date}) UNION{| ALL} ({rows.timestamp})
         ({rows.timestamp}) {EXCEPT|INTERSECT} ({rows.date})
-        SELECT * FROM ({rows.timestamp}) a WHERE x {membership} (SELECT x FROM ({rows.date}) z)
+        SELECT * FROM ({rows.timestamp}) a WHERE x {membership} (SELECT x FROM ({rows.date}) z) \
+            => SELECT * FROM ({0}) a WHERE x {1} (SELECT x::TIMESTAMP FROM ({2}) z)
     """,
     "rows.text": "SELECT k, string_agg(x, '-' ORDER BY x{direction}) AS x FROM ({rows.text}) q GROUP BY k",
     "rows.bool": "SELECT k, bool_{and|or}(x) AS x FROM ({rows.bool}) q GROUP BY k",
