@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, IntervalUnit, TimeUnit};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, IntervalUnit};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
@@ -18,6 +18,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use stevedore_compute::error::to_datafusion;
+use stevedore_compute::functions::dates::Operation;
+use stevedore_decode::parse::datetime::Zone;
 use stevedore_types::Error;
 
 use crate::planning::rewriting::rewrite_expressions;
@@ -123,12 +125,12 @@ fn parse_interval(text: &str, key: &DataType) -> DfResult<ScalarValue> {
 pub(super) fn widen_key(window: &mut WindowFunctionParams, schema: &DFSchema) -> DfResult<()> {
     let Some(offset) = offsets(&window.window_frame).next() else { return Ok(()) };
     let key = &mut window.order_by[0].expr;
-    let ty = match key.get_type(schema)? {
-        DataType::Date32 => DataType::Timestamp(TimeUnit::Microsecond, None),
-        ty if ty.is_numeric() => offset.data_type(),
+    *key = match key.get_type(schema)? {
+        // Arrow's cast would also multiply the arbitrary values behind NULLs, and overflow.
+        DataType::Date32 => Operation::Midnight.function(Zone::Utc).call(vec![std::mem::take(key)]),
+        ty if ty.is_numeric() => std::mem::take(key).cast_to(&offset.data_type(), schema)?,
         _ => return Ok(()),
     };
-    *key = std::mem::take(key).cast_to(&ty, schema)?;
     Ok(())
 }
 
