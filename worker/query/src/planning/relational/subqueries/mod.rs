@@ -13,6 +13,7 @@ mod scalar;
 mod single_row;
 
 use std::cell::{Cell, RefCell};
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
@@ -134,6 +135,7 @@ impl Planner {
     }
 
     fn lateral(&self, join: Join) -> DfResult<LogicalPlan> {
+        check_lateral_types(&join)?;
         let mut outer = Outer::new(self, Arc::unwrap_or_clone(join.left));
         if let (None, JoinType::Inner, Some(items)) =
             (&join.filter, join.join_type, items_without_from(&join.right))
@@ -170,6 +172,27 @@ fn is_subquery(expr: &Expr) -> bool {
 fn reads(expr: &Expr, subquery: &LogicalPlan, side: &Arc<DFSchema>) -> bool {
     expr.column_refs().iter().any(|column| side.has_column(column))
         || Correlation::to(side).is_in_plan(subquery)
+}
+
+/// DataFusion types a lateral reference by the first table with its alias, even if that is in an enclosing FROM.
+fn check_lateral_types(join: &Join) -> DfResult<()> {
+    for reference in join.right.all_out_ref_exprs() {
+        if let Expr::OuterReferenceColumn(assumed, column) = &reference
+            && let Ok((_, actual)) = join.left.schema().qualified_field_from_column(column)
+            && let [assumed, actual] = [assumed.data_type(), actual.data_type()]
+            && !assumed.is_null()
+            && (assumed.is_primitive() || actual.is_primitive())
+            && discriminant(assumed) != discriminant(actual)
+        {
+            let error = Error::not_supported(format!(
+                "LATERAL or a full join with USING on '{column}', which also names a column of another type"
+            ));
+            return Err(to_datafusion(
+                error.hint("give the table an alias that the enclosing queries do not use"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn is_lateral(relation: &LogicalPlan) -> bool {
