@@ -96,12 +96,15 @@ fn nullable(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     nodes::project(plan, items)
 }
 
+pub(super) fn is_work_table(plan: &LogicalPlan) -> bool {
+    let LogicalPlan::TableScan(scan) = plan else { return false };
+    source_as_provider(&scan.source).is_ok_and(|table| table.as_any().is::<CteWorkTable>())
+}
+
 /// Whether a part of a step reads the rows of the previous iteration, which it can do only once.
 pub(super) fn reads_work_table(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::TableScan(scan) => {
-            source_as_provider(&scan.source).is_ok_and(|table| table.as_any().is::<CteWorkTable>())
-        }
+        LogicalPlan::TableScan(_) => is_work_table(plan),
         LogicalPlan::RecursiveQuery(_) => false,
         _ => plan.inputs().into_iter().any(reads_work_table),
     }

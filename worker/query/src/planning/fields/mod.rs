@@ -12,7 +12,6 @@ mod origin;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
@@ -25,6 +24,7 @@ use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use self::conversions::Conversions;
 pub use self::origin::Origin;
 use self::origin::Scope;
+use super::recursive_cte::is_work_table;
 use super::rewriting::rewrite_expressions;
 use crate::flatten::FlattenNode;
 use crate::scans::stage_scan::StageTable;
@@ -121,11 +121,6 @@ impl Pass<'_> {
             },
         })
     }
-}
-
-fn is_work_table(plan: &LogicalPlan) -> bool {
-    let LogicalPlan::TableScan(scan) = plan else { return false };
-    source_as_provider(&scan.source).is_ok_and(|table| table.as_any().is::<CteWorkTable>())
 }
 
 fn flattened(node: &FlattenNode, input: &[Origin], width: usize) -> Vec<Origin> {
