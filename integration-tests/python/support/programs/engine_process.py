@@ -65,9 +65,10 @@ class EngineProcess:
         return list(reply["rows"])
 
 
-def embedded_engine(name: str, folder: Path, s3_endpoint: str | None = None) -> EngineProcess:
+def embedded_engine(name: str, folder: Path, s3_endpoint: str | None = None, *, lts: bool = False) -> EngineProcess:
     """`duckdb` or `clickhouse`. It inherits no credentials and does not query the instance metadata service."""
     environment = {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
     if s3_endpoint:
         environment |= {"AWS_ENDPOINT_URL": s3_endpoint, "AWS_EC2_METADATA_SERVICE_ENDPOINT": s3_endpoint}
-    return EngineProcess(folder, os.environ["STEVEDORE_ENGINES_VENV"], "embedded_driver.py", environment, name)
+    venv = os.environ["STEVEDORE_LTS_ENGINES_VENV" if lts else "STEVEDORE_ENGINES_VENV"]
+    return EngineProcess(folder, venv, "embedded_driver.py", environment, name)
