@@ -12,10 +12,38 @@ use stevedore_types::{Error, Result};
 /// # Errors
 /// Not found; invalid input, which for an unknown key names the key and its line.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    read_with(path, |text| toml::from_str(text))
+}
+
+/// Keys of both servers that [`CoordinatorFile`] and [`WorkerFile`] lack, because released types cannot gain fields.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct CommonKeys {
+    /// Private hosts, domains and CIDR ranges that the egress policy allows.
+    pub(crate) private_endpoints: Vec<String>,
+}
+
+impl CommonKeys {
+    const NAMES: [&str; 1] = ["private_endpoints"];
+}
+
+/// Reads the file of a coordinator or worker, if it has one.
+pub(crate) fn read_server<T: DeserializeOwned + Default>(path: Option<&Path>) -> Result<(T, CommonKeys)> {
+    let Some(path) = path else { return Ok(Default::default()) };
+    read_with(path, |text| {
+        let mut table = toml::de::DeTable::parse(text)?;
+        for name in CommonKeys::NAMES {
+            table.get_mut().remove(name);
+        }
+        Ok((T::deserialize(toml::Deserializer::from(table))?, toml::from_str(text)?))
+    })
+}
+
+fn read_with<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, toml::de::Error>) -> Result<T> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Error::from(e).context(format!("configuration file '{}'", path.display())))?;
     // The library's own message quotes the line, which may contain a secret.
-    toml::from_str(&text).map_err(|e: toml::de::Error| {
+    parse(&text).map_err(|e| {
         let before = e.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let (above, line) =
             before.rsplit_once('\n').map_or((0, before), |(above, line)| (above.split('\n').count(), line));
@@ -251,6 +279,14 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
 
+    #[test]
+    fn common_keys_stand_beside_those_of_the_server() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "private_endpoints = ['minio.test']\ncores = 3").unwrap();
+        let (worker, common) = read_server::<WorkerFile>(Some(file.path())).unwrap();
+        assert_eq!((worker.cores, common.private_endpoints), (Some(3), vec!["minio.test".to_owned()]));
+    }
+
     fn repository() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
     }
@@ -276,7 +312,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("worker.toml");
         std::fs::write(&path, "id = 'a'\nslotz = 3\n").unwrap();
-        let error = read::<WorkerFile>(&path).unwrap_err().to_string();
+        let error = read_server::<WorkerFile>(Some(&path)).unwrap_err().to_string();
         assert!(
             error.contains("worker.toml") && error.contains("line 2") && error.contains("slotz"),
             "{error}"

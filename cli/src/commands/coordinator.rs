@@ -22,7 +22,7 @@ use super::sealing_key::SealingKeyArgs;
 use super::tls::{ClusterTlsArgs, scheme};
 use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics, required, seconds, stop_pause};
-use crate::config::{CoordinatorFile, read};
+use crate::config::{CoordinatorFile, read_server};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -125,12 +125,13 @@ pub(super) async fn assemble_or(
     args: CoordinatorArgs,
     data_dir: Option<PathBuf>,
 ) -> Result<CoordinatorConfig> {
-    let file: CoordinatorFile = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
+    let (file, common) = read_server::<CoordinatorFile>(args.config.as_deref())?;
     let audit = args.audit.or(&file);
     args.network.install(NetworkArgs {
         proxy: file.proxy,
         no_proxy: file.no_proxy,
         ca_bundle: file.ca_bundle,
+        private_endpoints: common.private_endpoints,
     })?;
     let node_id = NodeId(args.node_id.or(file.node_id).unwrap_or(1));
     let listen = args.listen.or(file.listen).unwrap_or_else(|| "127.0.0.1:8900".to_owned());
@@ -281,7 +282,7 @@ pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     options.web_routes = Some(stevedore_console::routes);
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
-    let file = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
+    let file = read_server(args.config.as_deref())?.0;
     args.vending.clone().apply(&file, &mut options)?;
     Ok(options)
 }

@@ -1,4 +1,4 @@
-//! How a server reaches object stores: its proxy and CAs, and the options of the warehouse.
+//! How a server reaches object stores: its proxy, CAs and private endpoints, and the options of the warehouse.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -34,13 +34,21 @@ pub(super) struct NetworkArgs {
     /// A PEM file with CAs to trust for stores, token services and webhooks, in addition to the system's.
     #[arg(long, env = "STEVEDORE_CA_BUNDLE", value_name = "FILE")]
     pub(super) ca_bundle: Option<PathBuf>,
+    /// Private hosts, domains and CIDR ranges that stages, catalogs, queues and webhooks may reach, separated by commas.
+    #[arg(long, env = "STEVEDORE_PRIVATE_ENDPOINTS", value_delimiter = ',', value_name = "HOSTS")]
+    pub(super) private_endpoints: Vec<String>,
 }
 
 impl NetworkArgs {
     /// Applies the settings to this process. They take precedence over those from the configuration file.
     pub(super) fn install(self, of_file: Self) -> Result<()> {
         let no_proxy = if self.no_proxy.is_empty() { of_file.no_proxy } else { self.no_proxy };
-        let mut network = Network::default();
+        let endpoints = if self.private_endpoints.is_empty() {
+            of_file.private_endpoints
+        } else {
+            self.private_endpoints
+        };
+        let mut network = Network::default().with_private_endpoints(&endpoints)?;
         if let Some(proxy) = self.proxy.or(of_file.proxy).filter(|proxy| !proxy.is_empty()) {
             network = network.with_proxy(&proxy, &no_proxy)?;
         }

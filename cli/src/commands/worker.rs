@@ -16,7 +16,7 @@ use super::limits::LimitArgs;
 use super::network::NetworkArgs;
 use super::tls::ClusterTlsArgs;
 use super::{address, asked_to_stop, metrics, required, seconds};
-use crate::config::{WorkerFile, read};
+use crate::config::{WorkerFile, read_server};
 use crate::instance::{WORKER_SHARE, default_memory};
 
 #[derive(Debug, Args)]
@@ -70,12 +70,13 @@ const STOP_GRACE: Duration = Duration::from_secs(20);
 
 /// Also applies the proxy and CAs to this process.
 pub(super) fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
-    let file: WorkerFile = args.config.as_deref().map(read).transpose()?.unwrap_or_default();
+    let (file, common) = read_server::<WorkerFile>(args.config.as_deref())?;
     let limits = args.limits.or(&file);
     args.network.install(NetworkArgs {
         proxy: file.proxy,
         no_proxy: file.no_proxy,
         ca_bundle: file.ca_bundle,
+        private_endpoints: common.private_endpoints,
     })?;
     let coordinators = if args.coordinators.is_empty() { file.coordinators } else { args.coordinators };
     let listen = args.flight_listen.or(file.flight_listen).unwrap_or_else(|| "127.0.0.1:8903".to_owned());

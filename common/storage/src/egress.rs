@@ -6,6 +6,7 @@
 //! are retried at the pace it asks for (`retry.rs`). Upload timeouts grow with the size, to allow for slow links.
 
 mod network;
+mod private_endpoints;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -72,7 +73,8 @@ impl StdError for EgressRefused {}
 
 impl From<EgressRefused> for Error {
     fn from(refused: EgressRefused) -> Self {
-        Self::denied(refused.to_string()).hint("an operator can allow it with --allow-private-network")
+        Self::denied(refused.to_string()).hint("an operator can list it in --private-endpoints on every coordinator and worker, or allow all such \
+             addresses with --allow-private-network")
     }
 }
 
@@ -118,11 +120,16 @@ impl EgressPolicy {
         self.allow_private_network || is_public(ip)
     }
 
+    /// Also applies the operator's private endpoints.
+    fn permits_host(self, host: &str, ip: IpAddr) -> bool {
+        self.permits(ip) || network::private_endpoints().is_some_and(|endpoints| endpoints.permit(host, ip))
+    }
+
     /// Checks a host as written in a URL. Host names pass here and are checked when they are resolved.
     pub(crate) fn check_host(self, host: &str) -> Result<(), EgressRefused> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         match bare.parse::<IpAddr>() {
-            Ok(ip) if !self.permits(ip) => Err(EgressRefused { host: bare.to_owned() }),
+            Ok(ip) if !self.permits_host(host, ip) => Err(EgressRefused { host: bare.to_owned() }),
             _ => Ok(()),
         }
     }
@@ -141,7 +148,22 @@ impl EgressPolicy {
     /// # Errors
     /// Permission denied; unavailable if a name that would be sent to a proxy does not resolve.
     pub async fn check_target(self, host: &str) -> Result<()> {
+        self.check_destination(host, None).await
+    }
+
+    /// Like [`EgressPolicy::check_target`], which cannot reach a private endpoint that is listed with a port.
+    #[doc(hidden)]
+    pub async fn check_request(self, url: &url::Url) -> Result<()> {
+        self.check_destination(url.host_str().unwrap_or_default(), url.port_or_known_default()).await
+    }
+
+    async fn check_destination(self, host: &str, port: Option<u16>) -> Result<()> {
         self.check_host(host)?;
+        let endpoints = network::private_endpoints().filter(|_| !self.allow_private_network);
+        if endpoints.is_some_and(|endpoints| endpoints.exclude_port(host, port)) {
+            let host = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+            return Err(EgressRefused { host }.into());
+        }
         network::check_target(self, host).await
     }
 
@@ -186,8 +208,19 @@ impl EgressPolicy {
     }
 }
 
+/// The IPv4 address that an IPv6 address stands for, or else the address itself.
+fn embedded_v4(ip: IpAddr) -> IpAddr {
+    let IpAddr::V6(v6) = ip else { return ip };
+    match v6.segments() {
+        [0, 0, 0, 0, 0, 0xffff | 0, high, low]
+        | [0x64, 0xff9b, 0, 0, 0, 0, high, low]
+        | [0x2002, high, low, ..] => Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)).into(),
+        _ => ip,
+    }
+}
+
 fn is_public(ip: IpAddr) -> bool {
-    match ip {
+    match embedded_v4(ip) {
         IpAddr::V4(ip) => is_public_v4(ip),
         IpAddr::V6(ip) => is_public_v6(ip),
     }
@@ -210,17 +243,7 @@ fn is_public_v4(ip: Ipv4Addr) -> bool {
 }
 
 fn is_public_v6(ip: Ipv6Addr) -> bool {
-    let s = ip.segments();
-    // An IPv4 address embedded in an IPv6 address is checked as IPv4.
-    let embedded = |high: u16, low: u16| {
-        let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
-        is_public_v4(Ipv4Addr::new(a, b, c, d))
-    };
-    match s {
-        [0, 0, 0, 0, 0, 0xffff | 0, high, low] => embedded(high, low),
-        [0x64, 0xff9b, 0, 0, 0, 0, high, low] => embedded(high, low),
-        [0x2002, high, low, ..] => embedded(high, low),
-        [0x64, 0xff9b, 1, ..] => false,
+    match ip.segments() {
         // Teredo, documentation, and everything outside global unicast: loopback, fe80::/10, fc00::/7, ff00::/8.
         [0x2001, 0, ..] | [0x2001, 0x0db8, ..] => false,
         [first, ..] => first & 0xe000 == 0x2000,
@@ -246,7 +269,7 @@ impl Resolve for PolicyResolver {
         Box::pin(async move {
             let host = name.as_str().to_owned();
             let mut allowed = resolve(&host).await?;
-            allowed.retain(|address| policy.permits(address.ip()) || network::is_proxy(&host));
+            allowed.retain(|address| policy.permits_host(&host, address.ip()) || network::is_proxy(&host));
             if allowed.is_empty() {
                 return Err(Box::new(EgressRefused { host }) as Box<dyn StdError + Send + Sync>);
             }
@@ -354,9 +377,14 @@ async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
 #[async_trait]
 impl HttpService for PolicyService {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let host = request.uri().host().unwrap_or_default();
+        let uri = request.uri();
+        let default_port = if uri.scheme_str() == Some("http") { 80 } else { 443 };
+        let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().or(Some(default_port)));
         // `object_store` does not retry errors of kind `Unknown`.
-        self.policy.check_target(host).await.map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
+        self.policy
+            .check_destination(host, port)
+            .await
+            .map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
         let is_listing = listing::is_asked_for(request.method(), request.uri().query());
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert_with(|| self.accept_encoding.clone());
         let (started, mut busy_attempts) = (std::time::Instant::now(), Attempts::default());

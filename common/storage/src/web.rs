@@ -103,7 +103,7 @@ impl WebClient {
         let mut headers = request.headers.clone();
         let place = &self.label.place;
         for _ in 0..=MAX_REDIRECTS {
-            self.policy.check_target(url.host_str().unwrap_or_default()).await?;
+            self.policy.check_request(&url).await?;
             let sent = self
                 .client
                 .request(request.method.clone(), url.clone())

@@ -64,7 +64,7 @@ async fn send(
     let url = stores.open(&SecretLocation::webhook_url(&integration.name).owner(), &webhook.url)?;
     let url = Url::parse(url.expose()).map_err(|_| Error::invalid("invalid webhook URL"))?;
     let egress = stores.egress();
-    egress.check_target(url.host_str().unwrap_or_default()).await?;
+    egress.check_request(&url).await?;
     let method = reqwest::Method::from_bytes(webhook.method.as_bytes())
         .map_err(|_| Error::internal("invalid webhook method"))?;
     let mut request = egress

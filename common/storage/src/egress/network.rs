@@ -1,4 +1,4 @@
-//! The operator's HTTP proxy and additional CAs. They apply to every outgoing HTTP client of the process.
+//! The operator's HTTP proxy, private endpoints and additional CAs. They apply to every outgoing HTTP client of the process.
 //!
 //! A proxy resolves host names itself, so the client's resolver cannot enforce the egress policy. Instead, each target is
 //! resolved and checked here before the request is sent.
@@ -12,6 +12,7 @@ use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 use stevedore_types::error::{Error, Result};
 use url::Url;
 
+use super::private_endpoints::PrivateEndpoints;
 use super::{EgressPolicy, EgressRefused, resolve, root_cause};
 
 /// The clouds' metadata services. A proxy would return its own identity.
@@ -26,7 +27,8 @@ static NETWORK: OnceLock<Network> = OnceLock::new();
 pub struct Network {
     proxy: Option<(Proxy, Url)>,
     authorities: Vec<Certificate>,
-    /// Host names with only public addresses, and when they were resolved.
+    private_endpoints: PrivateEndpoints,
+    /// Host names with only permitted addresses, and when they were resolved.
     checked: Mutex<HashMap<String, Instant>>,
 }
 
@@ -59,6 +61,13 @@ impl Network {
         Ok(self)
     }
 
+    /// Exempts hosts, domains and CIDR ranges from the egress policy.
+    #[doc(hidden)]
+    pub fn with_private_endpoints(mut self, entries: &[String]) -> Result<Self> {
+        self.private_endpoints = PrivateEndpoints::parse(entries)?;
+        Ok(self)
+    }
+
     /// Applies the settings to all clients that are built from now on. Only the first call has an effect.
     pub fn install(self) {
         let _ = NETWORK.set(self);
@@ -88,6 +97,10 @@ pub(super) fn configure(builder: ClientBuilder) -> ClientBuilder {
     }
 }
 
+pub(super) fn private_endpoints() -> Option<&'static PrivateEndpoints> {
+    NETWORK.get().map(|network| &network.private_endpoints)
+}
+
 /// Whether this is the name of the proxy, which may have a private address.
 pub(super) fn is_proxy(host: &str) -> bool {
     let proxy = NETWORK.get().and_then(|network| network.proxy.as_ref());
@@ -107,7 +120,7 @@ pub(super) async fn check_target(policy: EgressPolicy, host: &str) -> Result<()>
              targets in the proxy",
         )
     })?;
-    if !addresses.iter().all(|address| policy.permits(address.ip())) {
+    if !addresses.iter().all(|address| policy.permits_host(host, address.ip())) {
         return Err(EgressRefused { host: host.to_owned() }.into());
     }
     let mut checked = network.checked.lock();
