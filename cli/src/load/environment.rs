@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stevedore_sql::quote::literal;
 use stevedore_types::error::ResultExt;
+use stevedore_types::location::azure::AzureUri;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
@@ -79,6 +80,11 @@ impl Connection {
         for (option, secret, names) in variables {
             options
                 .extend(names.iter().find_map(|name| variable(name)).map(|value| (*option, *secret, value)));
+        }
+        if let Some(azure) = AzureUri::parse(url)
+            && options.iter().all(|(option, ..)| *option != "ACCOUNT_NAME")
+        {
+            options.push(("ACCOUNT_NAME", false, azure.account.to_owned()));
         }
         // An id without its key, or a key without its id, is part of some other configuration, so it is ignored.
         let has = |name: &str| options.iter().any(|(option, ..)| *option == name);

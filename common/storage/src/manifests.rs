@@ -16,6 +16,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::list::HEAD_CONCURRENCY;
 use super::{FileTally, Store};
+use stevedore_types::location::azure::AzureUri;
 
 /// The path of an entry, and its file if it exists.
 type Lookup = (String, Option<FileEntry>);
@@ -80,7 +81,11 @@ impl Manifests {
                 self.relocated.add(&file.path);
                 relocate(&self.store, folder_of(&file.path), first.path(), &urls).await?
             }
-            _ => urls.iter().map(|url| self.path_in_scope(url)).collect::<Result<_>>()?,
+            _ => urls
+                .iter()
+                .zip(&entries)
+                .map(|(url, entry)| self.path_in_scope(url, &entry.url))
+                .collect::<Result<_>>()?,
         };
         Ok(paths.into_iter().zip(entries).collect())
     }
@@ -92,7 +97,7 @@ impl Manifests {
         })
     }
 
-    fn path_in_scope(&self, url: &Location) -> Result<String> {
+    fn path_in_scope(&self, url: &Location, text: &str) -> Result<String> {
         if url.storage_type().is_http() && url.path().contains('?') {
             return Err(Error::not_supported("a URL with a query string in a manifest"));
         }
@@ -102,10 +107,12 @@ impl Manifests {
                     && scope.store_root() == url.store_root()
                     && url.path().starts_with(scope.path()))
         };
-        if self.scope.as_ref().is_some_and(contains) {
+        // A location does not include the account.
+        let is_of_other_account = AzureUri::has_scheme(text) && self.store.path_of_uri(text).is_err();
+        if self.scope.as_ref().is_some_and(contains) && !is_of_other_account {
             return Ok(url.path().to_owned());
         }
-        Err(Error::denied(format!("'{url}' is outside the stage or bucket of the manifest"))
+        Err(Error::denied(format!("'{text}' is outside the stage or bucket of the manifest"))
             .hint("load from a stage or bucket that contains the manifest and all its files"))
     }
 

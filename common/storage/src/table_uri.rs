@@ -1,40 +1,10 @@
 //! The URIs of files in Iceberg metadata, which use the schemes that other engines know.
 
+pub(crate) use stevedore_types::location::azure::AzureUri;
+use stevedore_types::location::azure::CLOUDS;
 use stevedore_types::storage_type::StorageType;
 
 use crate::StorageSpec;
-
-const AZURE_SCHEMES: [&str; 4] = ["abfss", "abfs", "wasbs", "wasb"];
-const AZURE_CLOUDS: [&str; 3] = ["core.windows.net", "core.chinacloudapi.cn", "core.usgovcloudapi.net"];
-
-/// The parts of `abfss://container@account.dfs.core.windows.net/path`.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct AzureUri<'a> {
-    pub(crate) container: &'a str,
-    pub(crate) account: &'a str,
-    /// The domain of the cloud.
-    pub(crate) cloud: &'a str,
-    pub(crate) path: &'a str,
-}
-
-impl<'a> AzureUri<'a> {
-    pub(crate) fn has_scheme(uri: &str) -> bool {
-        uri.split_once("://").is_some_and(|(scheme, _)| AZURE_SCHEMES.contains(&scheme))
-    }
-
-    pub(crate) fn parse(uri: &'a str) -> Option<Self> {
-        let (_, rest) = uri.split_once("://").filter(|_| Self::has_scheme(uri))?;
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (container, host) = authority.split_once('@')?;
-        let (account, domain) = host.split_once('.')?;
-        let cloud = domain.strip_prefix("dfs.").or_else(|| domain.strip_prefix("blob."))?;
-        AZURE_CLOUDS.contains(&cloud).then_some(Self { container, account, cloud, path })
-    }
-
-    fn uri(&self) -> String {
-        format!("abfss://{}@{}.dfs.{}/{}", self.container, self.account, self.cloud, self.path)
-    }
-}
 
 /// The URI of the top of a bucket or file system, with a trailing slash.
 pub(crate) fn of_store(spec: &StorageSpec) -> String {
@@ -43,7 +13,7 @@ pub(crate) fn of_store(spec: &StorageSpec) -> String {
     }
     let [account, endpoint] =
         ["account_name", "endpoint_url"].map(|name| spec.value(name).unwrap_or_default());
-    let cloud = AZURE_CLOUDS.into_iter().find(|cloud| endpoint.contains(cloud)).unwrap_or(AZURE_CLOUDS[0]);
+    let cloud = CLOUDS.into_iter().find(|cloud| endpoint.contains(cloud)).unwrap_or(CLOUDS[0]);
     AzureUri { container: spec.root.authority(), account: &account, cloud, path: "" }.uri()
 }
 

@@ -9,6 +9,8 @@
 //! state which part is invalid.
 
 pub mod aliases;
+#[doc(hidden)]
+pub mod azure;
 mod glob;
 mod hidden;
 pub mod hive_partitions;
@@ -24,6 +26,7 @@ pub use hidden::{is_hidden, is_marker_name, is_temporary};
 pub use table_directory::refuse_table_directory;
 use url::{Host, Url};
 
+use self::azure::AzureUri;
 use crate::error::{Error, Result};
 use crate::file_identity::StoreIdentity;
 use crate::storage_type::{Authority, StorageType};
@@ -71,6 +74,13 @@ impl Location {
             Authority::Repository => {
                 let end = rest.match_indices('/').nth(1).map_or(rest.len(), |(at, _)| at);
                 (&rest[..end], rest[end..].strip_prefix('/').unwrap_or_default())
+            }
+            _ if AzureUri::has_scheme(uri) => {
+                let azure = AzureUri::parse(uri).ok_or_else(|| {
+                    wrong("expected a container and an account")
+                        .hint("use abfss://container@account.dfs.core.windows.net/path/")
+                })?;
+                (azure.container, azure.path)
             }
             _ => rest.split_once('/').unwrap_or((rest, "")),
         };
@@ -462,7 +472,9 @@ fn sanitized(text: &str) -> String {
     }
     // Never echo the password in `https://user:password@host/`.
     match (out.find("://"), out.find('@')) {
-        (Some(scheme), Some(at)) if at > scheme => format!("{}***{}", &out[..scheme + 3], &out[at..]),
+        (Some(scheme), Some(at)) if at > scheme && AzureUri::parse(&out).is_none() => {
+            format!("{}***{}", &out[..scheme + 3], &out[at..])
+        }
         _ => out,
     }
 }

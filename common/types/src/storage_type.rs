@@ -167,6 +167,7 @@ const S3: StorageTraits = StorageTraits {
 };
 const AZBLOB: StorageTraits = StorageTraits {
     name: "azblob",
+    other_schemes: crate::location::azure::SCHEMES,
     other_types: Some(&["azure"]),
     holds_tables: true,
     keys: &[

@@ -36,6 +36,7 @@ use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, Result, connection_options};
 
 use crate::rest_client::RestClients;
+use stevedore_types::location::azure::{self, AzureUri};
 
 /// Where files are and how to reach them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -511,6 +512,10 @@ impl Stores {
         let (url, signatures) = extract_signatures(view, url)?;
         secrets.extend(signatures);
         let base = Location::parse(&url)?;
+        if let Some(azure) = AzureUri::parse(&url) {
+            require_level(view, azure::LEVEL, "an Azure URL that names its account")?;
+            azure.complete(&mut params)?;
+        }
         let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
         let identity = base.identity(&params);
         let declared = params.remove(ENDPOINT_ALIASES).unwrap_or_default();
@@ -594,14 +599,20 @@ fn require_known_options(view: &dyn ReadView, spec: &StorageSpec) -> Result<()> 
     let newest =
         spec.params.keys().chain(spec.secrets.keys()).max_by_key(|option| connection_options::level(option));
     match newest.map(|option| (option, connection_options::level(option))) {
-        Some((option, level @ 1..)) if feature_level(view)? < level => Err(Error::not_supported(format!(
-            "option {} until all coordinators run Stevedore {}",
-            option.to_uppercase(),
-            first_version(level)
-        ))
-        .retryable(true)),
+        Some((option, level @ 1..)) => {
+            require_level(view, level, &format!("option {}", option.to_uppercase()))
+        }
         _ => Ok(()),
     }
+}
+
+fn require_level(view: &dyn ReadView, level: u32, what: &str) -> Result<()> {
+    if feature_level(view)? >= level {
+        return Ok(());
+    }
+    let version = first_version(level);
+    Err(Error::not_supported(format!("{what} until all coordinators run Stevedore {version}"))
+        .retryable(true))
 }
 
 /// Returns the URL to store, and the secrets extracted from it. Nothing is extracted while the cluster may have members

@@ -10,6 +10,7 @@ use stevedore_state::view::ReadView;
 use super::needs::{Need, Needs, On};
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
+use stevedore_types::location::azure::AzureUri;
 
 /// Records the objects in `needs`. `seen` is the state as the caller sees it; `made` is the kind of object being created in a
 /// database.
@@ -50,7 +51,9 @@ pub(super) fn touch(
 /// A URL without the parts that may be secret: the user info and the query string.
 fn redacted_url(url: &str) -> String {
     let url = url.split('?').next().unwrap_or_default();
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let Some((scheme, rest)) = url.split_once("://").filter(|_| AzureUri::parse(url).is_none()) else {
+        return url.to_owned();
+    };
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     format!("{scheme}://{}{path}", host.rsplit('@').next().unwrap_or_default())
 }

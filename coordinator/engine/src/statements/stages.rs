@@ -161,7 +161,7 @@ impl Engine {
                     StageSource::Named(name.clone())
                 }
                 ConnectionSpec::Inline(pairs) => {
-                    let options = ConnectionOptions::from_pairs(storage_type, pairs.iter().cloned())?;
+                    let options = ConnectionOptions::for_url(url, pairs.iter().cloned())?;
                     self.require_access(handle, url, options.clone()).await?;
                     self.inline_source(&alter.name, &options)?
                 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_types::location::azure::AzureUri;
 use stevedore_types::secret::{MASK, Secret};
 pub use stevedore_types::storage_type::StorageType;
 use stevedore_types::storage_type::{ConnectionKey, KeyValue};
@@ -63,6 +64,17 @@ impl ConnectionOptions {
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
         let options = Self::of_keys(storage_type, pairs)?;
+        options.check()?;
+        Ok(options)
+    }
+
+    /// Like [`ConnectionOptions::from_pairs`], for options that are written beside a URL, which may name the account.
+    #[doc(hidden)]
+    pub fn for_url(url: &str, pairs: impl IntoIterator<Item = (String, Secret<String>)>) -> Result<Self> {
+        let mut options = Self::of_keys(StorageType::of_uri(url)?, pairs)?;
+        if let Some(azure) = AzureUri::parse(url) {
+            azure.complete(&mut options.params)?;
+        }
         options.check()?;
         Ok(options)
     }

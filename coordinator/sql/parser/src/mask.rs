@@ -9,6 +9,7 @@ use crate::MAX_STATEMENT_BYTES;
 use crate::connection::is_secret_option;
 use crate::lexer::{Tok, Token, tokenize};
 use crate::variables::text_literal;
+use stevedore_types::location::azure::AzureUri;
 
 /// What the masked text is used for. Each purpose hides everything that the previous one does, except column values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -210,7 +211,7 @@ fn user_part(text: &str) -> Option<std::ops::Range<usize>> {
     let start = text.find("://")? + 3;
     let rest = text.get(start..)?;
     let authority = rest.split(['/', '?', '#']).next()?;
-    let at = authority.rfind('@')?;
+    let at = authority.rfind('@').filter(|_| AzureUri::parse(text).is_none())?;
     Some(start..start + at)
 }
 

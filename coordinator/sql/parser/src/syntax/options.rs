@@ -252,12 +252,13 @@ impl<'a> Parser<'a> {
     pub(crate) fn connection_of(
         &self,
         spec: ConnectionSpec,
-        storage_type: StorageType,
+        url: &str,
         token: Option<&Token>,
     ) -> Result<ConnectionRef> {
+        let storage_type = StorageType::of_uri(url).map_err(|e| self.at_token(e, token))?;
         match spec {
             ConnectionSpec::Named(name) => Ok(ConnectionRef::Named { name, storage_type }),
-            ConnectionSpec::Inline(pairs) => ConnectionOptions::from_pairs(storage_type, pairs)
+            ConnectionSpec::Inline(pairs) => ConnectionOptions::for_url(url, pairs)
                 .map(ConnectionRef::Inline)
                 .map_err(|e| self.at_token(e, token)),
         }
@@ -313,8 +314,7 @@ impl<'a> Parser<'a> {
                 if connection.is_some() {
                     return Err(self.at_token(Error::invalid("option CONNECTION is given twice"), token));
                 }
-                let storage_type = StorageType::of_uri(url).map_err(|e| self.at_token(e, token))?;
-                *connection = Some(self.connection_of(spec, storage_type, token)?);
+                *connection = Some(self.connection_of(spec, url, token)?);
                 Ok(())
             }
             LocationRef::Stage { .. } | LocationRef::UserStage { .. } => Err(self.at_token(
