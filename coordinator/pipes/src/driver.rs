@@ -44,6 +44,7 @@ pub fn run(
                 scheduler: scheduler.clone(),
                 stores,
                 running: HashMap::new(),
+                revision: None,
                 tasks: JoinSet::new(),
             }
             .lead(term)
@@ -58,6 +59,8 @@ struct Driver {
     scheduler: Arc<Scheduler>,
     stores: Arc<Stores>,
     running: HashMap<PipeId, RunningPipe>,
+    /// Of the definitions in `running`.
+    revision: Option<u64>,
     tasks: JoinSet<()>,
 }
 
@@ -101,10 +104,16 @@ impl Driver {
     }
 
     fn reconcile(&mut self) {
-        let pipes = match pipes::pipes(&*self.replica.local()) {
+        let view = self.replica.local();
+        let revision = pipes::definitions_revision(&*view).ok().flatten();
+        if revision.is_some() && revision == self.revision {
+            return;
+        }
+        let pipes = match pipes::pipes(&*view) {
             Ok(pipes) => pipes,
             Err(error) => return tracing::error!(%error, "could not read the pipes"),
         };
+        self.revision = revision;
         let mut earlier = std::mem::take(&mut self.running);
         for pipe in pipes {
             let unchanged = earlier.remove(&pipe.id).filter(|running| running.pipe == pipe);

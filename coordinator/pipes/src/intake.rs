@@ -1,12 +1,17 @@
 //! Records the files that events and users name. Runs on any coordinator, and never accesses a store.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use futures::{StreamExt, TryStreamExt, future, stream};
 use serde::Serialize;
 use stevedore_cluster::replica::Replica;
+use stevedore_cluster::supervisor::blocking;
 use stevedore_state::CHUNK_BYTES;
 use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange, PipeFile};
 use stevedore_types::{Error, Result};
 
+use crate::routes::{RouteCache, Routes};
 use crate::selection::Selection;
 
 /// Commands in flight. The log syncs several of them at once.
@@ -31,45 +36,64 @@ pub(crate) enum Delivery {
     Deferred(Error),
 }
 
-/// Gives events to all pipes of an integration. Returns the outcome of each event.
+/// The events that concern one pipe.
+struct Arrivals {
+    pipe: Pipe,
+    /// Their indexes.
+    events: Vec<usize>,
+    files: Vec<NewFile>,
+}
+
+impl Arrivals {
+    fn of(routes: &Routes, integration: &str, events: &[ObjectEvent]) -> Vec<Self> {
+        let mut by_pipe = BTreeMap::new();
+        for (index, event) in events.iter().enumerate() {
+            for key in &event.keys {
+                for pipe in routes.pipes_for(integration, &event.bucket, key) {
+                    by_pipe.entry(pipe.id).or_insert_with(|| Self::new(pipe)).add(index, event, key.clone());
+                }
+            }
+        }
+        by_pipe.into_values().collect()
+    }
+
+    fn new(pipe: &Pipe) -> Self {
+        Self { pipe: pipe.clone(), events: Vec::new(), files: Vec::new() }
+    }
+
+    fn add(&mut self, index: usize, event: &ObjectEvent, path: String) {
+        self.events.push(index);
+        let origin = if event.keys.len() > 1 { Origin::AmbiguousEvent } else { Origin::Event };
+        self.files.push(NewFile { path, origin, version: None });
+    }
+
+    async fn record(self, replica: &Replica) -> Result<()> {
+        propose_all(replica, &self.pipe, self.files, PipeChange::Enqueue).await
+    }
+}
+
+/// Gives events to the pipes of an integration. Returns the outcome of each event.
 pub(crate) async fn deliver(
     replica: &Replica,
-    integration: &str,
-    events: &[ObjectEvent],
+    routes: Arc<RouteCache>,
+    integration: String,
+    events: Vec<ObjectEvent>,
 ) -> Result<Vec<Delivery>> {
-    let mut pipes = pipes::pipes(&*replica.read().await?)?;
-    pipes.retain(|pipe| pipe.definition.integration.as_deref() == Some(integration));
-    let outcomes = future::try_join_all(pipes.iter().map(|pipe| deliver_to(replica, pipe, events))).await?;
-    let mut deliveries = vec![Delivery::Unmatched; events.len()];
-    for (matched, delivery) in outcomes {
+    let (view, mut deliveries) = (replica.read().await?, vec![Delivery::Unmatched; events.len()]);
+    let by_pipe =
+        blocking(move || routes.get(&*view).map(|routes| Arrivals::of(&routes, &integration, &events)))
+            .await??;
+    let record = |mut arrivals: Arrivals| async move {
+        (std::mem::take(&mut arrivals.events), arrivals.record(replica).await)
+    };
+    for (matched, recorded) in future::join_all(by_pipe.into_iter().map(record)).await {
         for index in matched {
             if !matches!(deliveries[index], Delivery::Deferred(_)) {
-                deliveries[index] = delivery.clone();
+                deliveries[index] = recorded.clone().map_or_else(Delivery::Deferred, |()| Delivery::Queued);
             }
         }
     }
     Ok(deliveries)
-}
-
-/// Returns the indexes of the events that match the pipe, and their outcome.
-async fn deliver_to(
-    replica: &Replica,
-    pipe: &Pipe,
-    events: &[ObjectEvent],
-) -> Result<(Vec<usize>, Delivery)> {
-    let selection = Selection::of(&pipe.scope)?;
-    let (mut matched, mut files) = (Vec::new(), Vec::new());
-    for (index, event) in
-        events.iter().enumerate().filter(|(_, event)| event.bucket == pipe.scope.store.container)
-    {
-        let origin = if event.keys.len() > 1 { Origin::AmbiguousEvent } else { Origin::Event };
-        for key in event.keys.iter().filter(|key| selection.is_relevant(key)) {
-            matched.push(index);
-            files.push(NewFile { path: key.clone(), origin, version: None });
-        }
-    }
-    let queued = propose_all(replica, pipe, files, PipeChange::Enqueue).await;
-    Ok((matched, queued.map_or_else(Delivery::Deferred, |()| Delivery::Queued)))
 }
 
 /// Returns how many of the files belong to the pipe, and are now pending.

@@ -21,6 +21,7 @@ mod lister;
 pub mod listing;
 mod loader;
 mod reload;
+mod routes;
 mod selection;
 mod table_directories;
 mod transitions;

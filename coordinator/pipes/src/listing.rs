@@ -8,7 +8,7 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::pipes::{self, FileState, MAX_BACKLOG, NewFile, Origin, Pipe, PipeChange};
 use stevedore_state::view::ReadView;
-use stevedore_storage::{DataFiles, ListOptions, StagePattern};
+use stevedore_storage::{DataFiles, ListOptions};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
@@ -18,7 +18,7 @@ use crate::baseline::ExistingFiles;
 use crate::bound::BoundPipe;
 use crate::intake::chunks;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
-use crate::selection::Selection;
+use crate::selection::{Selection, compiled};
 use crate::transitions::is_given_up;
 use crate::warnings::warn;
 
@@ -107,7 +107,7 @@ impl FileSearch {
     /// PATTERN is applied later: it is relative to the pipe's own prefix, and the files that it excludes count toward the
     /// cost of the listing. As in a COPY, having one permits reading the directory of a table.
     fn files(&self) -> Result<DataFiles> {
-        let any = self.bound.scope.pattern.as_ref().map(|_| StagePattern::new(".*"));
+        let any = self.bound.scope.pattern.as_ref().map(|_| compiled(".*"));
         let options = ListOptions { files: None, pattern: any.transpose()? };
         Ok(self.bound.source.store.list_data(&self.prefix, options))
     }

@@ -1,5 +1,9 @@
 //! Decides from a path alone whether a file belongs to a pipe.
 
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 use stevedore_state::pipes::Scope;
 use stevedore_types::Result;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
@@ -7,21 +11,37 @@ use stevedore_types::location::{can_be_named, check_store_path};
 use stevedore_types::storage_type::StorageType;
 
 /// No store has longer paths.
-const MAX_PATH_BYTES: usize = 4_096;
+pub(crate) const MAX_PATH_BYTES: usize = 4_096;
+/// How long a compiled pattern is kept without being used.
+const PATTERN_LIFETIME: Duration = Duration::from_secs(600);
 
-pub(crate) struct Selection<'a> {
-    scope: &'a Scope,
+/// Compiling can take milliseconds, and every listing and batch needs the pattern.
+pub(crate) fn compiled(text: &str) -> Result<StagePattern> {
+    static PATTERNS: Mutex<BTreeMap<String, (StagePattern, Instant)>> = Mutex::new(BTreeMap::new());
+    if let Some((pattern, used)) = PATTERNS.lock().get_mut(text) {
+        *used = Instant::now();
+        return Ok(pattern.clone());
+    }
+    let pattern = StagePattern::new(text)?;
+    let mut patterns = PATTERNS.lock();
+    patterns.retain(|_, (_, used)| used.elapsed() < PATTERN_LIFETIME);
+    patterns.insert(text.to_owned(), (pattern.clone(), Instant::now()));
+    Ok(pattern)
+}
+
+pub(crate) struct Selection {
+    scope: Scope,
     storage_type: StorageType,
     pub(crate) selector: FileSelector,
 }
 
-impl<'a> Selection<'a> {
-    pub(crate) fn of(scope: &'a Scope) -> Result<Self> {
+impl Selection {
+    pub(crate) fn of(scope: &Scope) -> Result<Self> {
         // Internal stages have no storage type of their own.
         let storage_type = StorageType::parse(&scope.store.kind).unwrap_or(StorageType::Fs);
-        let pattern = scope.pattern.as_deref().map(StagePattern::new).transpose()?;
+        let pattern = scope.pattern.as_deref().map(compiled).transpose()?;
         Ok(Self {
-            scope,
+            scope: scope.clone(),
             storage_type,
             selector: FileSelector::new(storage_type, &scope.prefix, pattern).continuous(),
         })
@@ -60,7 +80,7 @@ impl<'a> Selection<'a> {
     /// A name is relative to the stage, as in all results, if that puts it into the pipe's location. Otherwise it is relative
     /// to that location, as in Snowflake.
     pub(crate) fn path_of(&self, name: &str) -> String {
-        let Scope { folder, prefix, .. } = self.scope;
+        let Scope { folder, prefix, .. } = &self.scope;
         let name = name.strip_prefix('/').unwrap_or(name);
         let in_stage = format!("{folder}{name}");
         if name.is_empty() {
@@ -73,7 +93,7 @@ impl<'a> Selection<'a> {
     }
 }
 
-fn directory_of(path: &str) -> &str {
+pub(crate) fn directory_of(path: &str) -> &str {
     path.rfind('/').map_or("", |slash| &path[..=slash])
 }
 

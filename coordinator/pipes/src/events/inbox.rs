@@ -12,6 +12,7 @@ use stevedore_types::Result;
 
 use super::parse::Parsed;
 use crate::intake::{Delivery, ObjectEvent, deliver};
+use crate::routes::RouteCache;
 
 /// A coordinator proposes a source's status at most once in this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,13 +20,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Inbox {
     pub replica: Replica,
+    routes: Arc<RouteCache>,
     /// By source. Each entry has a task that will propose it.
     unreported: Arc<Mutex<HashMap<String, SourceStatus>>>,
 }
 
 impl Inbox {
     pub fn new(replica: Replica) -> Self {
-        Self { replica, unreported: Arc::default() }
+        Self { replica, routes: Arc::default(), unreported: Arc::default() }
     }
 
     /// Returns a result for each message. One with an error must not be acknowledged.
@@ -36,7 +38,7 @@ impl Inbox {
                 objects.extend_from_slice(more);
             }
         }
-        let deliveries = match deliver(&self.replica, source, &objects).await {
+        let deliveries = match deliver(&self.replica, self.routes.clone(), source.to_owned(), objects).await {
             Ok(deliveries) => deliveries,
             Err(error) => return vec![Err(error); messages.len()],
         };

@@ -1,7 +1,13 @@
 //! PATTERN: a regular expression that must match a whole path.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use regex::Regex;
 use stevedore_types::{Result, path_pattern};
+
+const MAX_REMEMBERED: usize = 8_192;
+const MAX_REMEMBERED_BYTES: usize = 1_024;
 
 /// Compiles a PATTERN; the result matches only whole paths.
 ///
@@ -9,6 +15,22 @@ use stevedore_types::{Result, path_pattern};
 /// Invalid input, if the expression is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex> {
     path_pattern::compile("PATTERN", pattern)
+}
+
+/// Remembers valid patterns: compiling one can take milliseconds, and every pipe's statement is parsed every few seconds.
+pub(crate) fn check(pattern: &str) -> Result<()> {
+    static VALID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let valid = || VALID.lock().unwrap_or_else(PoisonError::into_inner);
+    if valid().contains(pattern) {
+        return Ok(());
+    }
+    compile(pattern)?;
+    let mut valid = valid();
+    if valid.len() >= MAX_REMEMBERED {
+        valid.clear();
+    }
+    valid.extend((pattern.len() <= MAX_REMEMBERED_BYTES).then(|| pattern.to_owned()));
+    Ok(())
 }
 
 #[cfg(test)]

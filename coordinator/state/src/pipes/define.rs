@@ -7,7 +7,8 @@ use super::{Pipe, PipeDefinition, PipeId, Scope, keys, missing_pipe, pipe};
 use crate::accounts::{self, Object};
 use crate::catalog::objects::{check_name, missing};
 use crate::event::Event;
-use crate::keys::read_all;
+use crate::keys::{read, read_all};
+use crate::level::feature_level;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -36,8 +37,24 @@ pub(super) fn check_version(pipe: &Pipe, version: u64) -> Outcome<()> {
     refuse(error.retryable(true).hint("run the statement again"))
 }
 
-pub(super) fn put(writes: &mut WriteSet<'_>, pipe: &Pipe) -> Result<()> {
+/// Changes whenever the result of [`pipes`](super::pipes) does. Unknown below feature level 3.
+pub fn definitions_revision(view: &dyn ReadView) -> Result<Option<u64>> {
+    if feature_level(view)? < 3 {
+        return Ok(None);
+    }
+    Ok(read(view, &keys::definitions_revision())?.or(Some(0)))
+}
+
+fn note_change(writes: &mut WriteSet<'_>) -> Result<()> {
     writes.event(Event::CatalogChanged);
+    match definitions_revision(writes.view())? {
+        Some(revision) => writes.put(keys::definitions_revision(), &(revision + 1)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn put(writes: &mut WriteSet<'_>, pipe: &Pipe) -> Result<()> {
+    note_change(writes)?;
     writes.put(keys::pipe(&pipe.name), pipe)
 }
 
@@ -135,7 +152,7 @@ pub(super) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     Changes::begin(writes, pipe.clone())?.leave_scope(&pipe.scope)?;
     writes.delete(keys::pipe(name));
     writes.put(keys::dropped().u64(pipe.id.0), &pipe.id)?;
-    writes.event(Event::CatalogChanged);
+    note_change(writes)?;
     Ok(CommandResult::Dropped { existed: true })
 }
 

@@ -10,6 +10,10 @@ pub(super) fn last_id() -> Key {
     Key::new(b"In")
 }
 
+pub(super) fn definitions_revision() -> Key {
+    Key::new(b"Ir")
+}
+
 pub(super) fn pipes() -> Key {
     Key::new(b"Ip")
 }

@@ -31,6 +31,8 @@ pub use self::baseline::{Baseline, baseline_hashes};
 pub use self::batch::{BatchFile, BatchTotals, batch_files};
 pub(crate) use self::command::run;
 pub use self::command::{PipeChange, PipeCommand};
+#[doc(hidden)]
+pub use self::define::definitions_revision;
 pub use self::define::dropped_pipes;
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,

@@ -268,7 +268,7 @@ fn check_value(
         Holds::Pipe if crate::parse_table_name(text).is_ok_and(|name| name.database.is_none()) => Ok(()),
         Holds::Pipe => Err(Error::invalid(format!("{name} of {function} is not a valid pipe name"))
             .hint("a pipe has no database; put a name with special characters in double quotes")),
-        Holds::Pattern => crate::pattern::compile(text).map(|_| ()),
+        Holds::Pattern => crate::pattern::check(text),
         Holds::Stage | Holds::Location if crate::lexer::at_of_string(text).is_some() => Ok(()),
         Holds::Location if text.contains("://") => StorageType::of_uri(text).map(|_| ()),
         Holds::Stage | Holds::Location => {

@@ -331,7 +331,7 @@ impl<'a> Parser<'a> {
     pub(crate) fn pattern(&mut self) -> Result<String> {
         let token = self.peek();
         let pattern = self.string("a regular expression in quotes")?;
-        crate::pattern::compile(&pattern).map_err(|e| self.at_token(e, token))?;
+        crate::pattern::check(&pattern).map_err(|e| self.at_token(e, token))?;
         Ok(pattern)
     }
 
