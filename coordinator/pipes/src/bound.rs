@@ -10,6 +10,8 @@ use stevedore_types::Result;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 
+use crate::settling::Settling;
+
 /// Binds the statement of a pipe with the privileges of its owner.
 #[async_trait]
 pub trait Binder: Send + Sync {
@@ -30,7 +32,7 @@ pub struct BoundPipe {
     pub table: Table,
     pub is_external: bool,
     pub purges: bool,
-    pub settle_time_ms: u64,
+    pub settling: Settling,
     pub on_change: Option<OnChange>,
     /// The SELECT of the COPY, if it has one.
     pub transform: Option<String>,

@@ -178,8 +178,9 @@ impl Inspection {
     }
 
     async fn version(&self, file: &PipeFile, now_ms: UnixMillis) -> Result<FileVersion> {
-        let BoundPipe { settle_time_ms, scope, purges, source, .. } = &self.bound;
-        let is_stable = self.trusts_listing && *settle_time_ms == 0 && scope.marker_file.is_none() && !purges;
+        let BoundPipe { settling, scope, purges, source, .. } = &self.bound;
+        let is_stable =
+            self.trusts_listing && settling.listed_ms == 0 && scope.marker_file.is_none() && !purges;
         if let Some((listed, on_ms)) = &file.observed
             && is_stable
             && file.state == FileState::Pending
@@ -213,10 +214,13 @@ impl Inspection {
         let mut overwritten = FileTally::default();
         for (file, found) in files {
             let (path, revision) = (file.path.clone(), file.revision);
+            let is_uploading = pipes::is_uploading(view, self.pipe.id, &path)?;
+            let (settle_time_ms, may_fill) =
+                (self.bound.settling.time_ms(&file), self.bound.settling.may_fill(&file));
             let transition = Transition { file, now_ms };
             match found {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    updates.push(transition.missing(ledger.has_load(&path)?))
+                    updates.push(transition.missing(is_uploading || ledger.has_load(&path)?))
                 }
                 Err(error) => updates.push(transition.failed(&error)),
                 Ok(found) if self.existing.excludes(&transition.file, &found.version) => {
@@ -227,7 +231,7 @@ impl Inspection {
                 }
                 Ok(Found { version, has_marker, refusal: None }) => {
                     if self.bound.purges
-                        && (self.bound.settle_time_ms == 0 || transition.file.attempts > 0)
+                        && ((settle_time_ms == 0 && !is_uploading) || transition.file.attempts > 0)
                         && let Some(earlier) =
                             transition.file.version().filter(|known| !known.same_content(&version))
                         && ledger.status(&path, earlier)? == LedgerStatus::New
@@ -236,11 +240,9 @@ impl Inspection {
                     }
                     let status = ledger.status(&path, &version)?;
                     let missing_marker = self.bound.scope.marker_file.as_deref().filter(|_| !has_marker);
-                    match transition.observe(&version).obstacle(
-                        status,
-                        self.bound.settle_time_ms,
-                        missing_marker,
-                    ) {
+                    let transition = transition.observe(&version);
+                    let unfinished = transition.unfinished(status, is_uploading, may_fill);
+                    match unfinished.or_else(|| transition.obstacle(status, settle_time_ms, missing_marker)) {
                         Some(update) => updates.push(update),
                         None if bytes < MAX_BATCH_BYTES => {
                             bytes = version.size.saturating_add(bytes);

@@ -8,7 +8,7 @@ use serde::Serialize;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::CHUNK_BYTES;
-use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange, PipeFile};
+use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange, PipeFile, PipeStep};
 use stevedore_types::{Error, Result};
 
 use crate::routes::{RouteCache, Routes};
@@ -25,6 +25,8 @@ pub struct ObjectEvent {
     pub(crate) bucket: String,
     /// The possible readings of its key, if it is unknown whether that is encoded.
     pub(crate) keys: Vec<String>,
+    /// The object is still being written.
+    pub(crate) is_unfinished: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +44,7 @@ struct Arrivals {
     /// Their indexes.
     events: Vec<usize>,
     files: Vec<NewFile>,
+    unfinished: Vec<String>,
 }
 
 impl Arrivals {
@@ -58,16 +61,24 @@ impl Arrivals {
     }
 
     fn new(pipe: &Pipe) -> Self {
-        Self { pipe: pipe.clone(), events: Vec::new(), files: Vec::new() }
+        Self { pipe: pipe.clone(), events: Vec::new(), files: Vec::new(), unfinished: Vec::new() }
     }
 
     fn add(&mut self, index: usize, event: &ObjectEvent, path: String) {
         self.events.push(index);
+        if event.is_unfinished {
+            return self.unfinished.push(path);
+        }
         let origin = if event.keys.len() > 1 { Origin::AmbiguousEvent } else { Origin::Event };
         self.files.push(NewFile { path, origin, version: None });
     }
 
     async fn record(self, replica: &Replica) -> Result<()> {
+        if replica.level()? >= 3 {
+            for paths in chunks(self.unfinished) {
+                replica.propose(self.pipe.step(PipeStep::BeginUploads(paths))).await?;
+            }
+        }
         propose_all(replica, &self.pipe, self.files, PipeChange::Enqueue).await
     }
 }

@@ -23,6 +23,7 @@ mod loader;
 mod reload;
 mod routes;
 mod selection;
+pub mod settling;
 mod table_directories;
 mod transitions;
 mod warnings;

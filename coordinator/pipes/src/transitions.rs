@@ -14,6 +14,10 @@ use crate::ledger_status::LedgerStatus;
 const MAX_ATTEMPTS: u32 = 3;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120)).with_factor(4);
 const WAIT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
+/// An upload that has not changed for this long is taken to be complete, since the event of its end can be lost.
+const UPLOAD_TIMEOUT_MS: i64 = 3_600_000;
+/// After this time, a file that is still empty is left to the listings.
+const COPY_TIMEOUT_MS: i64 = 300_000;
 const MAX_REASON_CHARS: usize = 1_000;
 
 /// Shortens a message for the state.
@@ -54,6 +58,29 @@ impl Transition {
         self
     }
 
+    fn observed_ms(&self) -> UnixMillis {
+        self.file.observed.as_ref().map_or(self.now_ms, |(_, since_ms)| *since_ms)
+    }
+
+    /// Holds back a file whose content the store has yet to complete.
+    pub(crate) fn unfinished(
+        &self,
+        status: LedgerStatus,
+        is_uploading: bool,
+        may_fill: bool,
+    ) -> Option<FileUpdate> {
+        let unchanged_ms = self.now_ms - self.observed_ms();
+        let is_empty = self.file.version().is_some_and(|version| version.size == 0);
+        if self.file.state.is_final() || (status == LedgerStatus::Done && !is_empty) {
+            None
+        } else if is_uploading && unchanged_ms < UPLOAD_TIMEOUT_MS {
+            Some(self.wait("the upload has not ended"))
+        } else {
+            (is_empty && may_fill && unchanged_ms < COPY_TIMEOUT_MS)
+                .then(|| self.wait("the file is empty, and a copy may still fill it"))
+        }
+    }
+
     /// Returns `None` if the observed version is to be loaded now.
     pub(crate) fn obstacle(
         &self,
@@ -61,8 +88,7 @@ impl Transition {
         settle_time_ms: u64,
         missing_marker: Option<&str>,
     ) -> Option<FileUpdate> {
-        let observed_ms = self.file.observed.as_ref().map_or(self.now_ms, |(_, since_ms)| *since_ms);
-        let settled_ms = observed_ms.saturating_add_unsigned(settle_time_ms);
+        let settled_ms = self.observed_ms().saturating_add_unsigned(settle_time_ms);
         match status {
             LedgerStatus::Done => Some(self.done()),
             _ if is_given_up(&self.file, status) => Some(self.give_up(self.file.state, &self.file.reason)),
@@ -83,9 +109,9 @@ impl Transition {
         FileUpdate::Remove(self.file.path.clone(), self.file.revision)
     }
 
-    /// The store has no such file. `was_loaded` covers a repeated event for a file that has been purged.
-    pub(crate) fn missing(mut self, was_loaded: bool) -> FileUpdate {
-        if was_loaded
+    /// The store has no such file. That is expected after a purge, and of an upload that was abandoned or renamed.
+    pub(crate) fn missing(mut self, is_expected: bool) -> FileUpdate {
+        if is_expected
             || self.file.state.is_final()
             || matches!(self.file.origin, Origin::AmbiguousEvent | Origin::Retry)
         {
@@ -242,12 +268,26 @@ mod tests {
     }
 
     #[test]
+    fn an_unfinished_file_waits_for_a_limited_time() {
+        let waited_ms = |size, status, is_uploading| {
+            let mut file = announced(Origin::Event).observe(&version(size));
+            while let Some(update) = file.unfinished(status, is_uploading, true) {
+                file = when_due(update);
+            }
+            file.now_ms
+        };
+        assert!(waited_ms(1, LedgerStatus::New, true) >= UPLOAD_TIMEOUT_MS);
+        assert!((COPY_TIMEOUT_MS..UPLOAD_TIMEOUT_MS).contains(&waited_ms(0, LedgerStatus::Done, false)));
+        assert_eq!([waited_ms(1, LedgerStatus::Done, true), waited_ms(1, LedgerStatus::New, false)], [0, 0]);
+    }
+
+    #[test]
     fn a_missing_file_is_reported_only_if_rows_may_be_lost() {
         assert_eq!(when_due(announced(Origin::Event).missing(false)).file.state, FileState::Retrying);
-        for (origin, was_loaded) in
+        for (origin, is_expected) in
             [(Origin::Event, true), (Origin::AmbiguousEvent, false), (Origin::Retry, false)]
         {
-            assert_eq!(announced(origin).missing(was_loaded), announced(origin).done());
+            assert_eq!(announced(origin).missing(is_expected), announced(origin).done());
         }
     }
 }

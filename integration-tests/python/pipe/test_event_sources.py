@@ -231,6 +231,48 @@ def test_event_grid_events_arrive_through_an_azure_queue(sql, azurite, stack, tm
     pipe.wait(is_empty)
 
 
+def test_azure_files_wait_until_they_are_complete(server, sql, azurite):
+    pipe = EventPipe(sql, f"azblob://{BUCKET}", azurite.connection_options())
+    pipe.listen()
+
+    def write(name, content, api=None):
+        azurite.put(f"{pipe.name}/{name}", content)
+        subject = f"/blobServices/default/containers/{BUCKET}/blobs/{pipe.name}/{name}"
+        event = {"eventType": "Microsoft.Storage.BlobCreated", "subject": subject, "data": {"api": api}}
+        if api:
+            post(server, f"events/{pipe.name}", json.dumps(event), headers=BEARER).raise_for_status()
+
+    write("upload.csv", b"100\n20", "SftpWrite")
+    write("copy.csv", b"", "CopyBlob")
+    pipe.wait_for_files({"upload.csv": "waiting", "copy.csv": "waiting"})
+    write("copy.csv", b"1\n")
+    write("listed.csv", b"2\n3")
+    pipe.alter("REFRESH")
+    pipe.wait(lambda: pipe.files()["listed.csv"]["state"] == "settling")
+    write("listed.csv", b"2\n30\n", "FlushWithClose")
+    pipe.expect(1, 2, 30)
+    write("upload.csv", b"100\n200\n", "SftpCommit")
+    pipe.expect(1, 2, 30, 100, 200)
+    pipe.wait_for_files({})
+
+
+def test_abfss_names_the_same_files_as_azblob(sql, connection, azurite):
+    pipe = EventPipe(sql, f"azblob://{BUCKET}", azurite.connection_options())
+    url = f"abfss://{BUCKET}@{test_azblob.ACCOUNT}.dfs.core.windows.net/{pipe.name}/"
+    inline = f"CONNECTION = (ENDPOINT_URL = '{azurite.endpoint}' ACCOUNT_KEY = '{test_azblob.KEY}')"
+    sql(f"CREATE STAGE hadoop URL = '{url}' {inline} FILE_FORMAT = (TYPE = CSV)")
+    azurite.put(f"{pipe.name}/a.csv", b"1\n")
+    assert len(sql(f"COPY INTO {pipe.table} FROM @hadoop")) == 1
+    sql(pipe.copy_statement())
+
+    azurite.put(f"{pipe.name}/b.csv", b"2\n")
+    copy = f"COPY INTO {pipe.table} FROM '{url}' CONNECTION = (CONNECTION_NAME = '{pipe.name}') FILE_FORMAT = (TYPE = CSV)"
+    sql(f"CREATE PIPE {pipe.name} AUTO_INGEST = TRUE MAX_DELAY = 0 AS {copy} SETTLE_TIME = 0")
+    pipe.expect(1, 2)
+    assert url in pipe.status()["definition"]
+    assert "names the account 'other'" in error_of(connection, copy.replace(test_azblob.ACCOUNT, "other"))
+
+
 def test_pubsub_events_survive_failures_of_the_subscription(server, sql, stack):
     store = stack.enter_context(FakeGcs(BUCKET))
     subscription = PubSub(store.trusts)

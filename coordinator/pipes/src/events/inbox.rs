@@ -48,7 +48,10 @@ impl Inbox {
             let (outcome, description) = match message {
                 Parsed::Created(objects) => {
                     let own = rest.split_off(..objects.len()).unwrap_or_default();
-                    (outcome_of(own)?, &format!("{}/{}", objects[0].bucket, objects[0].keys[0]))
+                    let outcome = outcome_of(own)?;
+                    let is_unfinished = objects.iter().all(|object| object.is_unfinished);
+                    let outcome = if is_unfinished { MessageOutcome::Ignored } else { outcome };
+                    (outcome, &format!("{}/{}", objects[0].bucket, objects[0].keys[0]))
                 }
                 Parsed::Test(text) => (MessageOutcome::Test, text),
                 Parsed::Ignored(text) => (MessageOutcome::Ignored, text),

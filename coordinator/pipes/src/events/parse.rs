@@ -98,7 +98,8 @@ fn created(bucket: &str, key: &str, encoding: KeyEncoding) -> Option<Parsed> {
         return ignored("directory");
     }
     let is_complete = !bucket.is_empty() && !key.is_empty();
-    is_complete.then(|| Parsed::Created(vec![ObjectEvent { bucket: bucket.to_owned(), keys }]))
+    is_complete
+        .then(|| Parsed::Created(vec![ObjectEvent { bucket: bucket.to_owned(), keys, is_unfinished: false }]))
 }
 
 fn s3_object(json: &Value, encoding: KeyEncoding) -> Option<Parsed> {
@@ -156,12 +157,19 @@ fn event_grid(kind: &str, json: &Value) -> Option<Parsed> {
     if !matches!(kind, "Microsoft.Storage.BlobCreated" | "Microsoft.Storage.BlobRenamed") {
         return ignored(kind);
     }
-    // These create an empty file. Another event follows when it is complete.
-    if let Some(api @ ("CreateFile" | "SftpCreate")) = json["data"]["api"].as_str() {
-        return ignored(api);
+    let data = &json["data"];
+    // No event tells when an append blob is complete, so it is left to the listings.
+    if data["blobType"] == "AppendBlob" && data["contentLength"] == 0 {
+        return ignored("empty append blob");
     }
     let (container, path) = json["subject"].as_str()?.split_once("/containers/")?.1.split_once('/')?;
-    created(container, path.strip_prefix("blobs/")?, KeyEncoding::Raw)
+    let mut parsed = created(container, path.strip_prefix("blobs/")?, KeyEncoding::Raw)?;
+    if let Parsed::Created(objects) = &mut parsed {
+        // `FlushWithClose` or `SftpCommit` follows these (Event Grid, "Blob Storage event schema").
+        objects[0].is_unfinished =
+            matches!(data["api"].as_str(), Some("CreateFile" | "SftpCreate" | "SftpWrite"));
+    }
+    Some(parsed)
 }
 
 #[cfg(test)]

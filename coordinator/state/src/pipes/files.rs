@@ -17,6 +17,8 @@ pub const MAX_BACKLOG: u64 = 100_000;
 const MAX_RECORDS: u64 = 1_000_000;
 /// A file that is retried indefinitely raises an alert after this many failures.
 const ALERT_AT_ATTEMPT: u32 = 5;
+/// Events arrive in any order, so the start of an upload may follow its end by this much.
+const REORDERING_MS: i64 = 30_000;
 /// The files of each waiting state that [`oldest_wait`] reads.
 const WAIT_SAMPLE: usize = 200;
 
@@ -27,7 +29,7 @@ pub enum FileState {
     Pending = 0,
     /// It must stay unchanged for SETTLE_TIME.
     Settling = 1,
-    /// Its marker file is missing, or another job has claimed it.
+    /// Its upload has not ended, its marker file is missing, or another job has claimed it.
     Waiting = 2,
     Retrying = 3,
     Failed = 4,
@@ -129,6 +131,11 @@ pub fn file(view: &dyn ReadView, pipe: PipeId, path: &str) -> Result<Option<Pipe
     read(view, &keys::file(pipe, path))
 }
 
+/// Whether the store has announced the start of the file's upload, but not its end.
+pub fn is_uploading(view: &dyn ReadView, pipe: PipeId, path: &str) -> Result<bool> {
+    Ok(view.get(&keys::upload(pipe, path))?.is_some())
+}
+
 /// A page of the files whose paths have a prefix, sorted by path.
 pub fn files(
     view: &dyn ReadView,
@@ -203,6 +210,10 @@ impl Changes<'_, '_> {
         }
         for NewFile { path, origin, version } in files {
             let record = match file(self.writes.view(), self.pipe.id, path)? {
+                Some(known) if *origin == Origin::Event && self.end_upload(path)? => {
+                    self.remove(&known);
+                    self.pending(path, known.origin.max(*origin))
+                }
                 Some(known) => {
                     self.remove(&known);
                     // The version of a pending file is loaded without asking the store, and may be outdated now.
@@ -225,10 +236,45 @@ impl Changes<'_, '_> {
         Ok(())
     }
 
+    pub(super) fn begin_uploads(&mut self, paths: &[String]) -> Result<()> {
+        let recent_ms = self.writes.now_ms - REORDERING_MS;
+        let has_just_ended = |file: &PipeFile| {
+            file.origin == Origin::Event
+                && file.attempts == 0
+                && !file.state.is_final()
+                && file.received_on_ms > recent_ms
+        };
+        for path in paths {
+            match file(self.writes.view(), self.pipe.id, path)? {
+                Some(known) if has_just_ended(&known) => continue,
+                Some(known) => {
+                    self.remove(&known);
+                    self.insert(known)?;
+                }
+                None if self.progress.files.values().sum::<u64>() >= MAX_RECORDS => continue,
+                None => {
+                    self.insert(PipeFile { state: FileState::Waiting, ..self.pending(path, Origin::Event) })?
+                }
+            }
+            self.writes.put(keys::upload(self.pipe.id, path), &())?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether there was one.
+    fn end_upload(&mut self, path: &str) -> Result<bool> {
+        let was_uploading = is_uploading(self.writes.view(), self.pipe.id, path)?;
+        if was_uploading {
+            self.writes.delete(keys::upload(self.pipe.id, path));
+        }
+        Ok(was_uploading)
+    }
+
     pub(super) fn retry(&mut self, paths: &[String]) -> Result<()> {
         for path in paths {
             if let Some(known) = file(self.writes.view(), self.pipe.id, path)? {
                 self.remove(&known);
+                self.end_upload(path)?;
                 self.insert(PipeFile { reason: known.reason, ..self.pending(path, Origin::Retry) })?;
             }
         }
@@ -243,7 +289,10 @@ impl Changes<'_, '_> {
             let known = file(self.writes.view(), self.pipe.id, path)?;
             let Some(known) = known.filter(|known| known.revision == *revision) else { continue };
             self.remove(&known);
-            let FileUpdate::Put(new) = update else { continue };
+            let FileUpdate::Put(new) = update else {
+                self.end_upload(path)?;
+                continue;
+            };
             let is_news = known.state != new.state || known.version() != new.version();
             let has_failed = match new.state {
                 FileState::Failed => is_news,

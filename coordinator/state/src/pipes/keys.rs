@@ -63,6 +63,11 @@ pub(super) fn jobs(pipe: PipeId) -> Key {
 pub(super) fn empty_file(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'n').text(path)
 }
+
+pub(super) fn upload(pipe: PipeId, path: &str) -> Key {
+    details(pipe).u8(b'u').text(path)
+}
+
 pub(super) fn warnings(pipe: PipeId) -> Key {
     details(pipe).u8(b'w')
 }

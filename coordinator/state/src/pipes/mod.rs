@@ -34,6 +34,8 @@ pub use self::command::{PipeChange, PipeCommand};
 #[doc(hidden)]
 pub use self::define::definitions_revision;
 pub use self::define::dropped_pipes;
+#[doc(hidden)]
+pub use self::files::is_uploading;
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
 };

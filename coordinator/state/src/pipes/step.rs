@@ -32,6 +32,8 @@ pub enum PipeStep {
     },
     /// The pipe may load all files that its ledger lacks, as long as it has this scope.
     AllowReload(Box<Scope>),
+    /// The store has announced that these files are being written.
+    BeginUploads(Vec<String>),
 }
 
 #[doc(hidden)]
@@ -79,6 +81,7 @@ pub(crate) fn run_step(
                 changes.writes.put(keys::empty_file(id, &file.path), &(digest, &file.version))?;
             }
         }
+        PipeStep::BeginUploads(paths) => changes.begin_uploads(paths)?,
         PipeStep::Stop { .. } if changes.progress.may_reload => {}
         PipeStep::Stop { reason } => {
             // Only a user can end this stall, so it raises an alert even if it follows another one.

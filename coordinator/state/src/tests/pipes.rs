@@ -378,3 +378,33 @@ fn a_dropped_pipe_is_swept_in_steps_without_affecting_its_successor() {
     assert_eq!(p.due(FileState::Pending, i64::MAX), ["dir/a"]);
     assert_eq!(p.records(), 3);
 }
+
+#[test]
+fn the_end_of_an_upload_wins_in_either_order() {
+    let mut p = Fixture::new();
+    p.apply(events(["early"]));
+    let paths = ["dir/early", "dir/late", "dir/open", "dir/gone"];
+    p.world.ok(p.pipe().step(PipeStep::BeginUploads(paths.map(String::from).into())));
+    p.apply(events(["late"]));
+    p.apply(remove(p.file("gone")));
+    p.apply(PipeChange::Enqueue(vec![NewFile {
+        path: "dir/open".into(),
+        origin: Origin::Missed,
+        version: None,
+    }]));
+    let uploading = paths.map(|path| is_uploading(&p.world.state, p.pipe().id, path).unwrap());
+    assert_eq!(uploading, [false, false, true, false]);
+    assert_eq!(p.due(FileState::Pending, i64::MAX), ["dir/early", "dir/late"]);
+}
+
+#[test]
+fn the_revision_follows_the_definitions_and_not_the_files() {
+    let mut p = Fixture::new();
+    let revision = |p: &Fixture| definitions_revision(&p.world.state).unwrap();
+    p.apply(events(["a"]));
+    assert_eq!(revision(&p), Some(1));
+    p.apply(PipeChange::SetScope { version: 1, scope: scope("other/") });
+    p.world.ok(alter(&p.pipe(), true));
+    p.world.ok(Command::Pipe(PipeCommand::Drop { name: "p".into(), if_exists: false }));
+    assert_eq!(revision(&p), Some(4));
+}

@@ -9,6 +9,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::screening::selection_digest;
 use stevedore_parser::ast::{CopyInto, LocationRef, OnError, Statement};
 use stevedore_pipes::bound::{Binder, BoundPipe};
+use stevedore_pipes::settling::Settling;
 use stevedore_pipes::{intake, listing};
 use stevedore_state::accounts::{self, Identity, Object};
 use stevedore_state::catalog::{self, Stage};
@@ -27,8 +28,6 @@ use crate::formats::copy_options_of;
 use crate::session::handle::StatementHandle;
 use crate::session::settings::WAREHOUSE;
 
-/// Unlike an object, a local file is visible while it is being written.
-const LOCAL_SETTLE_TIME_MS: u64 = 5_000;
 /// How long CREATE PIPE waits for the listing of the files that START_WITH = NEW excludes.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -205,27 +204,23 @@ pub(crate) async fn bind_pipe_copy(
     let bound = engine.bind_copy_plan(handle, copy).await?;
     engine.previewed_options(handle, &bound.options).await?;
     let source = engine.stores.resolve(&*engine.replica.local(), &bound.plan.source)?;
-    let is_local = source.identity.kind == StorageType::Fs.as_str();
+    let scope = Scope {
+        ledger: (bound.table.uuid, bound.table.ledger_generation),
+        store: source.identity.clone(),
+        folder: source.naming().folder,
+        prefix: source.prefix.clone(),
+        pattern: copy.pattern.clone(),
+        marker_file: bound.options.marker_file.clone(),
+    };
     Ok(BoundPipe {
         digest: selection_digest(&bound.plan, &source)?,
         transform: bound.plan.transform.map(|transform| transform.sql),
         purges: bound.options.purge(),
-        scope: Scope {
-            ledger: (bound.table.uuid, bound.table.ledger_generation),
-            store: source.identity.clone(),
-            folder: source.naming().folder,
-            prefix: source.prefix.clone(),
-            pattern: copy.pattern.clone(),
-            marker_file: bound.options.marker_file,
-        },
+        settling: Settling::new(&scope, bound.options.settle_time_ms),
+        scope,
         source,
         is_external: bound.table.external.is_some(),
         table: bound.table.into_record(),
-        settle_time_ms: bound.options.settle_time_ms.unwrap_or(if is_local {
-            LOCAL_SETTLE_TIME_MS
-        } else {
-            0
-        }),
         on_change: bound.options.on_change,
     })
 }

@@ -15,6 +15,7 @@ fn object(keys: &[&str]) -> Parsed {
     Parsed::Created(vec![ObjectEvent {
         bucket: "lake".into(),
         keys: keys.iter().map(|key| (*key).into()).collect(),
+        is_unfinished: false,
     }])
 }
 
@@ -69,7 +70,7 @@ fn creations(key: &str) -> Vec<Value> {
         weed("create", &format!("{key}.versions/v_67"), false),
         grid("BlobCreated", "PutBlockList", key),
         grid("BlobRenamed", "RenameFile", key),
-        json!([grid("BlobCreated", "CreateFile", key), 7, grid("BlobCreated", "FlushWithClose", key)]),
+        json!([grid("BlobDeleted", "DeleteFile", key), 7, grid("BlobCreated", "FlushWithClose", key)]),
         json!({"specversion": "1.0", "type": "Microsoft.Storage.BlobCreated", "subject": subject(key)}),
         pubsub("OBJECT_FINALIZE", key),
         json!({"message": pubsub("OBJECT_FINALIZE", key), "subscription": "s"}),
@@ -112,13 +113,19 @@ fn events_without_a_new_file_are_ignored() {
         weed("delete", "a", false),
         weed("create", "in", true),
         weed("create", ".uploads/1/0001.part", false),
-        grid("BlobCreated", "SftpCreate", "a"),
         grid("BlobDeleted", "DeleteBlob", "a"),
         grid("DirectoryRenamed", "RenameDirectory", "a"),
         pubsub("OBJECT_ARCHIVE", "a"),
     ] {
         assert!(matches!(parsed(&event), Parsed::Ignored(_)), "{event}");
     }
+}
+
+#[test]
+fn azure_announces_uploads_before_they_end() {
+    let is_unfinished = |api| matches!(parsed(&grid("BlobCreated", api, "a")), Parsed::Created(objects) if objects[0].is_unfinished);
+    assert_eq!(["CreateFile", "SftpCreate", "SftpWrite"].map(is_unfinished), [true; 3]);
+    assert_eq!(["FlushWithClose", "SftpCommit", "PutBlob"].map(is_unfinished), [false; 3]);
 }
 
 #[test]
