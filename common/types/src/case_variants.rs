@@ -8,7 +8,8 @@ pub fn number_case_variants<'a>(names: impl Iterator<Item = &'a mut String>, tab
     let mut names: Vec<&mut String> = names.collect();
     let mut taken: HashSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
     let in_table: HashSet<String> = table.iter().map(|name| name.to_lowercase()).collect();
-    names.sort_by_key(|name| !table.contains(&name.as_str()));
+    let spelled: HashSet<&str> = table.iter().copied().collect();
+    names.sort_by_key(|name| !spelled.contains(name.as_str()));
     let mut seen = HashSet::new();
     for name in names {
         if seen.insert(name.to_lowercase()) {
