@@ -21,7 +21,7 @@ use stevedore_storage::Stores;
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::secret::Secret;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, extra_slots};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -56,7 +56,7 @@ pub struct WorkerConfig {
     pub cores: usize,
     /// Bytes of memory shared by slices and queries; 0 means 2 GiB.
     pub memory_budget: u64,
-    /// The number of concurrent slices; 0 means one per core.
+    /// The number of concurrent slices of large jobs; 0 means one per core.
     pub slots: usize,
     /// Per-file read limits.
     pub limits: ReadLimits,
@@ -145,9 +145,9 @@ impl Worker {
         };
         let token = runner.token.clone();
         let session = SessionConfig {
+            slots: extra_slots::max_running(register.slots) as usize,
             register,
             coordinators: config.coordinators,
-            slots,
             token,
             dialer,
             stop_grace: config.stop_grace,

@@ -14,6 +14,8 @@ pub mod datetime_pattern;
 #[doc(hidden)]
 pub mod diagnostic;
 pub mod error;
+#[doc(hidden)]
+pub mod extra_slots;
 pub mod feature_level;
 pub mod file_format;
 pub mod file_identity;

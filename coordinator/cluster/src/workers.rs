@@ -78,6 +78,12 @@ struct Worker {
     condition: WorkerHealth,
 }
 
+impl Worker {
+    fn slices(&self) -> impl Iterator<Item = &SliceKey> {
+        self.running.keys().map(|attempt| &attempt.slice).chain(&self.promised)
+    }
+}
+
 /// A worker's health, from its last heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkerHealth {
@@ -310,6 +316,12 @@ impl Workers {
         all.filter(|attempt| attempt.slice.job == job).copied().collect()
     }
 
+    /// The slices that a worker runs, or that are being leased to it.
+    #[doc(hidden)]
+    pub fn slices_of(&self, id: &WorkerId) -> Vec<SliceKey> {
+        self.inner.lock().workers.get(id).into_iter().flat_map(Worker::slices).copied().collect()
+    }
+
     /// Records that an attempt has ended, on any worker.
     pub fn ended(&self, attempt: AttemptKey) {
         for worker in self.inner.lock().workers.values_mut() {
@@ -411,8 +423,7 @@ impl Workers {
     /// The scheduler's view of the workers.
     pub fn views(&self, is_small: impl Fn(JobId) -> bool) -> Vec<WorkerView> {
         let count = |worker: &Worker, small: bool| {
-            let held = worker.running.keys().map(|attempt| &attempt.slice).chain(&worker.promised);
-            held.filter(|slice| is_small(slice.job) == small).count() as u32
+            worker.slices().filter(|slice| is_small(slice.job) == small).count() as u32
         };
         self.inner
             .lock()

@@ -19,6 +19,8 @@ use stevedore_types::worker_group::WorkerGroup;
 
 /// The status shows what a batch is doing once it has run this long.
 const SLOW_BATCH_MS: i64 = 10_000;
+/// The same for a batch that has no slot.
+const SLOW_START_MS: i64 = 2_000;
 const WITHHELD: &str = "withheld: the error may quote a value, and needs MONITOR on the pipe";
 
 /// If several states apply, the first is reported.
@@ -131,6 +133,30 @@ pub(crate) struct Warning {
     pub message: String,
 }
 
+/// What a batch is doing, if it is slow.
+fn activity_of(
+    view: &dyn ReadView,
+    job: &jobs::Job,
+    age_ms: i64,
+    redact: impl Fn(&str) -> String,
+) -> Result<Option<String>> {
+    let running = jobs::leased_slices(view, job.id, None, 1)?.pop();
+    let what = match (job.phase, running.map(|(_, slice)| slice.last_error)) {
+        (JobPhase::Claiming, _) => "examining its files".to_owned(),
+        (JobPhase::Purging, _) => "deleting its files".to_owned(),
+        _ if job.all_accepted() => {
+            "committing, which waits for the warehouse and for other changes to the table".to_owned()
+        }
+        (_, None) => {
+            let what = format!("waiting for a free worker slot in warehouse '{}'", job.group);
+            return Ok((age_ms >= SLOW_START_MS).then_some(what));
+        }
+        (_, Some(None)) => "reading its files and writing to the warehouse".to_owned(),
+        (_, Some(Some(error))) => format!("retrying: {}", redact(&error.to_string())),
+    };
+    Ok((age_ms >= SLOW_BATCH_MS).then_some(what))
+}
+
 /// What a pipe waits for, other than MAX_DELAY.
 fn wait_of(
     view: &dyn ReadView,
@@ -144,25 +170,11 @@ fn wait_of(
         return Ok(Some(what.to_owned()));
     }
     let batch = progress.batch.map(|id| jobs::job(view, id)).transpose()?.flatten();
-    if let Some(job) =
-        batch.filter(|job| now_ms - job.created_on_ms >= SLOW_BATCH_MS && !job.phase.is_ended())
+    if let Some(job) = batch.filter(|job| !job.phase.is_ended())
+        && let Some(what) = activity_of(view, &job, now_ms - job.created_on_ms, &redact)?
     {
-        let running = jobs::leased_slices(view, job.id, None, 1)?.pop();
-        let what = match (job.phase, running.map(|(_, slice)| slice.last_error)) {
-            (JobPhase::Claiming, _) => "examining its files".to_owned(),
-            (JobPhase::Purging, _) => "deleting its files".to_owned(),
-            _ if job.all_accepted() => {
-                "committing, which waits for the warehouse and for other changes to the table".to_owned()
-            }
-            (_, None) => "waiting for a free worker".to_owned(),
-            (_, Some(None)) => "reading its files and writing to the warehouse".to_owned(),
-            (_, Some(Some(error))) => format!("retrying: {}", redact(&error.to_string())),
-        };
-        return Ok(Some(format!(
-            "job {} began {} s ago and is {what}",
-            job.id,
-            (now_ms - job.created_on_ms) / 1_000
-        )));
+        let seconds = (now_ms - job.created_on_ms) / 1_000;
+        return Ok(Some(format!("job {} began {seconds} s ago and is {what}", job.id)));
     }
     for state in [FileState::Retrying, FileState::Waiting, FileState::Settling] {
         if let Some(file) = pipes::files_in_state(view, pipe.id, state, UnixMillis::MAX, 1)?.pop() {

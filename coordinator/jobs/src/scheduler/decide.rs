@@ -1,10 +1,10 @@
-//! Assigns slices to workers, as a pure function.
+//! Assigns slices to the workers' regular slots, as a pure function.
 //!
 //! Takes the pending slices of each job, and the workers with their free slots. Returns the assignments for this round. It
 //! reads no clock, does no I/O, and is deterministic.
 //!
 //! The goal is to keep every slot busy without starving any job:
-//! - The job with the fewest running slices goes first, and older jobs win ties. Background jobs come after all others.
+//! - The job with the fewest running slices goes first, then the one that has waited longest. Background jobs come last.
 //! - A slice goes to the worker in its job's group with the largest share of free slots (ties are broken by id), so work
 //!   spreads out before it stacks up.
 //! - Groups are independent: a full group neither delays another group nor uses its slots.
@@ -12,9 +12,6 @@
 //!   among these, the ones that are not degraded (by a full disk, for example). So it eventually runs even if no worker is
 //!   ideal.
 //! - A worker that does not support a job's feature level gets none of its slices.
-//!
-//! A small slice takes less time to run than to lease and report. A worker therefore gets several small slices for each slot
-//! that larger ones leave free, and runs them as its slots allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +19,8 @@ use stevedore_cluster::workers::WorkerView;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 
-/// The number of small slices that a worker holds per free slot.
-const SMALL_SLICES_PER_SLOT: u32 = 8;
+/// The number of small slices that a worker holds per slot. They take less time to run than to lease and report.
+pub(super) const SMALL_SLICES_PER_SLOT: u32 = 8;
 
 /// A job as the scheduler sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,39 +50,45 @@ pub struct Assignment {
     pub worker: WorkerId,
 }
 
-/// The assignments of one round.
+/// The assignments of one round, for jobs that have waited since they were created.
 pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
-    let mut workers = workers.to_vec();
+    let mut jobs = jobs.to_vec();
+    jobs.sort_by_key(|job| job.job);
+    assign_in_order(&jobs, workers.to_vec(), |_, _| true)
+}
+
+/// `jobs` begins with the one that has waited longest. `admits` can withhold a worker's free slots from a job.
+pub(super) fn assign_in_order(
+    jobs: &[JobView],
+    mut workers: Vec<WorkerView>,
+    admits: impl Fn(&JobView, &WorkerView) -> bool,
+) -> Vec<Assignment> {
     let mut background: BTreeMap<&WorkerGroup, u32> = BTreeMap::new();
     for job in jobs.iter().filter(|job| job.is_background) {
         *background.entry(&job.group).or_default() += job.running;
     }
-    let mut turns: BTreeMap<(bool, u32, JobId), (&JobView, std::slice::Iter<'_, SliceIndex>)> = jobs
+    let mut turns: BTreeMap<(bool, u32, usize), (&JobView, std::slice::Iter<'_, SliceIndex>)> = jobs
         .iter()
-        .map(|job| ((job.is_background, job.running, job.job), (job, job.pending.iter())))
+        .enumerate()
+        .map(|(rank, job)| ((job.is_background, job.running, rank), (job, job.pending.iter())))
         .collect();
     let mut assignments = Vec::new();
-    while let Some(((is_background, running, id), (job, mut pending))) = turns.pop_first() {
+    while let Some(((is_background, running, rank), (job, mut pending))) = turns.pop_first() {
         let Some(slice) = pending.next() else { continue };
         let background = background.entry(&job.group).or_default();
         if is_background && *background >= background_slots(&job.group, &workers) {
             continue;
         }
-        let may_run_it = |worker: &WorkerView| worker.group == job.group && worker.level >= job.level;
         let has_capacity = |worker: &WorkerView| {
-            may_run_it(worker)
+            may_run(job, worker)
                 && if job.is_small { small_slice_capacity(worker) > 0 } else { worker.slots > worker.running }
+                && admits(job, worker)
         };
         if !workers.iter().any(has_capacity) {
             continue;
         }
-        let objections = |worker: &WorkerView| {
-            let has_failed = job.failed.get(slice).is_some_and(|failed| failed.contains(&worker.id));
-            (has_failed, worker.is_troubled)
-        };
-        let fewest = workers.iter().filter(|worker| may_run_it(worker)).map(objections).min();
-        let suited =
-            workers.iter_mut().filter(|worker| has_capacity(worker) && Some(objections(worker)) == fewest);
+        let is_suited = suitability(job, *slice, &mut workers.iter());
+        let suited = workers.iter_mut().filter(|worker| has_capacity(worker) && is_suited(worker));
         let best = suited.max_by(|a, b| {
             (small_slice_capacity(a) * u64::from(b.slots))
                 .cmp(&(small_slice_capacity(b) * u64::from(a.slots)))
@@ -93,17 +96,35 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
         });
         let Some(worker) = best else {
             // The job's next slice may be able to run where this one cannot.
-            turns.insert((is_background, running, id), (job, pending));
+            turns.insert((is_background, running, rank), (job, pending));
             continue;
         };
         assignments
-            .push(Assignment { slice: SliceKey { job: id, slice: *slice }, worker: worker.id.clone() });
+            .push(Assignment { slice: SliceKey { job: job.job, slice: *slice }, worker: worker.id.clone() });
         worker.small += u32::from(job.is_small);
         worker.running += u32::from(!job.is_small);
         *background += u32::from(is_background);
-        turns.insert((is_background, running + 1, id), (job, pending));
+        turns.insert((is_background, running + 1, rank), (job, pending));
     }
     assignments
+}
+
+fn may_run(job: &JobView, worker: &WorkerView) -> bool {
+    worker.group == job.group && worker.level >= job.level
+}
+
+/// Returns a test for the best of `workers` for a slice, whether or not they are busy.
+pub(super) fn suitability<'a>(
+    job: &'a JobView,
+    slice: SliceIndex,
+    workers: &mut dyn Iterator<Item = &WorkerView>,
+) -> impl Fn(&WorkerView) -> bool + use<'a> {
+    let failed = job.failed.get(&slice);
+    let objections = move |worker: &WorkerView| {
+        (failed.is_some_and(|failed| failed.contains(&worker.id)), worker.is_troubled)
+    };
+    let fewest = workers.filter(|worker| may_run(job, worker)).map(objections).min();
+    move |worker| may_run(job, worker) && Some(objections(worker)) == fewest
 }
 
 /// How many more small slices a worker can take.

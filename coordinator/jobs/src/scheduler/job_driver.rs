@@ -6,6 +6,7 @@
 
 mod lanes;
 mod obstacles;
+mod sharing;
 
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -39,14 +40,15 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::cleanup::JobCleanup;
-use super::decide::{Assignment, JobView, assign};
+use super::decide::{Assignment, JobView};
 use super::helpers::{Helpers, LaneView};
 use super::outages::{Outages, Verdict};
+use super::policy::{Class, Policy};
 use super::waits::Waits;
 use super::{external_upkeep, phases};
 use crate::maintenance::TableMaintenance;
 use crate::planner::copy::change_ledger;
-use crate::planner::plan::{JobPlan, QueryInput};
+use crate::planner::plan::JobPlan;
 use crate::planner::spec;
 
 /// The state is polled at this interval, regardless of events.
@@ -55,8 +57,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PAUSE_FACTOR: u32 = 3;
 /// The number of pending slices per job that one pass considers.
 const LOOK_AHEAD: usize = 64;
-/// A load of files up to this size is a small job.
-const SMALL_BYTES: u64 = 64 << 10;
 /// Attempts of a step with transient failures before its job is aborted.
 const MAX_TRIES: u32 = 8;
 /// The lower limit while files are listed: no work is lost yet, and the user should learn quickly that a bucket is unreachable.
@@ -79,6 +79,8 @@ pub struct Driver {
     helpers: Mutex<Helpers>,
     outages: Outages,
     waits: Waits,
+    /// The origin of the policy's times.
+    created: Instant,
     supervisor: Supervisor,
 }
 
@@ -104,6 +106,7 @@ impl Driver {
             helpers: Mutex::default(),
             outages,
             waits: Waits::default(),
+            created: Instant::now(),
             supervisor: Supervisor::default(),
         })
     }
@@ -141,7 +144,7 @@ impl Driver {
             let mut events = self.context.replica.events();
             let mut jobs: JoinSet<JobId> = JoinSet::new();
             let mut driven: HashSet<JobId> = HashSet::new();
-            let mut small: HashMap<JobId, bool> = HashMap::new();
+            let mut policy = Policy::default();
             let housekeeping = JobCleanup::new(self.context.clone(), self.workers.clone());
             let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
             let keeper = self.supervisor.spawn(TableMaintenance::new(self.context.clone()).run(term.clone()));
@@ -153,7 +156,7 @@ impl Driver {
                 if is_due && next_look <= Instant::now() {
                     pause_point("scheduler").await;
                     let began = Instant::now();
-                    if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut small) {
+                    if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut policy) {
                         tracing::error!(%error, "the state could not be read");
                     }
                     // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
@@ -188,12 +191,15 @@ impl Driver {
 
     fn stop_slices(&self, job: JobId) {
         for attempt in self.workers.attempts_of(job) {
-            let cancel =
-                CancelSlice { slice: Some(spec::slice_ref(attempt)), reason: "the job ended".into() };
-            self.workers.send_to_holder(attempt, coordinator_message::Message::Cancel(cancel));
-            self.workers.ended(attempt);
+            self.cancel(attempt, "the job ended");
         }
         self.workers.forget(job);
+    }
+
+    fn cancel(&self, attempt: AttemptKey, reason: &str) {
+        let cancel = CancelSlice { slice: Some(spec::slice_ref(attempt)), reason: reason.into() };
+        self.workers.send_to_holder(attempt, coordinator_message::Message::Cancel(cancel));
+        self.workers.ended(attempt);
     }
 
     /// One scheduling pass over the state. Starts the work that is due.
@@ -202,7 +208,7 @@ impl Driver {
         led_since: i64,
         tasks: &mut JoinSet<JobId>,
         driven: &mut HashSet<JobId>,
-        small: &mut HashMap<JobId, bool>,
+        policy: &mut Policy,
     ) -> Result<()> {
         for slice in self.leased.lock().drain(..) {
             self.leasing.lock().remove(&slice);
@@ -215,18 +221,19 @@ impl Driver {
             self.release(lost, "its worker sent no heartbeat for longer than the lease");
         }
         let mut running = Vec::new();
-        let mut known = std::mem::take(small);
+        let uptime = self.created.elapsed();
         let live = jobs::live_jobs(view)?;
         self.outages.retain(|job| live.contains(job));
+        let live_ids: HashSet<&JobId> = live.iter().collect();
+        policy.retain(|job| live_ids.contains(job));
         for id in live {
-            small.extend(known.remove_entry(&id));
             // With many writers, most jobs are already being handled, so skip reading their records.
-            if driven.contains(&id) || (small.get(&id) == Some(&true) && self.is_leased(id)) {
+            if driven.contains(&id) || (policy.class(id) == Class::Tiny && self.is_leased(id)) {
                 continue;
             }
             let Some(job) = jobs::job(view, id)?.filter(|job| !job.prepared) else { continue };
             if job.phase == JobPhase::Running && !job.all_accepted() && job.reopening.is_none() {
-                small.entry(id).or_insert_with(|| is_small(view, &job));
+                policy.admit(id, uptime, || sharing::profile(view, &job));
                 running.push(job);
             } else {
                 driven.insert(id);
@@ -239,7 +246,6 @@ impl Driver {
         }
         // After a leader change, workers have one lease period to reconnect.
         let settled = now - led_since > lease_ms;
-        let is_small = |job| small.get(&job) == Some(&true);
         let (mut views, mut lanes) = (Vec::new(), Vec::new());
         for job in &running {
             let leased = self.leased(view, job, settled, &mut lanes)?;
@@ -257,18 +263,19 @@ impl Driver {
                 group: job.group.clone(),
                 level: self.levels.lock().get(&job.id).copied().unwrap_or_default(),
                 is_background: job.kind == JobKind::Compact,
-                is_small: is_small(job.id),
+                is_small: policy.class(job.id) == Class::Tiny,
                 running: leased,
                 pending,
                 failed,
             });
         }
         self.waits.note(&views, Instant::now());
-        let mut assignments = assign(&views, &self.workers.views(is_small));
+        let mut assignments = self.share_slots(policy, uptime, &views);
+        let is_tiny = |job| policy.class(job) == Class::Tiny;
         assignments.retain(|assignment| self.leasing.lock().insert(assignment.slice));
         for Assignment { slice, worker } in &assignments {
             self.workers.promise(worker, *slice);
-            let job = running.iter().find(|job| job.id == slice.job).filter(|job| !is_small(job.id));
+            let job = running.iter().find(|job| job.id == slice.job).filter(|job| !is_tiny(job.id));
             // A slice that cannot be read here still runs, without helpers.
             if let Some(job) = job
                 && let Ok(Some(record)) = jobs::slice(view, slice.job, slice.slice)
@@ -276,7 +283,7 @@ impl Driver {
                 lanes.extend(self.lane(job, *slice, &record, worker, None));
             }
         }
-        self.lend_helpers(lanes, is_small);
+        self.lend_helpers(lanes, is_tiny);
         for assignment in assignments {
             let driver = self.clone();
             self.spawn(async move { driver.lease(assignment).await });
@@ -560,18 +567,6 @@ impl Driver {
             JobPhase::Purging => phases::purge(&self.context, &job, is_last_try).await,
             JobPhase::Committed | JobPhase::Aborted | JobPhase::Cancelled => Ok(()),
         }
-    }
-}
-
-/// Whether a job is a single quick slice: a few bytes of files, or rows that are written in its statement.
-fn is_small(view: &dyn ReadView, job: &Job) -> bool {
-    let plan = || JobPlan::inline(&jobs::job_spec(view, job.id).ok()??.plan);
-    match job.kind {
-        JobKind::Copy => job.slices == 1 && job.bytes <= SMALL_BYTES,
-        JobKind::Insert => {
-            matches!(plan(), Some(JobPlan::Query(query)) if query.input() == QueryInput::Values)
-        }
-        _ => false,
     }
 }
 

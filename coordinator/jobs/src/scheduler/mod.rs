@@ -1,6 +1,7 @@
 //! The leader's scheduler. It decides which slice runs where, and moves every job through its phases.
 //!
-//! - [`decide`] is the pure assignment logic, `helpers` lends idle workers to lanes, and [`job_driver`] polls the state and acts on it.
+//! - `policy` and [`decide`] are the pure assignment logic, and `helpers` lends idle workers to lanes.
+//! - [`job_driver`] polls the state and acts on it.
 //! - [`phases`] has the steps of a job that the leader executes itself, and `columns` those of a load that adds columns.
 //! - [`table_commits`] commits jobs to their tables, and `external_commits` to those of external catalogs.
 //! - `outages` makes jobs wait for the warehouse, and `cleanup` and `external_upkeep` do the background work.
@@ -20,6 +21,7 @@ pub mod job_driver;
 #[doc(hidden)]
 pub mod outages;
 pub mod phases;
+mod policy;
 mod rejected_files;
 #[doc(hidden)]
 pub mod removal;

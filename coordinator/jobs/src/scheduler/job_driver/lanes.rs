@@ -35,8 +35,8 @@ impl Driver {
         is_lane.then(|| LaneView { slice, holder: holder.clone(), group: job.group.clone(), attempt, usable })
     }
 
-    pub(super) fn lend_helpers(&self, lanes: Vec<LaneView>, is_small: impl Fn(JobId) -> bool) {
-        let (workers, mut helpers) = (self.workers.views(is_small), self.helpers.lock());
+    pub(super) fn lend_helpers(&self, lanes: Vec<LaneView>, is_tiny: impl Fn(JobId) -> bool) {
+        let (workers, mut helpers) = (self.workers.views(is_tiny), self.helpers.lock());
         helpers.update(lanes, |slice| self.leasing.lock().contains(slice), &workers);
         helpers.send_changes(
             |attempt, holder, helpers| self.helper_list(attempt, holder, helpers),
