@@ -129,9 +129,13 @@ impl FlightService for WorkerFlight {
         }
         let progress = Arc::default();
         let (schema, stream) = match &spec.check {
-            Some(check) => {
-                self.runner.check(check, &spec.settings).instrument(span).await.map_err(status_of)?
-            }
+            Some(check) => self
+                .runner
+                .with_standby_thread()
+                .check(check, &spec.settings)
+                .instrument(span)
+                .await
+                .map_err(status_of)?,
             None => {
                 let query =
                     async { self.engine.execute(self.engine.plan(&spec).await?.counted_in(&progress)).await };

@@ -24,6 +24,7 @@ mod rejects;
 mod report;
 mod sort_order;
 mod sources;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod unreadable;
@@ -138,7 +139,8 @@ pub trait SliceExecutor: Send + Sync + 'static {
     fn oldest_read(&self) -> Duration;
 }
 
-/// The executor of a worker.
+/// The executor of a worker. Clones share its resources.
+#[derive(Clone)]
 pub struct SliceRunner {
     /// Plans queries and compiles transforms.
     pub engine: Arc<QueryEngine>,
@@ -318,7 +320,8 @@ impl SliceExecutor for SliceRunner {
         counters: Arc<SliceCounters>,
         cancel: CancellationToken,
     ) -> Result<SliceReport, SliceFailure> {
-        self.boxed_work(spec, &counters, &cancel).await
+        let own = standby::has_little_input(&spec).then(|| self.with_standby_thread());
+        own.as_ref().unwrap_or(self).boxed_work(spec, &counters, &cancel).await
     }
 
     fn memory_used(&self) -> u64 {

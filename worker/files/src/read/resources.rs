@@ -11,9 +11,9 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Instant;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
@@ -21,6 +21,11 @@ use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_types::{Error, Result};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+/// How long a job waits for the shared threads before a standby thread may take it.
+const STANDBY_AFTER: Duration = Duration::from_millis(10);
+
+/// A pool of one thread, started on first use. `None` if that failed.
+type Standby = OnceLock<Option<CpuPool>>;
 type Job = Box<dyn FnOnce() + Send>;
 /// Jobs, ordered by the time from which they count as waiting.
 type JobQueue = VecDeque<(Instant, Job)>;
@@ -59,6 +64,7 @@ pub struct CpuPool {
     threads: usize,
     /// Set by [`CpuPool::waiting_since`].
     since: Option<Instant>,
+    standby: Option<Arc<Standby>>,
 }
 
 impl fmt::Debug for CpuPool {
@@ -84,13 +90,19 @@ impl CpuPool {
                 .spawn(move || work(&queue))
                 .map_err(|e| Error::exhausted(format!("cannot start a thread for decoding: {e}")))?;
         }
-        Ok(Self { queue: closer, threads, since: None })
+        Ok(Self { queue: closer, threads, since: None, standby: None })
     }
 
     /// Returns a handle whose jobs run before jobs submitted after `since`. Use it for few jobs only, because other jobs wait
     /// for all of them.
     pub(super) fn waiting_since(&self, since: Instant) -> Self {
         Self { since: Some(since), ..self.clone() }
+    }
+
+    /// Returns a handle whose jobs make progress even if long jobs occupy all threads. Its own thread ends with its last clone.
+    #[doc(hidden)]
+    pub fn with_standby_thread(&self) -> Self {
+        Self { standby: Some(Arc::default()), ..self.clone() }
     }
 
     /// The number of jobs that can run concurrently.
@@ -159,6 +171,37 @@ impl CpuPool {
             });
             let _ = reply.send(outcome);
         });
+        let outcome = match &self.standby {
+            Some(standby) => self.run_or_hand_over(standby, job_queue, job, result).await,
+            None => {
+                self.submit(job_queue, job);
+                result.await.ok()
+            }
+        };
+        outcome.unwrap_or_else(|| Err(Error::cancelled("the worker is shutting down")))
+    }
+
+    /// Offers a job to the standby thread too, unless it starts soon. The first thread to reach it runs it.
+    async fn run_or_hand_over<T>(
+        &self,
+        standby: &Standby,
+        job_queue: fn(&mut Jobs) -> &mut JobQueue,
+        job: Job,
+        mut result: oneshot::Receiver<T>,
+    ) -> Option<T> {
+        let job = Arc::new(Mutex::new(Some(job)));
+        self.submit(job_queue, offer(&job));
+        if let Ok(outcome) = tokio::time::timeout(STANDBY_AFTER, &mut result).await {
+            return outcome.ok();
+        }
+        let is_waiting = job.lock().is_some();
+        if is_waiting && let Some(pool) = standby.get_or_init(|| Self::new(1).ok()) {
+            pool.submit(job_queue, offer(&job));
+        }
+        result.await.ok()
+    }
+
+    fn submit(&self, job_queue: fn(&mut Jobs) -> &mut JobQueue, job: Job) {
         let queue = &self.queue.0;
         {
             let mut jobs = queue.state.lock();
@@ -166,8 +209,17 @@ impl CpuPool {
             job_queue.insert(job_queue.partition_point(|(other, _)| *other <= since), (since, job));
         }
         queue.ready.notify_one();
-        result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
     }
+}
+
+/// A job that runs `job`, unless another thread has taken it or its caller is gone.
+fn offer(job: &Arc<Mutex<Option<Job>>>) -> Job {
+    let job = Arc::downgrade(job);
+    Box::new(move || {
+        if let Some(job) = job.upgrade().and_then(|job| job.lock().take()) {
+            job();
+        }
+    })
 }
 
 fn not_decoded(reason: &str) -> Error {
@@ -481,6 +533,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn standby_thread_runs_a_job_while_all_other_threads_are_blocked() {
+        let pool = CpuPool::new(1).unwrap();
+        let (slow, fast) = (pool.with_standby_thread(), pool.with_standby_thread());
+        let [(release_large, large), (release_small, small)] = [(); 2].map(|()| std::sync::mpsc::channel());
+        let released = tokio::try_join!(
+            biased;
+            pool.run(move || Ok(large.recv_timeout(Duration::from_secs(60)).is_ok())),
+            slow.run(move || Ok(small.recv_timeout(Duration::from_secs(60)).is_ok())),
+            fast.run(move || Ok(release_large.send(()).and(release_small.send(())).is_ok())),
+        );
+        assert_eq!(released.unwrap(), (true, true, true));
+    }
+
+    #[tokio::test]
     async fn longest_waiting_jobs_run_first() {
         let (pool, early) = (CpuPool::new(1).unwrap(), Instant::now());
         let (release, gate) = std::sync::mpsc::channel::<()>();
@@ -496,9 +562,9 @@ mod tests {
         let ended = tokio::try_join!(
             biased;
             pool.run_opening(move || Ok(gate.recv().is_ok())),
-            run(pool.waiting_since(early + std::time::Duration::from_secs(3600)), "later"),
+            run(pool.waiting_since(early + Duration::from_secs(3600)), "later"),
             run(pool.clone(), "now"),
-            run(pool.waiting_since(early - std::time::Duration::from_millis(1)), "earlier"),
+            run(pool.waiting_since(early - Duration::from_millis(1)), "earlier"),
             async { Ok(release.send(()).is_ok()) },
         );
         ended.unwrap();

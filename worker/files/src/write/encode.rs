@@ -39,6 +39,12 @@ impl Encoders {
         Self { cpu, memory: WriteMemory::new(memory_bytes), spill_space: WriteMemory::new(SPILL_BYTES) }
     }
 
+    /// The same memory and disk space, with other threads.
+    #[doc(hidden)]
+    pub fn on(&self, cpu: CpuPool) -> Self {
+        Self { cpu, ..self.clone() }
+    }
+
     /// Bytes held by the files being written.
     #[doc(hidden)]
     pub fn memory_used(&self) -> u64 {

@@ -41,13 +41,16 @@ const SAMPLE_FILES: usize = 64;
 #[derive(Debug, Clone)]
 pub struct StageFiles {
     stores: Arc<Stores>,
+    /// For inference and detection, which must not wait for large loads.
     resources: WorkerResources,
+    for_scans: WorkerResources,
 }
 
 impl StageFiles {
     /// Creates a reader that shares stores, threads and memory with the slices.
     pub fn new(stores: Arc<Stores>, resources: WorkerResources) -> Self {
-        Self { stores, resources }
+        let cpu = resources.cpu.with_standby_thread();
+        Self { stores, resources: WorkerResources { cpu, ..resources.clone() }, for_scans: resources }
     }
 
     fn store(&self, scan: &StageScan) -> Result<Store> {
@@ -273,7 +276,7 @@ impl StageReader for StageFiles {
         let files: Vec<Arc<StageFile>> =
             scan.files.iter().map(|task| Arc::new(StageFile::new(&scan, task))).collect();
         let consumer = ReadOptions { filter, ..ReadOptions::default() };
-        read_files_for(scan.files, store, Arc::new(spec), self.resources.clone(), consumer)
+        read_files_for(scan.files, store, Arc::new(spec), self.for_scans.clone(), consumer)
             .filter_map(move |FileRead { index, event }| {
                 let file = files.get(index).cloned();
                 std::future::ready(match (event, file) {

@@ -37,15 +37,17 @@ use stevedore_proto::v1::LaneHelpers;
 use stevedore_types::ids::AttemptKey;
 use tokio::sync::{Semaphore, watch};
 
-/// A worker's resources for lanes.
-#[derive(Debug)]
+type Layouts = VecDeque<(AttemptKey, Arc<TableLayout>)>;
+
+/// A worker's resources for lanes. Clones share them.
+#[derive(Debug, Clone)]
 pub struct LaneResources {
     /// Limits how many tasks this worker runs concurrently for other workers.
     pub helping: Arc<Semaphore>,
-    peers: Peers,
+    peers: Arc<Peers>,
     retained: RetainedRows,
     /// The layouts of the most recent lanes.
-    layouts: Mutex<VecDeque<(AttemptKey, Arc<TableLayout>)>>,
+    layouts: Arc<Mutex<Layouts>>,
 }
 
 impl LaneResources {
@@ -53,9 +55,9 @@ impl LaneResources {
     pub fn new(threads: usize) -> Self {
         Self {
             helping: Arc::new(Semaphore::new(readers::tasks_at_a_time(threads))),
-            peers: Peers::default(),
+            peers: Arc::default(),
             retained: RetainedRows::default(),
-            layouts: Mutex::default(),
+            layouts: Arc::default(),
         }
     }
 }
