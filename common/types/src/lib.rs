@@ -30,6 +30,8 @@ pub mod path_pattern;
 pub mod printable;
 pub mod privilege;
 pub mod queue_kind;
+#[doc(hidden)]
+pub mod quote;
 pub mod rejects;
 pub mod row_action;
 pub mod scan_optimizations;

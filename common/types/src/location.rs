@@ -199,7 +199,7 @@ impl Location {
             return Ok(());
         }
         Err(Error::invalid(format!("the URL '{self}' must refer to a directory"))
-            .hint(format!("use '{self}/'")))
+            .hint(format!("use {}", crate::quote::literal(&format!("{self}/")))))
     }
 
     /// The root of the store, such as `s3://bucket/`, `fs:///` or `https://host/`. [`Location::path`] is relative to it.

@@ -214,7 +214,7 @@ fn write_default(field: &NestedField) -> Option<String> {
     };
     Some(match field.field_type.as_primitive_type()? {
         PrimitiveType::Binary | PrimitiveType::Fixed(_) => format!("unhex('{text}')"),
-        _ => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
+        _ => crate::quote::literal(text),
     })
 }
 

@@ -1,0 +1,36 @@
+//! Quotes names and strings for SQL. Users run the statements in hints and notes, so a name must not be able to extend one.
+
+/// Words that GRANT, ALTER, DROP, SHOW or USE would take for a keyword where a name may follow.
+const AMBIGUOUS: [&str; 11] =
+    ["catalog", "column", "database", "from", "if", "in", "like", "role", "table", "to", "user"];
+
+/// Quotes `text` as a string literal.
+pub fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+/// Quotes `text` as an identifier.
+pub fn name(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+/// Whether `text` is one word, which case folding does not change.
+pub fn is_plain(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
+        && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+}
+
+/// The name of an object, quoted only if necessary. Expressions reserve more words, which the parser's `identifier` knows.
+pub fn identifier(text: &str) -> String {
+    if is_plain(text) && !AMBIGUOUS.contains(&text) { text.to_owned() } else { name(text) }
+}
+
+/// A name of several parts, such as `catalog.database.table`.
+pub fn qualified<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    parts.into_iter().map(identifier).collect::<Vec<_>>().join(".")
+}
+
+/// `database` is quoted as one name, also if it is `catalog.database`.
+pub fn table_name(database: &str, table: &str) -> String {
+    qualified([database, table])
+}
