@@ -30,6 +30,8 @@ use stevedore_types::error::{Error, Result};
 use super::failure::carried;
 use super::object::listing;
 use super::retry::{Attempts, Failure};
+use super::service::reply::{MAX_BODY_BYTES, read_body, read_error};
+use super::service::{Service, ServiceError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,13 +104,14 @@ impl StdError for ConnectFailed {
 /// A store was still busy when the retry budget ran out.
 #[derive(Debug)]
 pub(crate) struct StillBusy {
-    pub(crate) status: http::StatusCode,
+    pub(crate) last: ServiceError,
     pub(crate) spent: Duration,
 }
 
 impl fmt::Display for StillBusy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "kept returning {} for {} seconds", self.status, self.spent.as_secs())
+        let Self { last, spent } = self;
+        write!(f, "kept returning {}{} for {} seconds", last.status, last.after(" "), spent.as_secs())
     }
 }
 
@@ -368,10 +371,16 @@ impl PolicyService {
 /// Rewrites the names in a listing response so that `object_store` accepts them.
 async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (mut head, body) = answer.into_parts();
-    let body = listing::checked(body.bytes().await?);
+    let body = listing::checked(read_body(body, MAX_BODY_BYTES).await?);
     let body = body.map_err(|cut| HttpError::new(HttpErrorKind::Unknown, cut))?;
     head.headers.remove(CONTENT_LENGTH);
     Ok(HttpResponse::from_parts(head, body.into()))
+}
+
+/// The library would read the response to a POST without a limit.
+async fn bounded(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let (head, body) = answer.into_parts();
+    Ok(HttpResponse::from_parts(head, read_body(body, MAX_BODY_BYTES).await?.into()))
 }
 
 #[async_trait]
@@ -401,21 +410,23 @@ impl HttpService for PolicyService {
                     tokio::time::sleep(backoff(attempt)).await;
                     attempt += 1;
                 }
-                Ok(answer) => {
-                    let failure = Failure::of(answer.status(), answer.headers(), chrono::Utc::now());
-                    // `object_store` itself retries other transient failures.
-                    let Some(busy @ Failure::Busy { .. }) = failure else {
-                        let is_listed = is_listing && answer.status().is_success();
-                        return if is_listed { listed(answer).await } else { Ok(answer) };
+                Ok(answer) if !answer.status().is_success() => {
+                    let (last, answer) =
+                        read_error(Service::of_request(request.headers()), &request, answer).await;
+                    let Some(failure) = Failure::for_client(&last, request.method()) else {
+                        return Ok(answer);
                     };
-                    match busy_attempts.pause(busy, started.elapsed()) {
+                    match busy_attempts.pause(failure, started.elapsed()) {
                         Some(pause) => tokio::time::sleep(pause).await,
+                        None if failure == Failure::Broken => return Ok(answer),
                         None => {
-                            let error = StillBusy { status: answer.status(), spent: started.elapsed() };
+                            let error = StillBusy { last, spent: started.elapsed() };
                             return Err(HttpError::new(HttpErrorKind::Unknown, error));
                         }
                     }
                 }
+                Ok(answer) if is_listing => return listed(answer).await,
+                Ok(answer) if request.method() == http::Method::POST => return bounded(answer).await,
                 other => return other,
             }
         }

@@ -6,6 +6,7 @@ use stevedore_types::error::{Error, Result};
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint, find_source, root_cause};
 use super::object::listing::CutOff;
+use super::service::{Class, Service, ServiceError};
 
 /// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
 pub const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
@@ -76,7 +77,16 @@ impl StoreLabel {
                      files without listing them",
             );
         }
-        let (status, code) = (status_of(error), xml_text(&cause, "Code").unwrap_or_default());
+        let response = response_of(Service::General, error);
+        let (status, class) = response.as_ref().map(|response| (response.status, response.class)).unzip();
+        let code = xml_text(&cause, "Code").unwrap_or_default();
+        let failed = || {
+            let reason = response.as_ref().map_or_else(|| without_markup(&cause), ServiceError::summary);
+            Error::storage(format!("{place} failed{}: {reason}", of_file())).retryable(true)
+        };
+        if class.is_some_and(Class::is_transient) {
+            return failed();
+        }
         if matches!(code, "NoSuchBucket" | "ContainerNotFound") {
             return Error::not_found(format!("{place} does not exist"))
                 .diagnosed(Code::MISSING_BUCKET)
@@ -91,7 +101,9 @@ impl StoreLabel {
         }
         let credentials = |reason: &str| {
             let what = if path.is_empty() { String::new() } else { format!(" to '{path}'") };
-            Error::denied(format!("access{what} was denied by {place}{reason}")).hint(self.keys_hint())
+            let quoted = response.as_ref().map(|response| response.after(": ")).unwrap_or_default();
+            Error::denied(format!("access{what} was denied by {place}{reason}{quoted}"))
+                .hint(self.keys_hint())
         };
         match error {
             E::NotFound { .. } if path.is_empty() => {
@@ -101,8 +113,9 @@ impl StoreLabel {
                 .diagnosed(Code::MISSING_FILE),
             E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(&reason_of(&cause)),
             // Listing and deletion failures have no specific error variant.
-            _ if matches!(status, Some(401 | 403)) || code == "AccessDenied" => {
-                credentials(&reason_of(&cause))
+            _ if class.is_some_and(Class::is_denial) => {
+                // The next attempt may have renewed credentials.
+                credentials(&reason_of(&cause)).retryable(class == Some(Class::Expired))
             }
             _ if status == Some(404) && path.is_empty() => {
                 Error::not_found(format!("{place} does not exist")).diagnosed(Code::MISSING_BUCKET)
@@ -125,8 +138,7 @@ impl StoreLabel {
             {
                 Error::invalid(format!("{place} is in another region")).hint("set REGION of the connection")
             }
-            _ => Error::storage(format!("{place} failed{}: {}", of_file(), without_markup(&cause)))
-                .retryable(true),
+            _ => failed(),
         }
     }
 
@@ -164,7 +176,7 @@ fn setting_at_fault(status: Option<u16>, code: &str, cause: &str) -> Option<(Str
         return None;
     } else if let Some(permission) = permission {
         (format!("missing permission {permission}"), kms_hint)
-    } else if code.starts_with("KMS.") && !code.contains("Throttl") {
+    } else if code.starts_with("KMS.") {
         (format!("the KMS key cannot be used ({code})"), kms_hint)
     } else if ["Server Side Encryption", "encryption parameters"].iter().any(|text| cause.contains(text)) {
         let message = xml_text(cause, "Message").unwrap_or(code).trim_end_matches('.');
@@ -181,7 +193,7 @@ fn setting_at_fault(status: Option<u16>, code: &str, cause: &str) -> Option<(Str
 }
 
 /// The permission that a response of AWS or Google Cloud names.
-fn missing_permission(cause: &str) -> Option<&str> {
+pub(crate) fn missing_permission(cause: &str) -> Option<&str> {
     let (_, rest) =
         ["not authorized to perform: ", "does not have "].iter().find_map(|text| cause.split_once(text))?;
     let word = rest.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, ':' | '.')).next()?;
@@ -195,12 +207,16 @@ pub(crate) fn status_error(status: http::StatusCode, body: &str) -> object_store
     object_store::Error::Generic { store: "http", source: format!("{STATUS_PREFIX}{status}: {body}").into() }
 }
 
-/// Returns the HTTP status of a failed request. The library's error type is private, so this parses the start of its message,
+/// Returns the response to a failed request. The library's error type is private, so this parses the start of its message,
 /// which does not depend on file names.
-pub(crate) fn status_of(error: &object_store::Error) -> Option<u16> {
+pub(crate) fn response_of(service: Service, error: &object_store::Error) -> Option<ServiceError> {
     let cause = root_cause(error);
-    let status = cause.strip_prefix(STATUS_PREFIX)?;
-    status.get(..3)?.parse().ok()
+    let (status, body) = cause.strip_prefix(STATUS_PREFIX)?.split_once(": ")?;
+    Some(ServiceError::of_body(service, status.get(..3)?.parse().ok()?, body))
+}
+
+pub(crate) fn status_of(error: &object_store::Error) -> Option<u16> {
+    response_of(Service::General, error).map(|response| response.status)
 }
 
 /// The error for a file that has changed since it was listed.

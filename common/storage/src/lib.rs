@@ -26,6 +26,8 @@ mod object;
 mod pinned;
 pub mod queue;
 mod retry;
+#[doc(hidden)]
+pub mod service;
 mod source_reads;
 mod table_uri;
 #[cfg(test)]
@@ -59,6 +61,8 @@ pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
 pub use markers::MarkerFiles;
+#[doc(hidden)]
+pub use object::SSE_TYPE;
 pub use object::renewable;
 pub use object::request_signer::RequestSigner;
 pub use object::vending::{CredentialVendor, VendedCredentials};

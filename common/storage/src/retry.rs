@@ -1,14 +1,16 @@
 //! Decides whether and when to retry a failed request. Sends nothing itself.
 //!
-//! Requests to a busy store (429, 503) are retried until a time budget is spent, after the delay in Retry-After or else with
-//! exponential backoff. Other store or network failures (500, 502, 504, a reset) are retried only a few times. All delays have
+//! Requests to a throttling or unavailable store are retried until a time budget is spent, after the delay in Retry-After or else with
+//! exponential backoff. Other temporary failures of the store or the network are retried only a few times. All delays have
 //! jitter, so that readers do not all retry at once.
 
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use stevedore_types::backoff::Backoff;
+
+use crate::service::{Class, Service, ServiceError};
 
 /// How long to keep retrying a busy store.
 pub(crate) const BUSY_BUDGET: Duration = Duration::from_secs(90);
@@ -28,16 +30,28 @@ pub(crate) enum Failure {
 impl Failure {
     /// Classifies a status. Returns `None` if the response is final.
     pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: DateTime<Utc>) -> Option<Self> {
-        match status.as_u16() {
-            429 | 503 => Some(Self::Busy { retry_after: retry_after(headers, now) }),
-            408 | 425 | 500 | 502 | 504 => Some(Self::Broken),
+        Self::of_class(ServiceError::of_body(Service::General, status, "").class, retry_after(headers, now))
+    }
+
+    /// The failure that the HTTP client below `object_store` retries. The library retries 408 and 5xx itself, and a DELETE
+    /// is repeated only by its caller, which may have to check the file first.
+    pub(crate) fn for_client(error: &ServiceError, method: &Method) -> Option<Self> {
+        let is_left_to_caller = matches!(error.status, 408 | 500..) || method == Method::DELETE;
+        Self::of_class(error.class, error.retry_after)
+            .filter(|failure| *failure != Self::Broken || !is_left_to_caller)
+    }
+
+    fn of_class(class: Class, retry_after: Option<Duration>) -> Option<Self> {
+        match class {
+            Class::Throttled | Class::Unavailable => Some(Self::Busy { retry_after }),
+            Class::Temporary => Some(Self::Broken),
             _ => None,
         }
     }
 }
 
 /// Parses Retry-After (seconds or a date). Falls back to RateLimit, whose `t` is the number of seconds until the limit resets.
-fn retry_after(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duration> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
     let Some(text) = text("retry-after") else {
         let parts = text("ratelimit")?.split(';');
@@ -75,7 +89,8 @@ impl Attempts {
             }
             Failure::Busy { retry_after } => {
                 // Wait slightly longer than requested, so that clients do not all retry at once.
-                let pause = retry_after.map_or(pause, |asked| asked + pause.min(Duration::from_millis(500)));
+                let pause = retry_after
+                    .map_or(pause, |asked| asked.min(BUSY_BUDGET) + pause.min(Duration::from_millis(500)));
                 (spent + pause <= BUSY_BUDGET).then_some(pause)
             }
         }

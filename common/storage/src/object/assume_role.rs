@@ -6,15 +6,14 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, Utc};
-use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use object_store::CredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
-use object_store::client::{HttpClient, HttpErrorKind, HttpRequest};
+use object_store::client::{HttpClient, HttpError, HttpRequest};
 use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::secret::Secret;
@@ -23,8 +22,9 @@ use url::Url;
 use url::form_urlencoded::Serializer;
 
 use super::super::egress::{EgressPolicy, PolicyConnector, connection_hint, root_cause};
-use super::super::failure::{carried, known_failure, xml_text};
-use super::super::retry::{Attempts, Failure};
+use super::super::failure::{carried, known_failure, missing_permission, xml_text};
+use crate::service::reply::Reply;
+use crate::service::{Service, ServiceError};
 
 /// Credentials are refreshed when they have less than this left, because a request may be retried for a while.
 const MIN_LEFT: Duration = Duration::from_secs(300);
@@ -84,61 +84,24 @@ impl AssumedRole {
         Ok(Self { client, endpoint, region: region.to_owned(), base, role, current: Mutex::new(None) })
     }
 
+    async fn send(&self) -> Result<Result<Reply, HttpError>> {
+        let base = self.base.get_credential().await;
+        let base =
+            base.map_err(|e| Error::from(e).context(format!("assuming the role '{}'", self.role.arn)))?;
+        let mut request: HttpRequest = http::Request::post(self.endpoint.as_str())
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(self.role.request_body().into())
+            .map_err(|e| Error::internal(format!("cannot build the STS request: {e}")))?;
+        AwsAuthorizer::new(&base, "sts", &self.region).authorize(&mut request, None);
+        Ok(Reply::fetch(&self.client, Service::General, request).await)
+    }
+
     pub(super) async fn assume(&self) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
         let place = self.endpoint.as_str().trim_end_matches('/');
-        let body = self.role.request_body();
-        let (started, mut attempts) = (Instant::now(), Attempts::default());
-        let (status, answer) = loop {
-            let base = self.base.get_credential().await;
-            let base =
-                base.map_err(|e| Error::from(e).context(format!("assuming the role '{}'", self.role.arn)))?;
-            let mut request: HttpRequest = http::Request::post(self.endpoint.as_str())
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(body.clone().into())
-                .map_err(|e| Error::internal(format!("cannot build the STS request: {e}")))?;
-            AwsAuthorizer::new(&base, "sts", &self.region).authorize(&mut request, None);
-            let failed = match self.client.execute(request).await {
-                Ok(response) => {
-                    let status = response.status();
-                    match response.into_body().bytes().await {
-                        Ok(answer) => {
-                            let answer = String::from_utf8_lossy(&answer).into_owned();
-                            if !is_transient(status, &answer) {
-                                break (status, answer);
-                            }
-                            Error::unavailable(format!("STS at '{place}' returned {status}"))
-                        }
-                        Err(e) => Error::unavailable(format!("STS at '{place}' failed: {}", root_cause(&e))),
-                    }
-                }
-                Err(e) => {
-                    // The client has already exhausted its retries for errors of this kind.
-                    let (is_final, cause) = (e.kind() == HttpErrorKind::Unknown, root_cause(&e));
-                    let e = object_store::Error::Generic { store: "STS", source: Box::new(e) };
-                    let failed = known_failure(&e, &format!("STS at '{place}'")).unwrap_or_else(|| {
-                        let failed = Error::unavailable(format!("cannot reach STS at '{place}': {cause}"));
-                        connection_hint(&cause).into_iter().fold(failed, Error::hint)
-                    });
-                    if is_final {
-                        return Err(failed);
-                    }
-                    failed
-                }
-            };
-            match attempts.pause(Failure::Broken, started.elapsed()) {
-                Some(pause) => tokio::time::sleep(pause).await,
-                None => return Err(failed),
-            }
+        let answer = match Reply::retrying(|| self.send()).await?.map_err(|e| unreachable(place, e))? {
+            Reply { error: Some(error), .. } => return Err(rejected(place, &self.role.arn, &error)),
+            reply => reply.body,
         };
-        if !status.is_success() {
-            let code = xml_text(&answer, "Code").unwrap_or(status.as_str());
-            return Err(Error::denied(format!(
-                "STS at '{place}' rejected the request for the role '{}' ({code})",
-                self.role.arn
-            ))
-            .hint("check ROLE_ARN, EXTERNAL_ID and the credentials of the connection; both the caller's policy and the \
-                 role's trust policy must allow sts:AssumeRole"));
-        }
         let part = |name: &str| {
             xml_text(&answer, name).and_then(|text| unescape(text).ok()).map(Cow::into_owned).ok_or_else(
                 || Error::storage(format!("the response from STS at '{place}' is missing {name}")),
@@ -188,13 +151,30 @@ impl AssumedRole {
     }
 }
 
-/// Whether a failure is transient. STS reports throttling with status 400.
-fn is_transient(status: StatusCode, answer: &str) -> bool {
-    let is_throttled = || {
-        let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
-        xml_text(answer, "Code").is_some_and(|code| codes.contains(&code))
+fn unreachable(place: &str, error: HttpError) -> Error {
+    let cause = root_cause(&error);
+    let error = object_store::Error::Generic { store: "STS", source: Box::new(error) };
+    known_failure(&error, &format!("STS at '{place}'")).unwrap_or_else(|| {
+        let failed = Error::unavailable(format!("cannot reach STS at '{place}': {cause}"));
+        connection_hint(&cause).into_iter().fold(failed, Error::hint)
+    })
+}
+
+fn rejected(place: &str, role: &str, error: &ServiceError) -> Error {
+    let reason = error.summary();
+    if error.class.is_transient() {
+        return Error::unavailable(format!("STS at '{place}' returned {reason}"));
+    }
+    let permission = missing_permission(&error.text).unwrap_or("sts:AssumeRole");
+    let allow = format!("both the caller's policy and the role's trust policy must allow {permission}");
+    let without_tags = "with EKS Pod Identity, set disableSessionTags on the association";
+    let hint = match (error.code.as_str(), permission) {
+        ("PackedPolicyTooLarge", _) => format!("session tags count towards the limit: {without_tags}"),
+        (_, "sts:TagSession") => format!("{allow}; or, {without_tags}"),
+        _ => format!("check ROLE_ARN, EXTERNAL_ID and the credentials of the connection; {allow}"),
     };
-    status.is_server_error() || status.as_u16() == 429 || status.as_u16() == 400 && is_throttled()
+    Error::denied(format!("STS at '{place}' rejected the request for the role '{role}' ({reason})"))
+        .hint(hint)
 }
 
 #[async_trait]
@@ -204,27 +184,5 @@ impl CredentialProvider for AssumedRole {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let (credential, _) = self.lasting(MIN_LEFT).await.map_err(carried)?;
         Ok(credential)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_may_pass_is_asked_again() {
-        let answer =
-            |code: &str| format!("<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>");
-        for (status, code, passes) in [
-            (400, "Throttling", true),
-            (400, "ValidationError", false),
-            (403, "AccessDenied", false),
-            (429, "", true),
-            (500, "InternalFailure", true),
-            (200, "", false),
-        ] {
-            let status = StatusCode::from_u16(status).unwrap_or_default();
-            assert_eq!(is_transient(status, &answer(code)), passes, "{status} {code}");
-        }
     }
 }

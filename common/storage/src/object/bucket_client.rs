@@ -2,19 +2,18 @@
 //!
 //! The library deletes only through the bulk APIs, which several S3-compatible stores lack.
 
-use std::time::Instant;
-
 use chrono::{DateTime, Utc};
 use http::header::{CONTENT_LENGTH, DATE};
-use http::{HeaderMap, Method, StatusCode};
-use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody};
+use http::{Method, StatusCode};
+use object_store::client::{HttpClient, HttpError, HttpRequest, HttpRequestBody};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
 
 use super::api::Api;
 use crate::failure::{StoreLabel, status_error, xml_text};
-use crate::retry::{Attempts, Failure};
+use crate::service::Service;
+use crate::service::reply::Reply;
 
 /// The characters that AWS signatures require to be encoded, in a query and in a path.
 const QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -28,12 +27,6 @@ pub(crate) struct BucketClient {
     pub(super) label: StoreLabel,
 }
 
-struct Response {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: String,
-}
-
 /// The result of one DELETE request.
 pub(super) enum Deletion {
     Done,
@@ -41,14 +34,6 @@ pub(super) enum Deletion {
     ConditionUnsupported,
     /// A transient failure. The object may have been deleted.
     Unknown(Error),
-}
-
-fn is_transient(sent: &Result<Response, HttpError>) -> bool {
-    match sent {
-        Ok(response) => Failure::of(response.status, &response.headers, Utc::now()).is_some(),
-        // The client has already exhausted its retries for errors of this kind.
-        Err(error) => error.kind() != HttpErrorKind::Unknown,
-    }
 }
 
 fn transport_error(error: HttpError) -> object_store::Error {
@@ -69,15 +54,17 @@ impl BucketClient {
     ) -> Result<Deletion> {
         let target = format!("/{}", utf8_percent_encode(path, &PATH));
         let sent = self.execute(self.request(&Method::DELETE, &target, path, condition).await?).await;
-        let may_retry = match sent
+        let may_retry = Reply::is_transient(&sent);
+        match sent
             .as_ref()
-            .map(|response| (response.status.as_u16(), xml_text(&response.body, "Code")))
+            .ok()
+            .filter(|_| condition.is_some() && !may_retry)
+            .map(|reply| reply.status.as_u16())
         {
-            Ok((412, _)) if condition.is_some() => return Ok(Deletion::ConditionFailed),
-            Ok((400 | 405 | 501, _)) if condition.is_some() => return Ok(Deletion::ConditionUnsupported),
-            Ok((409, Some("ConditionalRequestConflict"))) => true,
-            _ => is_transient(&sent),
-        };
+            Some(412) => return Ok(Deletion::ConditionFailed),
+            Some(400 | 405 | 501) => return Ok(Deletion::ConditionUnsupported),
+            _ => {}
+        }
         match self
             .label
             .ok(sent.map_err(transport_error), path)
@@ -127,27 +114,28 @@ impl BucketClient {
         Ok(date.and_then(|date| DateTime::parse_from_rfc2822(date).ok()).map(|date| date.to_utc()))
     }
 
-    /// Sends a request for temporary credentials, once. Returns the status and body of the response.
+    /// Sends a request for temporary credentials, and retries transient failures.
     pub(super) async fn post(
         &self,
         request: http::request::Builder,
         body: String,
         is_signed: bool,
-    ) -> Result<(StatusCode, String)> {
+    ) -> Result<Reply> {
         let request = request.header(CONTENT_LENGTH, body.len()).body(body.into());
-        let mut request = request.map_err(|e| Error::internal(format!("cannot build a request: {e}")))?;
-        if is_signed {
-            self.label.ok(self.api.authorize(&mut request, "s3").await, "")?;
-        }
-        let response = self.execute(request).await;
-        let response = self.label.ok(response.map_err(transport_error), "")?;
-        Ok((response.status, response.body))
+        let request: HttpRequest =
+            request.map_err(|e| Error::internal(format!("cannot build a request: {e}")))?;
+        let send = || async {
+            let mut request = request.clone();
+            if is_signed {
+                self.label.ok(self.api.authorize(&mut request, "s3").await, "")?;
+            }
+            Ok(self.execute(request).await)
+        };
+        self.label.ok(Reply::retrying(send).await?.map_err(transport_error), "")
     }
 
-    async fn execute(&self, request: HttpRequest) -> Result<Response, HttpError> {
-        let (head, body) = self.client.execute(request).await?.into_parts();
-        let body = String::from_utf8_lossy(&body.bytes().await?).into_owned();
-        Ok(Response { status: head.status, headers: head.headers, body })
+    async fn execute(&self, request: HttpRequest) -> Result<Reply, HttpError> {
+        Reply::fetch(&self.client, Service::General, request).await
     }
 
     async fn send_delete(&self, path: &str, query: &str) -> Result<()> {
@@ -155,7 +143,7 @@ impl BucketClient {
         self.deleted(self.send(Method::DELETE, &target, path).await?, path)
     }
 
-    fn deleted(&self, response: Response, path: &str) -> Result<()> {
+    fn deleted(&self, response: Reply, path: &str) -> Result<()> {
         let lacks_bucket =
             matches!(xml_text(&response.body, "Code"), Some("NoSuchBucket" | "ContainerNotFound"));
         if response.status == StatusCode::NOT_FOUND && !lacks_bucket {
@@ -164,7 +152,7 @@ impl BucketClient {
         self.succeeded(response, path).map(drop)
     }
 
-    fn succeeded(&self, response: Response, path: &str) -> Result<Response> {
+    fn succeeded(&self, response: Reply, path: &str) -> Result<Reply> {
         match response.status.is_success() {
             true => Ok(response),
             false => Err(self.label.explain(status_error(response.status, &response.body), path)),
@@ -194,14 +182,8 @@ impl BucketClient {
     }
 
     /// Sends an idempotent request without a body, and retries transient failures.
-    async fn send(&self, method: Method, target: &str, path: &str) -> Result<Response> {
-        let (started, mut attempts) = (Instant::now(), Attempts::default());
-        loop {
-            let sent = self.execute(self.request(&method, target, path, None).await?).await;
-            match attempts.pause(Failure::Broken, started.elapsed()).filter(|_| is_transient(&sent)) {
-                Some(pause) => tokio::time::sleep(pause).await,
-                None => return self.label.ok(sent.map_err(transport_error), path),
-            }
-        }
+    async fn send(&self, method: Method, target: &str, path: &str) -> Result<Reply> {
+        let send = || async { Ok(self.execute(self.request(&method, target, path, None).await?).await) };
+        self.label.ok(Reply::retrying(send).await?.map_err(transport_error), path)
     }
 }

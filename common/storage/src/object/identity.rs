@@ -1,26 +1,28 @@
 //! The machine's identity at each cloud: finds its source in the environment, and explains why it gave no credentials.
 //!
 //! `object_store` fetches, caches and refreshes the credentials. Their services are at private addresses that the operator
-//! chose, so the egress policy does not apply. Messages contain a service's error code, but never its response.
+//! chose, so the egress policy does not apply. Messages quote a service's error, without the request's secrets.
 
 use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::azure::{AzureCredentialProvider, MicrosoftAzureBuilder};
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::client::HttpError;
 use object_store::gcp::{GcpCredentialProvider, GoogleCloudStorageBuilder};
-use object_store::{ClientOptions, CredentialProvider};
 use stevedore_types::connection_options::{USE_MACHINE_IDENTITY, wants_machine_identity};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::storage_type::StorageType;
 use url::Url;
 
+use super::token_client::TokenConnector;
 use super::{endpoint_url, retries};
 use crate::StorageSpec;
-use crate::egress::{EgressPolicy, PolicyConnector, connection_hint, find_source, root_cause};
-use crate::failure::{StoreLabel, carried, known_failure, status_of, xml_text};
+use crate::egress::{EgressPolicy, StillBusy, connection_hint, find_source, root_cause};
+use crate::failure::{StoreLabel, carried, known_failure, response_of};
+use crate::service::Service;
 
 pub(super) const UNRESTRICTED: EgressPolicy = EgressPolicy { allow_private_network: true };
 /// For the hints of [`StoreLabel`].
@@ -123,7 +125,7 @@ impl Source {
                     Self::new(format!("the service principal '{id}'"), "check AZURE_CLIENT_SECRET")
                 }
                 _ => metadata(
-                    "the managed identity",
+                    MANAGED_IDENTITY,
                     &AZURE_METADATA,
                     "assign a managed identity; on AKS, label the pod azure.workload.identity/use: \"true\"",
                 ),
@@ -190,15 +192,27 @@ impl Source {
             return known;
         }
         let cause = root_cause(error);
-        match status_of(error) {
-            Some(407) if let Some(hint) = connection_hint(&cause) => {
+        let service = if self.name == MANAGED_IDENTITY { Service::ManagedIdentity } else { Service::General };
+        match response_of(service, error) {
+            Some(response)
+                if response.status == 407
+                    && let Some(hint) = connection_hint(&cause) =>
+            {
                 Error::denied(self.failed(place, "the proxy requires authentication")).hint(hint)
             }
-            Some(status @ 400..=499) => {
-                let cause = format!("the request was rejected with status {status}{}", code_of(&cause));
+            Some(response) if response.class.is_transient() => {
+                let error =
+                    Error::unavailable(self.failed(place, &format!("it returned {}", response.summary())));
+                // The metadata services of other clouds have the same address, and return 404 too.
+                if response.status == 404 { error.hint(self.hint) } else { error }
+            }
+            Some(response) => {
+                let cause = format!("{} ({})", meaning_of(&response.code), response.summary());
                 Error::denied(self.failed(place, &cause)).hint(self.hint)
             }
-            Some(status) => Error::unavailable(self.failed(place, &format!("it returned status {status}"))),
+            None if find_source::<StillBusy>(error).is_some() => {
+                Error::unavailable(self.failed(place, &format!("it {cause}")))
+            }
             None if find_source::<HttpError>(error).is_some() => {
                 Error::unavailable(self.failed(place, &cause))
                     .hint(connection_hint(&cause).unwrap_or_else(|| self.hint.to_owned()))
@@ -208,24 +222,21 @@ impl Source {
     }
 }
 
+const MANAGED_IDENTITY: &str = "the managed identity";
 const INSTANCE_PROFILE: &str = "the instance profile";
 const AWS_METADATA: [&str; 2] = ["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"];
 const AZURE_METADATA: [&str; 2] = ["IDENTITY_ENDPOINT", "AZURE_MSI_ENDPOINT"];
-const GOOGLE_METADATA: [&str; 2] = ["GCE_METADATA_HOST", "GCE_METADATA_ROOT"];
+pub(super) const GOOGLE_METADATA: [&str; 2] = ["GCE_METADATA_HOST", "GCE_METADATA_ROOT"];
 
-/// Formats the error code in a response of STS, the Pod Identity agent or Microsoft Entra ID.
-fn code_of(response: &str) -> String {
-    let words = || response.split(|c: char| !c.is_ascii_alphanumeric());
-    let code = xml_text(response, "Code")
-        .or_else(|| words().find(|word| word.starts_with("AADSTS") || word.ends_with("Exception")));
-    let meaning = match code {
-        Some("ExpiredToken" | "ExpiredTokenException" | "AADSTS700024") => ": the token has expired",
-        Some("AADSTS7000222") => ": the client secret has expired",
-        Some("AADSTS7000215") => ": wrong client secret",
-        Some("AADSTS70021" | "AADSTS700213") => ": no federated credential matches",
-        _ => "",
-    };
-    code.map(|code| format!(" ({code:.60}{meaning})")).unwrap_or_default()
+/// Explains an error code of STS, the Pod Identity agent or Microsoft Entra ID.
+fn meaning_of(code: &str) -> &'static str {
+    match code {
+        "ExpiredToken" | "ExpiredTokenException" | "AADSTS700024" => "the token has expired",
+        "AADSTS7000222" => "the client secret has expired",
+        "AADSTS7000215" => "wrong client secret",
+        "AADSTS70021" | "AADSTS700213" => "no federated credential matches",
+        _ => "the request was rejected",
+    }
 }
 
 type Provider<C> = Arc<dyn CredentialProvider<Credential = C>>;
@@ -274,7 +285,7 @@ pub(super) fn aws(sts: &Url, label: &StoreLabel) -> Result<AwsCredentialProvider
     let mut builder = AmazonS3Builder::from_env()
         .with_bucket_name(NO_BUCKET)
         .with_config(AmazonS3ConfigKey::StsEndpoint, sts.as_str())
-        .with_http_connector(PolicyConnector::new(UNRESTRICTED))
+        .with_http_connector(TokenConnector(UNRESTRICTED))
         .with_retry(retries());
     if let Some(endpoint) = variable(&AWS_METADATA) {
         builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
@@ -310,7 +321,7 @@ pub(super) fn azure_provider(
 ) -> Result<AzureCredentialProvider> {
     let builder = builder.with_account(NO_BUCKET).with_container_name(NO_BUCKET).with_retry(retries());
     // The library's error message may contain the key.
-    let store = builder.with_http_connector(PolicyConnector::new(policy)).build().map_err(|_| {
+    let store = builder.with_http_connector(TokenConnector(policy)).build().map_err(|_| {
         Error::invalid(format!("{} of the connection to {} is malformed", source.name, label.place))
             .hint(source.hint)
     })?;
@@ -321,7 +332,7 @@ pub(super) fn google(label: &StoreLabel) -> Result<GcpCredentialProvider> {
     let source = Source::of_machine(StorageType::Gcs);
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(NO_BUCKET)
-        .with_http_connector(GoogleConnector)
+        .with_http_connector(TokenConnector(UNRESTRICTED))
         .with_retry(retries());
     let file = variable(&["GOOGLE_APPLICATION_CREDENTIALS"]);
     let builder = file.into_iter().fold(builder, GoogleCloudStorageBuilder::with_application_credentials);
@@ -331,33 +342,6 @@ pub(super) fn google(label: &StoreLabel) -> Result<GcpCredentialProvider> {
             .hint(source.hint)
     })?;
     Ok(source.explaining(store.credentials(), label))
-}
-
-/// After a failure, the library asks the metadata server's well-known address, and so might sign in as the node. If the
-/// operator has named another server, this sends that request there too.
-#[derive(Debug)]
-struct GoogleConnector;
-
-impl HttpConnector for GoogleConnector {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(GoogleService(PolicyConnector::new(UNRESTRICTED).connect(options)?)))
-    }
-}
-
-#[derive(Debug)]
-struct GoogleService(HttpClient);
-
-#[async_trait]
-impl HttpService for GoogleService {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if request.headers().contains_key("metadata-flavor")
-            && let (Some(host), Some(path)) = (variable(&GOOGLE_METADATA), request.uri().path_and_query())
-            && let Ok(uri) = format!("http://{host}{path}").parse()
-        {
-            *request.uri_mut() = uri;
-        }
-        self.0.execute(request).await
-    }
 }
 
 #[cfg(test)]

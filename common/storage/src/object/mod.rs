@@ -17,6 +17,7 @@ pub(crate) mod listing;
 pub mod renewable;
 pub(crate) mod request_signer;
 mod s3;
+mod token_client;
 pub(crate) mod vending;
 mod writer;
 
@@ -43,12 +44,13 @@ use object_store::{
     BackoffConfig, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
     RetryConfig,
 };
+pub use s3::SSE_TYPE;
 pub(crate) use s3::{cos, oss, region_of, s3, s3_of_any_region};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
-use writer::ObjectWriter;
+use writer::{ObjectWriter, PartSizes};
 
 use super::StorageSpec;
 use super::backend::{Backend, BackendFile, BackendWriter, Presigned};
@@ -291,7 +293,8 @@ impl Backend for ObjectBackend {
 
     async fn writer(&self, path: &str) -> Result<Box<dyn BackendWriter>> {
         let store = Arc::clone(&self.store);
-        Ok(Box::new(ObjectWriter::new(store, self.path(path)?, path, self.label.clone())))
+        let sizes = self.bucket.as_ref().map_or(PartSizes::Growing, |bucket| PartSizes::at(&bucket.url));
+        Ok(Box::new(ObjectWriter::new(store, self.path(path)?, path, self.label.clone(), sizes)))
     }
 
     async fn rename(&self, from: &str, to: &str) -> Result<()> {

@@ -11,7 +11,7 @@ use stevedore_types::storage_type::StorageType;
 
 use super::api::Api;
 use crate::StorageSpec;
-use crate::egress::root_cause;
+use crate::egress::{find_source, root_cause};
 
 pub struct RequestSigner(Scheme);
 
@@ -43,10 +43,11 @@ impl RequestSigner {
     /// Adds the headers that authenticate a request.
     ///
     /// # Errors
-    /// Permission denied if no credentials can be obtained.
+    /// Permission denied if no credentials can be obtained; unavailable if that is temporary.
     pub async fn sign(&self, request: &mut http::Request<Bytes>) -> Result<()> {
-        let failed = |e: object_store::Error| {
-            Error::denied(format!("cannot obtain credentials: {}", root_cause(&e))).retryable(true)
+        let failed = |e: object_store::Error| match find_source::<Error>(&e) {
+            Some(error) if error.is_retryable() => error.clone(),
+            _ => Error::denied(format!("cannot obtain credentials: {}", root_cause(&e))).retryable(true),
         };
         match &self.0 {
             Scheme::Aws { credentials, service, region } => {

@@ -29,6 +29,8 @@ use crate::directory::{DirectoryPage, PageRequest};
 
 /// Used for buckets that do not report a region.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
+/// The parameter with the value of `x-amz-server-side-encryption`. Only catalogs set it. It needs feature level 3.
+pub const SSE_TYPE: &str = "sse_type";
 const S3_KEYS: &str = "ACCESS_KEY_ID, SECRET_ACCESS_KEY, SESSION_TOKEN";
 
 /// Builds the store for an S3 bucket in the configured REGION.
@@ -135,6 +137,7 @@ pub(super) fn credentials(
 /// The connection options that add headers to requests.
 #[derive(Default)]
 struct RequestOptions {
+    sse_type: Option<String>,
     kms_key: Option<String>,
     customer_key: Option<String>,
     has_checksums: bool,
@@ -147,6 +150,7 @@ impl RequestOptions {
         // Object Lock requires a checksum, and the signature needs the same hash anyway. Some compatible stores reject it.
         let by_default = identity::is_at_provider(spec) && customer_key.is_none();
         Self {
+            sse_type: spec.value(SSE_TYPE),
             kms_key: spec.value("sse_kms_key_id"),
             customer_key,
             has_checksums: spec.value("checksum_algorithm").map_or(by_default, |name| name == "sha256"),
@@ -154,13 +158,16 @@ impl RequestOptions {
         }
     }
 
-    fn apply(&self, mut builder: AmazonS3Builder) -> AmazonS3Builder {
+    fn apply(&self, mut builder: AmazonS3Builder) -> object_store::Result<AmazonS3Builder> {
         builder = self.kms_key.iter().fold(builder, AmazonS3Builder::with_sse_kms_encryption);
+        if let Some(sse_type) = &self.sse_type {
+            builder = builder.with_config("aws_server_side_encryption".parse()?, sse_type);
+        }
         builder = self.customer_key.iter().fold(builder, AmazonS3Builder::with_ssec_encryption);
         if self.has_checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
-        builder.with_request_payer(self.requester_pays)
+        Ok(builder.with_request_payer(self.requester_pays))
     }
 }
 
@@ -350,7 +357,7 @@ impl Bucket<'_> {
             .with_region(self.region)
             .with_http_connector(self.connector.clone())
             .with_retry(retries());
-        let builder = self.options.apply(builder);
+        let builder = self.options.apply(builder)?;
         match credentials {
             Some(credentials) => builder.with_credentials(credentials),
             None => builder.with_skip_signature(true),

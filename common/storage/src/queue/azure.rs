@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
-use stevedore_types::{ErrorKind, Result};
+use stevedore_types::Result;
 
 use super::{Message, Receipt, Transport};
 use crate::failure::xml_text;
@@ -31,9 +31,5 @@ fn message(xml: &str) -> Option<Message> {
 
 pub(super) async fn delete(queue: &Transport, receipt: &Receipt) -> Result<()> {
     let request = http::Request::delete(format!("{}/messages/{}", queue.url, receipt.0));
-    match queue.send(request, String::new(), Duration::ZERO).await {
-        // The message has expired, or was delivered again.
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.map(drop),
-    }
+    queue.delete(request, String::new()).await.map(drop)
 }

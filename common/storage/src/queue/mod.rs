@@ -1,12 +1,14 @@
 //! Clients for the message queues to which stores send their events.
 //!
-//! A client uses the credentials of a storage connection and obeys the egress policy. It never retries, because a message that
-//! is not deleted is delivered again. Errors name the queue and contain no secret.
+//! A client uses the credentials of a storage connection and obeys the egress policy. It retries only briefly, because a
+//! message that is not deleted is delivered again. Errors name the queue and contain no secret.
 
 mod address;
 mod azure;
 mod pubsub;
 mod sqs;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::collections::BTreeMap;

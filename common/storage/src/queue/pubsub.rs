@@ -44,8 +44,5 @@ pub(super) async fn receive(queue: &Transport, long_poll: bool) -> Result<Vec<Me
 
 pub(super) async fn delete(queue: &Transport, receipts: &[Receipt]) -> Result<()> {
     let ids: Vec<&String> = receipts.iter().map(|receipt| &receipt.0).collect();
-    queue
-        .send(request(queue, "acknowledge"), json!({ "ackIds": ids }).to_string(), Duration::ZERO)
-        .await
-        .map(drop)
+    queue.delete(request(queue, "acknowledge"), json!({ "ackIds": ids }).to_string()).await.map(drop)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -9,6 +10,7 @@ use stevedore_types::Result;
 use url::Position;
 
 use super::{Message, Receipt, Transport};
+use crate::service::{Class, Service, ServiceError};
 
 pub(super) const MAX_MESSAGES: usize = 10;
 const MAX_WAIT_SECONDS: u64 = 20;
@@ -48,13 +50,16 @@ pub(super) async fn delete(queue: &Transport, receipts: &[Receipt]) -> Result<()
         |(id, receipt): (usize, &Receipt)| json!({ "Id": id.to_string(), "ReceiptHandle": receipt.0 });
     let entries: Value = receipts.iter().enumerate().map(entry).collect();
     let body = json!({ "QueueUrl": queue.url.as_str(), "Entries": entries });
-    let response: Value =
-        queue.send_json(request(queue, "DeleteMessageBatch"), &body, Duration::ZERO).await?;
-    // A receipt expires when its message is delivered again, and that delivery deletes it.
-    let mut codes =
-        response["Failed"].as_array().into_iter().flatten().filter_map(|entry| entry["Code"].as_str());
-    match codes.find(|code| *code != "ReceiptHandleIsInvalid") {
-        Some(code) => Err(queue.failed(&format!("did not delete a message ({code:.80})"))),
+    let Some(response) = queue.delete(request(queue, "DeleteMessageBatch"), body.to_string()).await? else {
+        return Ok(());
+    };
+    let response: Value = serde_json::from_str(&response).map_err(|_| queue.invalid_response())?;
+    let error_of =
+        |entry: &Value| ServiceError::of_body(Service::Queue, StatusCode::BAD_REQUEST, &entry.to_string());
+    let mut errors = response["Failed"].as_array().into_iter().flatten().map(error_of);
+    // Otherwise the message is delivered again, and that delivery deletes it.
+    match errors.find(|error| error.class != Class::StaleReceipt && !error.class.is_transient()) {
+        Some(error) => Err(queue.failed(&format!("did not delete a message ({})", error.code))),
         None => Ok(()),
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use futures::TryStreamExt;
-use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use http::request::Builder;
 use object_store::client::{HttpClient, HttpError, HttpRequest};
@@ -16,13 +14,13 @@ use url::Url;
 use super::address::aws_region;
 use crate::StorageSpec;
 use crate::egress::{EgressPolicy, EgressRefused, connection_hint, find_source, root_cause};
-use crate::failure::{StoreLabel, xml_text};
+use crate::failure::StoreLabel;
 use crate::object::api::Api;
+use crate::service::reply::Reply;
+use crate::service::{Class, Service, ServiceError};
 
 /// How long a response may take, in addition to a long poll.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Enough for ten SQS messages of 1 MiB, escaped as JSON.
-const MAX_RESPONSE_BYTES: usize = 24 << 20;
 
 pub(super) struct Transport {
     pub(super) kind: QueueKind,
@@ -48,12 +46,19 @@ impl Transport {
 
     /// Returns the body of a successful response. `wait` is how long the service may hold the request.
     pub(super) async fn send(&self, request: Builder, body: String, wait: Duration) -> Result<String> {
-        let request = request.header(CONTENT_LENGTH, body.len()).body(body.into());
-        let mut request = request.map_err(|e| Error::invalid(format!("cannot build a request: {e}")))?;
-        self.policy.check_target(self.url.host_str().unwrap_or_default()).await?;
-        self.label.ok(self.api.authorize(&mut request, "sqs").await, "")?;
-        let response = tokio::time::timeout(wait + TIMEOUT, self.execute(request)).await;
-        response.map_err(|_| self.failed("did not respond in time"))?
+        let reply = self.fetch(request, body, wait).await?;
+        reply.error.map_or(Ok(reply.body), |error| Err(self.rejected(&error)))
+    }
+
+    /// Sends a request that deletes messages, and returns the body of the response. A stale receipt is not an error: its
+    /// message is gone, or was delivered again with another receipt.
+    pub(super) async fn delete(&self, request: Builder, body: String) -> Result<Option<String>> {
+        let reply = self.fetch(request, body, Duration::ZERO).await?;
+        match reply.error {
+            None => Ok(Some(reply.body)),
+            Some(error) if matches!(error.class, Class::StaleReceipt | Class::NotFound) => Ok(None),
+            Some(error) => Err(self.rejected(&error)),
+        }
     }
 
     pub(super) async fn send_json<T: DeserializeOwned>(
@@ -66,17 +71,19 @@ impl Transport {
             .map_err(|_| self.invalid_response())
     }
 
-    async fn execute(&self, request: HttpRequest) -> Result<String> {
-        let (head, body) = self.client.execute(request).await.map_err(|e| self.unreachable(&e))?.into_parts();
-        let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
-        while let Some(chunk) = chunks.try_next().await.map_err(|e| self.unreachable(&e))? {
-            if bytes.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(self.failed(&format!("returned more than {MAX_RESPONSE_BYTES} bytes")));
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        let body = String::from_utf8_lossy(&bytes).into_owned();
-        if head.status.is_success() { Ok(body) } else { Err(self.rejected(head.status, &body)) }
+    async fn fetch(&self, request: Builder, body: String, wait: Duration) -> Result<Reply> {
+        let request = request.header(CONTENT_LENGTH, body.len()).body(body.into());
+        let request: HttpRequest =
+            request.map_err(|e| Error::invalid(format!("cannot build a request: {e}")))?;
+        Reply::retrying(|| self.fetch_once(request.clone(), wait)).await?.map_err(|e| self.unreachable(&e))
+    }
+
+    async fn fetch_once(&self, mut request: HttpRequest, wait: Duration) -> Result<Result<Reply, HttpError>> {
+        self.policy.check_request(&self.url).await?;
+        self.label.ok(self.api.authorize(&mut request, "sqs").await, "")?;
+        let reply =
+            tokio::time::timeout(wait + TIMEOUT, Reply::fetch(&self.client, Service::Queue, request)).await;
+        reply.map_err(|_| self.failed("did not respond in time"))
     }
 
     pub(super) fn failed(&self, what: &str) -> Error {
@@ -97,19 +104,12 @@ impl Transport {
             .fold(self.failed(&format!("is unreachable: {cause}")), Error::hint)
     }
 
-    /// Quotes only the error code, because a service's message may repeat the request with its token.
-    fn rejected(&self, status: StatusCode, body: &str) -> Error {
-        let json: Value = serde_json::from_str(body).unwrap_or_default();
-        let code = json["__type"].as_str().or(json["error"]["status"].as_str()).or(xml_text(body, "Code"));
-        let code = code.and_then(|code| code.rsplit('#').next()).unwrap_or("no error code");
-        let (place, reason) = (&self.label.place, format!("status {}, {code:.80}", status.as_u16()));
-        if status == StatusCode::NOT_FOUND
-            || code == "QueueDoesNotExist"
-            || code.ends_with("NonExistentQueue")
-        {
+    fn rejected(&self, error: &ServiceError) -> Error {
+        let (place, reason) = (&self.label.place, error.summary());
+        if error.class == Class::NotFound {
             return Error::not_found(format!("{place} does not exist ({reason})"));
         }
-        if !matches!(status.as_u16(), 401 | 403) && !code.contains("AccessDenied") {
+        if !error.class.is_denial() {
             return self.failed(&format!("failed ({reason})"));
         }
         let permissions = match self.kind {

@@ -73,15 +73,16 @@ async fn delegation_key(
         time(start),
         time(end)
     );
-    let (status, response) = bucket.post(request, body, true).await?;
-    if !status.is_success() {
-        return Err(bucket
-            .label
-            .explain(status_error(status, &response), "the user delegation key")
-            .hint("the identity needs the role Storage Blob Delegator on the account"));
+    let reply = bucket.post(request, body, true).await?;
+    if let Some(rejection) = &reply.error {
+        let error = bucket.label.explain(status_error(reply.status, &reply.body), "the user delegation key");
+        return Err(match rejection.class.is_transient() {
+            true => error,
+            false => error.hint("the identity needs the role Storage Blob Delegator on the account"),
+        });
     }
     let text = |name: &str| {
-        let found = xml_text(&response, name).map(str::to_owned);
+        let found = xml_text(&reply.body, name).map(str::to_owned);
         found.ok_or_else(|| Error::storage(format!("the user delegation key has no {name}")))
     };
     let fields = KEY_FIELDS.iter().map(|(parameter, element)| Ok((*parameter, text(element)?)));

@@ -1,6 +1,8 @@
 //! Google Cloud Storage: an access token that a credential access boundary downscopes.
 
-use chrono::{TimeDelta, Utc};
+use std::time::Duration;
+
+use chrono::Utc;
 use http::header::CONTENT_TYPE;
 use object_store::gcp::GcpCredentialProvider;
 use serde_json::{Value, json};
@@ -11,11 +13,12 @@ use super::{Scope, VendedCredentials};
 use crate::StorageSpec;
 use crate::object::bucket_client::BucketClient;
 use crate::object::{endpoint_of, identity};
+use crate::service::AccessToken;
 
 const STS: &str = "https://sts.googleapis.com";
 const ACCESS_TOKEN: &str = "urn:ietf:params:oauth:token-type:access_token";
 /// The response has no lifetime if the token is a user's. The library renews its own token when it has this much left.
-const MIN_LIFETIME: TimeDelta = TimeDelta::minutes(4);
+const MIN_LIFETIME: Duration = Duration::from_secs(240);
 
 pub(super) async fn vend(
     spec: &StorageSpec,
@@ -35,21 +38,20 @@ pub(super) async fn vend(
         .finish();
     let request = http::Request::post(format!("{}/v1/token", emulator.unwrap_or(STS)))
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let (status, response) = bucket.post(request, body, false).await?;
-    let response: Value = serde_json::from_str(&response).unwrap_or_default();
-    let Some(token) = response["access_token"].as_str().filter(|_| status.is_success()) else {
-        let code = response["error"].as_str().unwrap_or_default();
-        let message = format!("Google's token service returned {status} {code:.60}");
-        return Err(if status.is_client_error() {
-            Error::denied(message)
-        } else {
+    let reply = bucket.post(request, body, false).await?;
+    if let Some(error) = reply.error {
+        let message = format!("Google's token service returned {}", error.summary());
+        return Err(if error.class.is_transient() {
             Error::unavailable(message)
+        } else {
+            Error::denied(message)
         });
-    };
-    let expires =
-        Utc::now() + response["expires_in"].as_i64().and_then(TimeDelta::try_seconds).unwrap_or(MIN_LIFETIME);
+    }
+    let token = AccessToken::parse(reply.body.as_bytes());
+    let token = token.ok_or_else(|| Error::unavailable("Google's token service returned no token"))?;
+    let expires = Utc::now() + token.lifetime.unwrap_or(MIN_LIFETIME);
     let mut properties = vec![
-        ("gcs.oauth2.token", token.to_owned()),
+        ("gcs.oauth2.token", token.value.expose().clone()),
         ("gcs.oauth2.token-expires-at", expires.timestamp_millis().to_string()),
     ];
     properties.extend(emulator.map(|url| ("gcs.service.host", url.to_owned())));
