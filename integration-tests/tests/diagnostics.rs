@@ -91,7 +91,7 @@ fn product_sources(path: PathBuf) -> Vec<PathBuf> {
 /// It recognizes texts by the usual names of their variables and accessors.
 #[test]
 fn product_code_does_not_search_messages() {
-    const ALLOWED: [&str; 9] = [
+    const ALLOWED: [&str; 8] = [
         // Texts of released versions and interfaces.
         "older_releases.rs",
         "older_servers.rs",
@@ -102,7 +102,6 @@ fn product_code_does_not_search_messages() {
         "iceberg/request.rs",
         "parser/src/query/mod.rs",
         "regexp/patterns.rs",
-        "rest_client/http.rs",
     ];
     let texts = [
         "message",

@@ -10,6 +10,7 @@ use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
     SchemaScan, SliceSpec, StageScan, StorageAccess, UnloadSource,
 };
+use stevedore_storage::SSE_TYPE;
 use stevedore_storage::renewable::RENEWAL_ID;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
@@ -156,6 +157,9 @@ fn of_access(access: &StorageAccess) -> u32 {
 }
 
 fn of_warehouse(access: &StorageAccess) -> u32 {
+    if access.params.contains_key(SSE_TYPE) {
+        return 3;
+    }
     let is_new = matches!(StorageType::of_uri(&access.root), Ok(StorageType::Azblob | StorageType::Gcs));
     if is_new || access.params.contains_key(RENEWAL_ID) { 2 } else { of_access(access) }
 }
@@ -211,6 +215,7 @@ mod tests {
             of_slice(&SliceSpec { target, ..SliceSpec::default() })
         };
         assert_eq!(warehouse("s3://b/", "region"), 0);
+        assert_eq!(warehouse("s3://b/", SSE_TYPE), 3);
         assert_eq!((warehouse("s3://b/", "sse_kms_key_id"), warehouse("gcs://b/", "endpoint_url")), (2, 2));
         assert_eq!(of_query(&QuerySpec::default()), 0);
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();

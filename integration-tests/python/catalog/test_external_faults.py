@@ -880,14 +880,14 @@ class TestLastingFaults:
                 loads[name] = target.start_load(prefix="SETTINGS (statement_timeout = 10)" * (name == "timeout"))
             yield loads
 
-    @pytest.mark.parametrize("fault", ["401", "403"])
-    def test_a_load_that_was_always_denied_fails_without_a_fence(self, loads, fault):
+    @pytest.mark.parametrize("fault", ["401", "403", "429"])
+    def test_a_load_that_was_always_denied_or_throttled_fails_without_a_fence(self, loads, fault):
         load = loads[fault]
         load.assert_failed("aborted", "injected fault")
         assert load.target.sent(is_fence) == []
         load.target.check(missing=[load.file], redeliver=False)
 
-    @pytest.mark.parametrize("fault", ["400", "409", "500", "503_then_403", "disconnect_then_403", "429"])
+    @pytest.mark.parametrize("fault", ["400", "409", "500", "503_then_403", "disconnect_then_403"])
     def test_a_load_gives_up_through_a_fence(self, loads, fault):
         load = loads[fault]
         load.assert_failed("aborted", "injected fault")

@@ -210,7 +210,7 @@ impl<'a> RestCatalog<'a> {
             ))
             .context(context)
             .hint("without this commit marker, files cannot be loaded exactly once")),
-            Err(failure) if failure.is_denied => Err(failure.error.context(context)),
+            Err(failure) if failure.is_refused => Err(failure.error.context(context)),
             Err(failure) => Ok(failure.error.context(context)),
         }
     }
@@ -267,7 +267,7 @@ impl<'a> RestCatalog<'a> {
                 Err(failure) => {
                     tracing::info!(table = %link.name, error = %failure.error, "a commit failed, or its response was lost");
                     *self.failure.lock() = Some(failure.error.clone());
-                    if failure.is_denied && link.open.is_none() {
+                    if failure.is_refused && link.open.is_none() {
                         return self.withdraw(&recorded, writer, &table, id, failure.error).await;
                     }
                 }
@@ -292,7 +292,8 @@ impl<'a> RestCatalog<'a> {
         }
     }
 
-    /// Ends a commit whose only attempt was denied, which needs no fence. Returns false if the table contradicts the denial.
+    /// Ends a commit whose only attempt was denied or throttled, which needs no fence. Returns false if the table
+    /// contradicts that.
     async fn withdraw(
         &self,
         link: &Link,
@@ -306,6 +307,11 @@ impl<'a> RestCatalog<'a> {
         if table.refreshed().await.is_ok_and(is_changed) {
             return Ok(false);
         }
+        let error = if error.hint_text().is_none() {
+            error.hint("nothing was loaded; run the statement again")
+        } else {
+            error
+        };
         let error = error.context(format!("committing to table '{}'", link.name));
         self.propose(link, CommitStep::Settle(Settlement::Denied { snapshot_id, error })).await.map(|()| true)
     }

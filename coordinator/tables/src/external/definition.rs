@@ -14,11 +14,12 @@ use uuid::Uuid;
 
 use super::ExternalTable;
 use crate::committer::{CREATED_BY, NewTable, PendingCommit, new_metadata};
-use crate::rest_client::RestClient;
+use crate::rest_client::{Failure, RestClient, assigned_ids};
 
 /// The error of a request that changes something. A catalog that did not respond may still apply it.
-fn final_error(error: Error) -> Error {
-    match error.is_retryable() {
+fn final_error(Failure { error, is_refused, .. }: Failure, context: String) -> Error {
+    let error = error.context(context);
+    match error.is_retryable() && !is_refused {
         true => Error::outcome_unknown(error.message_with_context())
             .hint("check the table, and run the statement again"),
         false => error,
@@ -45,12 +46,15 @@ impl ExternalTable {
             None => {
                 let created =
                     client.create_table(&name.database, &request(&client, &name, &planned, statement)).await;
-                match (existing().await?, created) {
-                    (Some(table), _) => table,
-                    (None, Err(error)) => {
-                        return Err(final_error(error.context(format!("creating table '{name}'"))));
+                match (existing().await, created) {
+                    (Ok(Some(table)), _) => table,
+                    (_, Err(failure)) => {
+                        return Err(final_error(failure, format!("creating table '{name}'")));
                     }
-                    (None, Ok(())) => {
+                    (Err(error), Ok(())) => {
+                        return Err(error.context(format!("table '{name}' was created, but cannot be read")));
+                    }
+                    (Ok(None), Ok(())) => {
                         return Err(Error::not_found(format!("table '{name}' was created, but is gone"))
                             .diagnosed(Code::MISSING_TABLE));
                     }
@@ -58,17 +62,40 @@ impl ExternalTable {
             }
         };
         let is_own = table.metadata().properties().get(CREATED_BY) == Some(&statement.to_string());
-        let ids = |metadata: &TableMetadata| -> Vec<i32> {
-            metadata.current_schema().as_struct().fields().iter().map(|field| field.id).collect()
-        };
-        // The properties with the exact types and the defaults refer to field ids.
-        if is_own && table.metadata().schemas_iter().len() == 1 && ids(table.metadata()) != ids(&planned) {
-            return Err(Error::not_supported(format!(
-                "the field ids that the catalog gave to table '{name}'"
-            ))
-            .hint("drop the table and create it with another engine"));
+        Ok((if is_own { table.with_stored_corrections().await } else { table }, is_own))
+    }
+
+    /// If this fails, the next commit stores them.
+    async fn with_stored_corrections(self) -> Self {
+        if self.loaded.corrections.is_empty() {
+            return self;
         }
-        Ok((table, is_own))
+        self.commit_properties(&[]).await.unwrap_or_else(|Failure { error, .. }| {
+            tracing::warn!(table = %self.name, %error, "the assigned field ids were not recorded");
+            self
+        })
+    }
+
+    async fn commit_properties(&self, updates: &[TableUpdate]) -> Result<Self, Failure> {
+        self.commit(&[TableRequirement::UuidMatch { uuid: self.metadata().uuid() }], updates).await
+    }
+
+    /// Moves the properties of the columns that `wanted` adds to `base`, if the catalog has given them other ids.
+    async fn with_assigned_ids(self, base: &TableMetadata, wanted: &TableMetadata) -> Result<Self> {
+        let assigned = self.metadata().current_schema();
+        let added = wanted
+            .current_schema()
+            .as_struct()
+            .fields()
+            .iter()
+            .filter(|field| field.id > base.last_column_id());
+        let ids = added.filter_map(|field| Some((field.id, assigned.field_id_by_name(&field.name)?)));
+        let moves = assigned_ids::moves(self.metadata(), ids);
+        if moves.is_empty() {
+            return Ok(self);
+        }
+        let context = format!("recording the types and defaults of the new columns of table '{}'", self.name);
+        self.commit_properties(&moves).await.map_err(|failure| final_error(failure, context))
     }
 
     /// Commits a change without a snapshot. Returns `Err` with the newer table if the change must be planned again.
@@ -79,20 +106,12 @@ impl ExternalTable {
         // Appends by others do not affect it.
         requirements
             .retain(|requirement| !matches!(requirement, TableRequirement::RefSnapshotIdMatch { .. }));
-        let numbered = |update| match update {
-            TableUpdate::AddSchema { .. } => {
-                Some(TableUpdate::AddSchema { schema: (**wanted.current_schema()).clone() })
-            }
-            TableUpdate::SetProperties { updates } if updates.is_empty() => None,
-            TableUpdate::RemoveProperties { removals } if removals.is_empty() => None,
-            update => Some(update),
+        let failure = match self.commit(&requirements, &for_catalog(updates, base, &wanted)?).await {
+            Ok(table) => return table.with_assigned_ids(base, &wanted).await.map(Ok),
+            Err(failure) => failure,
         };
-        let updates: Vec<TableUpdate> = updates.into_iter().filter_map(numbered).collect();
-        let error = match self.commit(&requirements, &updates).await {
-            Ok(table) => return Ok(Ok(table)),
-            Err(failure) => failure.error.context(format!("changing table '{}'", self.name)),
-        };
-        let Ok(table) = self.refreshed().await else { return Err(final_error(error)) };
+        let error = final_error(failure, format!("changing table '{}'", self.name));
+        let Ok(table) = self.refreshed().await else { return Err(error) };
         let current = table.metadata();
         let is_set = |(key, value)| {
             base.properties().get(key) == Some(value) || current.properties().get(key) == Some(value)
@@ -108,8 +127,35 @@ impl ExternalTable {
         {
             return Ok(Err(table));
         }
-        Err(final_error(error))
+        Err(error)
     }
+}
+
+/// Puts the updates that turn `base` into `wanted` in the form that all catalogs accept.
+fn for_catalog(
+    updates: Vec<TableUpdate>,
+    base: &TableMetadata,
+    wanted: &TableMetadata,
+) -> Result<Vec<TableUpdate>> {
+    let schema_id = wanted.current_schema_id();
+    let is_known = base.schema_by_id(schema_id).is_some();
+    // Stevedore's catalog changes the properties of columns only together with `add-schema`.
+    let adds_schema = !is_known || base.properties() != wanted.properties();
+    // The catalog chooses the id, and reuses that of an equal schema. Nessie rejects one that is in use.
+    let unused_id =
+        base.schemas_iter().map(|schema| schema.schema_id().saturating_add(1)).max().unwrap_or_default();
+    let schema = (**wanted.current_schema()).clone().into_builder().with_schema_id(unused_id).build();
+    let schema = schema.map_err(|e| Error::internal(format!("numbering a schema: {e}")))?;
+    let adapt = |update| match update {
+        TableUpdate::AddSchema { .. } => {
+            adds_schema.then(|| TableUpdate::AddSchema { schema: schema.clone() })
+        }
+        TableUpdate::SetCurrentSchema { .. } if is_known => Some(TableUpdate::SetCurrentSchema { schema_id }),
+        TableUpdate::SetProperties { updates } if updates.is_empty() => None,
+        TableUpdate::RemoveProperties { removals } if removals.is_empty() => None,
+        update => Some(update),
+    };
+    Ok(updates.into_iter().filter_map(adapt).collect())
 }
 
 fn request(

@@ -1,6 +1,7 @@
 //! Access to the tables of external catalogs: their metadata and their files. `tables::catalog` commits rows to them.
 
 mod definition;
+mod encryption;
 mod storage;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
+use self::encryption::Encryption;
 use crate::committer::options::OPTION_PREFIX;
 use crate::committer::{Committer, check_supported};
 use crate::rest_client::{Failure, LoadedTable, RestClient};
@@ -173,9 +175,19 @@ impl ExternalTable {
     pub fn check_writable(&self) -> Result<()> {
         let checked = match self.metadata().properties().contains_key("encryption.key-id") {
             true => Err(Error::not_supported("Iceberg table encryption")),
-            false => check_supported(self.metadata()),
+            false => check_supported(self.metadata()).and_then(|()| self.check_encryption()),
         };
         checked.map_err(|error| error.context(format!("table '{}'", self.name)))
+    }
+
+    fn check_encryption(&self) -> Result<()> {
+        for uri in [self.location(), &self.data_location()] {
+            // An invalid location is reported when its store is opened.
+            if let Ok(spec) = StorageSpec::of_table_uri(uri, Default::default()) {
+                Encryption::of(&self.loaded, uri, spec.root.storage_type())?;
+            }
+        }
+        Ok(())
     }
 
     pub fn location(&self) -> &str {
@@ -194,6 +206,10 @@ impl ExternalTable {
     pub async fn storage(&self, stores: &Stores, uri: &str) -> Result<(StorageSpec, Store)> {
         let open = async {
             let mut spec = storage::spec_of(&self.client, &self.loaded, uri, stores.policy())?;
+            // Unsupported encryption prevents only writes.
+            if let Ok(encryption) = Encryption::of(&self.loaded, uri, spec.root.storage_type()) {
+                encryption.apply(&mut spec);
+            }
             // Table writers need the region in advance.
             if spec.root.storage_type() == StorageType::S3 && !spec.params.contains_key("region") {
                 let mut region = self.client.options.get(SIGNING_REGION).map(str::to_owned);

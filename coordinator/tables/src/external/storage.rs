@@ -36,7 +36,6 @@ fn configure_s3<'a>(spec: &mut StorageSpec, property: impl Fn(&str) -> Option<&'
         ("endpoint_url", property(S3_ENDPOINT)),
         ("region", property(S3_REGION).or_else(|| property("client.region"))),
         ("enable_virtual_host_style", in_host),
-        ("sse_kms_key_id", property("s3.sse.key").filter(|_| property("s3.sse.type") == Some("kms"))),
     ];
     spec.params
         .extend(params.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned()))));

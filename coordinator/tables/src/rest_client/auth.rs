@@ -5,20 +5,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request};
-use serde::Deserialize;
 use stevedore_parser::catalog_options::{
     CREDENTIAL, CatalogOptions, TOKEN, TOKEN_ENDPOINT, TOKEN_PARAMETERS,
 };
 use stevedore_storage::RequestSigner;
+use stevedore_storage::service::{AccessToken, MAX_SMALL_BODY_BYTES};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use url::{Url, form_urlencoded};
 
-use super::http::{Transport, parse_url};
+use super::http::{Failure, Transport, outage, parse_url};
 
 /// The default and the maximum lifetime of a token.
-const TOKEN_LIFETIME_SECONDS: u64 = 3600;
+const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 
 pub(super) enum Auth {
     None,
@@ -73,14 +73,24 @@ impl Auth {
         })))
     }
 
-    pub(super) async fn apply(&self, transport: &Transport, request: &mut Request<Bytes>) -> Result<()> {
+    pub(super) async fn apply(
+        &self,
+        transport: &Transport,
+        request: &mut Request<Bytes>,
+    ) -> Result<(), Failure> {
         let token = match self {
             Self::None => return Ok(()),
-            Self::Signed(signer) => return signer.sign(request).await,
-            Self::Bearer(token) => token.clone(),
-            Self::ClientCredentials(oauth) => {
-                oauth.token(transport).await.map_err(|e| e.context("requesting an OAuth2 token"))?
+            Self::Signed(signer) => {
+                return Ok(signer.sign(request).await.map_err(|error| match error.kind() {
+                    ErrorKind::Unavailable => outage(error.to_string()),
+                    _ => error,
+                })?);
             }
+            Self::Bearer(token) => token.clone(),
+            Self::ClientCredentials(oauth) => oauth.token(transport).await.map_err(|failure| Failure {
+                error: failure.error.context("requesting an OAuth2 token"),
+                ..failure
+            })?,
         };
         request.headers_mut().insert(AUTHORIZATION, token);
         Ok(())
@@ -95,12 +105,7 @@ impl Auth {
 }
 
 impl OAuth {
-    async fn token(&self, transport: &Transport) -> Result<HeaderValue> {
-        #[derive(Deserialize)]
-        struct Token {
-            access_token: String,
-            expires_in: Option<u64>,
-        }
+    async fn token(&self, transport: &Transport) -> Result<HeaderValue, Failure> {
         let mut known = self.token.lock().await;
         if let Some((token, _)) = known.as_ref().filter(|(_, renew_at)| Instant::now() < *renew_at) {
             return Ok(token.clone());
@@ -109,21 +114,19 @@ impl OAuth {
         let mut request = request.map_err(|e| Error::invalid(format!("invalid token endpoint: {e}")))?;
         request.headers_mut().clone_from(&self.headers);
         let requested = Instant::now();
-        let response = transport.send(request).await?;
-        if !response.status.is_success() {
-            let error = response.error();
-            return Err(match error.kind() {
-                ErrorKind::Unavailable => error,
-                _ => Error::denied(error.message())
-                    .hint(format!("check CREDENTIAL, SCOPE and \"{TOKEN_ENDPOINT}\"")),
-            });
-        }
-        let token: Token = serde_json::from_slice(&response.body).map_err(|_| {
+        let body =
+            transport.send(request, MAX_SMALL_BODY_BYTES).await.map_err(|failure| match failure.class {
+                Some(class) if !class.is_transient() => Error::denied(failure.error.message())
+                    .hint(format!("check CREDENTIAL, SCOPE and \"{TOKEN_ENDPOINT}\""))
+                    .into(),
+                _ => failure,
+            })?;
+        let token = AccessToken::parse(&body).ok_or_else(|| {
             Error::denied("the response has no token").hint(format!("check \"{TOKEN_ENDPOINT}\""))
         })?;
-        let seconds = token.expires_in.unwrap_or(TOKEN_LIFETIME_SECONDS).min(TOKEN_LIFETIME_SECONDS);
-        let header = bearer(&token.access_token)?;
-        *known = Some((header.clone(), requested + Duration::from_secs(seconds) / 2));
+        let lifetime = token.lifetime.unwrap_or(TOKEN_LIFETIME).min(TOKEN_LIFETIME);
+        let header = bearer(token.value.expose())?;
+        *known = Some((header.clone(), requested + lifetime / 2));
         Ok(header)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -21,8 +22,11 @@ pub(crate) type Properties = BTreeMap<String, String>;
 pub(crate) struct LoadedTable {
     pub(crate) metadata: TableMetadataRef,
     pub(crate) metadata_location: String,
+    /// Applied to `metadata`, but not yet in the catalog. The next commit includes them.
+    pub(crate) corrections: Vec<TableUpdate>,
     config: Properties,
     credentials: Vec<StorageCredential>,
+    pub(super) response_bytes: usize,
     /// When it was requested.
     pub(crate) loaded_on_ms: UnixMillis,
 }
@@ -46,7 +50,7 @@ struct Body<'a> {
 impl LoadedTable {
     /// `defaults` is the configuration of the catalog.
     pub(super) async fn parse(body: Bytes, defaults: &Properties, loaded_on_ms: UnixMillis) -> Result<Self> {
-        let mut config = defaults.clone();
+        let (mut config, response_bytes) = (defaults.clone(), body.len());
         let parse = move || {
             let body: Body<'_> = super::parse_json(&body)?;
             let metadata_location = body.metadata_location.unwrap_or_default();
@@ -55,9 +59,19 @@ impl LoadedTable {
                     Error::not_supported(format!("its metadata cannot be read ({e})"))
                         .hint("columns of type geometry, geography and unknown are not supported")
                 })?;
+            let (metadata, corrections) = super::assigned_ids::corrected(metadata)
+                .map_err(|e| Error::bad_data(format!("its metadata is invalid: {}", e.message())))?;
             config.extend(body.config.unwrap_or_default());
             let credentials = body.storage_credentials.unwrap_or_default();
-            Ok(Self { metadata: Arc::new(metadata), metadata_location, config, credentials, loaded_on_ms })
+            Ok(Self {
+                metadata: Arc::new(metadata),
+                metadata_location,
+                corrections,
+                response_bytes,
+                config,
+                credentials,
+                loaded_on_ms,
+            })
         };
         tokio::task::spawn_blocking(parse)
             .await
@@ -66,7 +80,8 @@ impl LoadedTable {
 
     /// The response to a commit has no configuration, so it keeps that of the earlier response.
     pub(super) fn after_commit(&self, committed: Self) -> Self {
-        Self { metadata: committed.metadata, metadata_location: committed.metadata_location, ..self.clone() }
+        let Self { metadata, metadata_location, corrections, response_bytes, .. } = committed;
+        Self { metadata, metadata_location, corrections, response_bytes, ..self.clone() }
     }
 
     /// The storage configuration and credentials for a file of the table.

@@ -1,11 +1,13 @@
 //! A client of the Iceberg REST catalog API.
 //!
-//! It sends commits exactly as given and never rebases them. A request that changes something is repeated only after a
-//! response that rejected it unread: a rate limit, or an expired token.
+//! It never rebases a commit. A request that changes something is repeated only after a
+//! response that rejected it unread: a rate limit, an expired token, or credentials that cannot be vended.
 
+pub(crate) mod assigned_ids;
 mod auth;
 mod http;
 mod loaded_table;
+mod retries;
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,22 +30,27 @@ use stevedore_parser::connection::ConnectionOptions;
 use stevedore_state::external_catalogs::{CatalogId, ExternalName};
 use stevedore_storage::RequestSigner;
 use stevedore_storage::egress::EgressPolicy;
-use stevedore_types::backoff::Backoff;
+use stevedore_storage::service::Class;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 use uuid::Uuid;
 
+pub(crate) use self::http::Failure;
 pub use self::http::is_outage;
-use self::http::{Response, Transport, parse_url};
+use self::http::{Transport, parse_url};
+use self::retries::Retries;
 
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-const MAX_TRIES: u32 = 4;
-const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(100));
+const DELEGATION_HEADER: &str = "x-iceberg-access-delegation";
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Ends a listing whose page tokens never do.
 const MAX_PAGES: usize = 10_000;
-const MAX_RECENT_TABLES: u64 = 64;
+/// The limit for the responses of recent tables. It holds the largest one, or 256 small ones.
+const MAX_RECENT_BYTES: u64 = MAX_RESPONSE_BYTES as u64;
+const MIN_TABLE_BYTES: usize = 1 << 20;
 const RECENT_FOR: Duration = Duration::from_secs(600);
 
 /// The client of each catalog, with the versions of the catalog and of its connection that it was built from.
@@ -79,25 +86,6 @@ struct Config {
     properties: Properties,
 }
 
-/// A request that did not succeed.
-pub(crate) struct Failure {
-    pub(crate) error: Error,
-    /// The catalog rejected the credentials each time that it was sent.
-    pub(crate) is_denied: bool,
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self { error, is_denied: false }
-    }
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
-        failure.error
-    }
-}
-
 fn encoded(text: &str) -> impl fmt::Display {
     utf8_percent_encode(text, UNRESERVED)
 }
@@ -109,6 +97,15 @@ fn parse_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
             .hint("check ADDRESS")
             .retryable(true)
     })
+}
+
+fn update_json(update: &TableUpdate, last_column_id: i32) -> Value {
+    let mut json = json!(update);
+    // The field is deprecated, but some catalogs require it, or would lower it when the newest column is dropped.
+    if let TableUpdate::AddSchema { schema } = update {
+        json["last-column-id"] = last_column_id.max(schema.highest_field_id()).into();
+    }
+    json
 }
 
 impl RestClient {
@@ -134,7 +131,7 @@ impl RestClient {
         }
         let auth = signer.map_or_else(|| Auth::new(&options, &address, &headers), |s| Ok(Auth::Signed(s)))?;
         if options.get(ACCESS_DELEGATION) != Some("none") {
-            headers.insert("x-iceberg-access-delegation", HeaderValue::from_static("vended-credentials"));
+            headers.insert(DELEGATION_HEADER, HeaderValue::from_static("vended-credentials"));
         }
         Ok(Self {
             name: name.to_owned(),
@@ -142,7 +139,10 @@ impl RestClient {
             options,
             connection,
             recent: moka::future::Cache::builder()
-                .max_capacity(MAX_RECENT_TABLES)
+                .max_capacity(MAX_RECENT_BYTES)
+                .weigher(|_, table: &Arc<LoadedTable>| {
+                    u32::try_from(table.response_bytes.max(MIN_TABLE_BYTES)).unwrap_or(u32::MAX)
+                })
                 .time_to_idle(RECENT_FOR)
                 .build(),
             address,
@@ -152,15 +152,17 @@ impl RestClient {
         })
     }
 
-    async fn send_once(&self, mut request: Request<Bytes>) -> Result<(Response, Option<HeaderValue>)> {
-        self.transport.wait_for_turn().await?;
-        self.auth.apply(&self.transport, &mut request).await?;
-        let token = request.headers().get(AUTHORIZATION).cloned();
-        Ok((self.transport.send(request).await?, token))
+    /// Adds the credentials to `request`.
+    async fn send_once(&self, request: &mut Request<Bytes>) -> Result<Bytes, Failure> {
+        let prepare = async {
+            self.transport.wait_for_turn().await?;
+            self.auth.apply(&self.transport, request).await
+        };
+        prepare.await.map_err(|unsent| Failure { is_refused: true, ..unsent })?;
+        self.transport.send(request.clone(), MAX_RESPONSE_BYTES).await
     }
 
-    /// Sends a GET, or a POST if there is a body. Returns the body of a successful response.
-    async fn send(&self, url: &str, body: Option<&Value>) -> Result<Bytes, Failure> {
+    fn request(&self, url: &str, body: Option<&Value>) -> Result<Request<Bytes>> {
         let mut request = Request::builder().uri(url);
         if body.is_some() {
             request = request.method(Method::POST).header(CONTENT_TYPE, "application/json");
@@ -172,29 +174,36 @@ impl RestClient {
         let mut request: Request<Bytes> =
             request.map_err(|e| Error::invalid(format!("invalid request: {e}")))?;
         request.headers_mut().extend(self.headers.clone());
+        Ok(request)
+    }
 
-        let (mut is_denied, mut is_renewed, mut tries) = (true, false, 0);
+    /// Sends a GET, or a POST if there is a body. Returns the body of a successful response.
+    async fn send(&self, url: &str, body: Option<&Value>) -> Result<Bytes, Failure> {
+        let mut request = self.request(url, body)?;
+        let (started, mut retries, mut is_renewed) = (Instant::now(), Retries::default(), false);
         loop {
-            tries += 1;
-            let (error, may_repeat) = match self.send_once(request.clone()).await {
-                Ok((response, _)) if response.status.is_success() => return Ok(response.body),
-                Ok((response, token)) => {
-                    let status = response.status.as_u16();
-                    is_denied &= matches!(status, 401 | 403);
-                    let renews =
-                        matches!(status, 401 | 419) && !is_renewed && self.auth.discard(token.as_ref()).await;
-                    is_renewed |= renews;
-                    (response.error(), renews || status == 429)
-                }
-                Err(error) => {
-                    is_denied = false;
-                    (error, false)
-                }
+            let mut sent = request.clone();
+            let failure = match self.send_once(&mut sent).await {
+                Ok(body) => return Ok(body),
+                Err(failure) => failure,
             };
-            if tries == MAX_TRIES || !(may_repeat || (body.is_none() && is_outage(&error))) {
-                return Err(Failure { error: error.context(format!("catalog '{}'", self.name)), is_denied });
+            let is_rejected = matches!(failure.class, Some(Class::Expired | Class::Unauthenticated));
+            if is_rejected && !is_renewed && self.auth.discard(sent.headers().get(AUTHORIZATION)).await {
+                is_renewed = true;
+            } else if failure.class == Some(Class::CannotVend)
+                && sent.headers().contains_key(DELEGATION_HEADER)
+            {
+                // It needs a new idempotency key, or the catalog would repeat its response.
+                request = self.request(url, body)?;
+                request.headers_mut().remove(DELEGATION_HEADER);
+            } else if let Some(pause) = retries.pause(&failure, body.is_none(), started.elapsed()) {
+                tokio::time::sleep(pause).await;
+            } else {
+                return Err(Failure {
+                    error: failure.error.context(format!("catalog '{}'", self.name)),
+                    ..failure
+                });
             }
-            tokio::time::sleep(BACKOFF.exponential(tries)).await;
         }
     }
 
@@ -240,7 +249,7 @@ impl RestClient {
         let url = format!("{}/namespaces?pageSize=1", self.config().await?.base);
         // Some catalogs serve their configuration to anyone. The credentials need not be allowed to list.
         match self.send(&url, None).await {
-            Err(Failure { error, .. }) if self::http::is_rejection(&error) => Err(error),
+            Err(Failure { error, .. }) if error.has_code(&Code::REJECTED_CREDENTIALS) => Err(error),
             _ => Ok(()),
         }
     }
@@ -300,11 +309,8 @@ impl RestClient {
     }
 
     /// `request` is a CreateTableRequest.
-    pub(crate) async fn create_table(&self, database: &str, request: &Value) -> Result<()> {
-        Ok(self
-            .send(&format!("{}/tables", self.namespace_url(database).await?), Some(request))
-            .await
-            .map(drop)?)
+    pub(crate) async fn create_table(&self, database: &str, request: &Value) -> Result<(), Failure> {
+        self.send(&format!("{}/tables", self.namespace_url(database).await?), Some(request)).await.map(drop)
     }
 
     pub(crate) async fn load_table(&self, name: &ExternalName) -> Result<Arc<LoadedTable>> {
@@ -330,6 +336,9 @@ impl RestClient {
     ) -> Result<Arc<LoadedTable>, Failure> {
         let identifier =
             json!({"namespace": name.database.split('.').collect::<Vec<_>>(), "name": name.table});
+        let updates = base.corrections.iter().chain(updates);
+        let updates: Vec<Value> =
+            updates.map(|update| update_json(update, base.metadata.last_column_id())).collect();
         let body = json!({"identifier": identifier, "requirements": requirements, "updates": updates});
         let body = self.send(&self.table_url(name).await?, Some(&body)).await?;
         Ok(self.remember(base.after_commit(LoadedTable::parse(body, &Properties::new(), 0).await?)).await)
