@@ -65,7 +65,7 @@ def read_back(server, random, database, table, columns):
         if not paths:
             return []
         with duckdb.connect() as engine:
-            read = engine.read_parquet(paths).to_arrow_table().drop_columns("_row_source")
+            read = engine.read_parquet(paths).to_arrow_table()
     rows = plain_rows(read)
     for row in rows:
         for column in columns:

@@ -137,11 +137,9 @@ def test_other_engines_pass_over_what_rewritten_files_say_of_their_rows(server, 
     ).fetchone()
     assert counted == (91, 90, sum(expected))
 
-    # The files say it, the manifests do not.
     [path] = data_files(table)
-    of_rows = pq.read_table(path, columns=["id", "_row_origin_position", "_row_added_sequence_number"])
-    origins = {row["id"]: tuple(row.values())[1:] for row in of_rows.to_pylist()}
-    assert origins == {n: (n, 1) for n in range(90)} | {500: (None, None)}
+    assert pq.read_schema(path).names == names
+    assert run(connection, "SELECT count(*) AS n FROM changed WHERE source$updated") == [{"n": 10}]
     columns = {field.field_id for field in table.schema().fields} | {table.schema().find_field("tags.element").field_id}
     for task in table.scan().plan_files():
         assert set(task.file.column_sizes) <= columns and set(task.file.lower_bounds) <= columns
@@ -226,7 +224,7 @@ def test_parquet_columns_go_their_own_ways_into_a_row_group(server, connection, 
     chunks = [group.column(n) for n in range(group.num_columns)]
     copied = {chunk.path_in_schema.split(".")[0] for chunk in chunks if chunk.compression == "SNAPPY"}
     encoded = {chunk.path_in_schema.split(".")[0] for chunk in chunks if chunk.compression == "ZSTD"}
-    assert encoded == {"at", "text", "doc", "origin", "_row_source"}
+    assert encoded == {"at", "text", "doc", "origin"}
     assert copied == {"id", "kind", "small", "ratio", "tags", "place"}
 
     seen = table.scan().to_arrow().sort_by("id")

@@ -93,7 +93,7 @@ impl<'a> Oracle<'a> {
             let file = File::open(&path).unwrap_or_else(|e| panic!("data file {}: {e}", path.display()));
             let reader = ParquetRecordBatchReaderBuilder::try_new(file).unwrap().build().unwrap();
             for mut batch in reader.map(Result::unwrap) {
-                // It is not in the table's schema, so other engines do not see it.
+                // Files of feature level 2 list it.
                 if let Ok(source) = batch.schema().index_of("_row_source") {
                     batch.remove_column(source);
                 }

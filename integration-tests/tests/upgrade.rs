@@ -330,7 +330,10 @@ async fn a_signed_url_is_not_loaded_again() {
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
     const TABLES: [&str; 3] = ["old_cluster", "old_worker", "old_rewrite"];
-    let mut cluster = small_released_cluster().await;
+    // The idle worker is never upgraded, so data files keep the form that the release reads.
+    let (binary, groups) = (Some(released()), vec!["default", "idle"]);
+    let config = ClusterConfig { binary, coordinators: 1, workers: 2, groups, ..ClusterConfig::default() };
+    let mut cluster = Cluster::start(config).await;
     let (file, client) = (cluster.files().join("a.csv"), cluster.client(0).await);
     files::write(&file, "1\n2\n");
     let url = format!("fs://{}/", cluster.files().display());

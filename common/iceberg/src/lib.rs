@@ -5,8 +5,12 @@
 pub mod ancestry;
 pub mod converted_fields;
 pub mod data_file_json;
+#[doc(hidden)]
+pub mod encryption;
 pub mod manifest;
 pub mod metadata_cache;
+#[doc(hidden)]
+pub mod metrics_modes;
 pub mod name_mapping;
 pub mod row_lineage;
 pub mod row_source;

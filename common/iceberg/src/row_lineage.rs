@@ -13,8 +13,8 @@
 //! | added | the data sequence number of the snapshot that inserted it | that of this file |
 //! | updated | that of the snapshot in which it last changed | that of this file |
 //!
-//! Their field ids are in the range that Iceberg reserves, so they never collide with table columns. Other engines read columns
-//! by field id and ignore them.
+//! Their field ids are in the range that Iceberg reserves, so they never collide with table columns. From feature level 3 the
+//! file's Parquet schema does not list them, so other engines never see them (`stevedore_files::unlisted_columns`).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! the number of records that precede it is known. The Parquet footer describes the segments that the data file uses, and its
 //! manifest entry has [bounds](crate::source_bounds) for them.
 //!
-//! The column's field id is reserved, so other engines ignore it.
+//! The column is stored like the [lineage columns](crate::row_lineage).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;

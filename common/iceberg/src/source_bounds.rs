@@ -9,6 +9,7 @@ use iceberg::spec::{DataFile, Datum, PrimitiveLiteral, PrimitiveType, Schema};
 use stevedore_types::error::Result;
 use stevedore_types::ids::JobId;
 
+use crate::metrics_modes::MetricsMode;
 use crate::row_lineage::with_reserved;
 use crate::row_source::SegmentMap;
 
@@ -32,6 +33,13 @@ pub fn with_bound_fields(schema: &Schema) -> Result<Schema> {
 
 /// The field ids, lower bounds and upper bounds for a data file with these segments.
 pub fn of(segments: &SegmentMap) -> Vec<(i32, Datum, Datum)> {
+    with_mode(segments, MetricsMode::Full)
+}
+
+/// Like [`of`], as far as a metrics mode allows.
+#[doc(hidden)]
+pub fn with_mode(segments: &SegmentMap, mode: MetricsMode) -> Vec<(i32, Datum, Datum)> {
+    let Some(length) = mode.bound_length().map(|length| length.min(NAME_BYTES)) else { return Vec::new() };
     let loads = segments.segments().map(|segment| (segment.job, segment.file));
     let names = segments.segments().map(|segment| segment.name.as_bytes());
     let (Some(first_load), Some(last_load), Some(first_name), Some(last_name)) =
@@ -41,10 +49,9 @@ pub fn of(segments: &SegmentMap) -> Vec<(i32, Datum, Datum)> {
     };
     let load =
         |(job, file): (JobId, u32)| Datum::binary(job.0.into_bytes().into_iter().chain(file.to_be_bytes()));
-    let lower = first_name.iter().copied().take(NAME_BYTES);
+    let lower = first_name.iter().copied().take(length);
     // UTF-8 never contains this byte.
-    let upper =
-        last_name.iter().copied().take(NAME_BYTES).chain((last_name.len() > NAME_BYTES).then_some(0xFF));
+    let upper = last_name.iter().copied().take(length).chain((last_name.len() > length).then_some(0xFF));
     vec![(LOAD, load(first_load), load(last_load)), (NAME, Datum::binary(lower), Datum::binary(upper))]
 }
 

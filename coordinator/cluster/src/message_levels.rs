@@ -15,9 +15,11 @@ use stevedore_storage::renewable::RENEWAL_ID;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
+use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{connection_options, scan_optimizations};
 
+use crate::members::worker_level::UNLISTED_COLUMNS;
 use crate::null_order;
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
@@ -43,8 +45,11 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         solo_bytes: _,
         // Older workers report everything in level 0 terms, which every level understands.
         feature_level: _,
+        // Older workers list the columns in the files that they write, which every worker reads.
+        unlisted_columns,
         source,
     } = spec;
+    let of_query = |query: &QuerySpec| of_query(query).max(of_data_files(query, *unlisted_columns));
     let of_source = match source {
         Some(Source::Copy(copy)) => of_copy(copy),
         Some(Source::Query(query)) => of_query(query),
@@ -107,6 +112,17 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
     )
+}
+
+/// The level that a query needs to read the lineage and sources of rows, if it uses them.
+pub(crate) fn of_data_files(query: &QuerySpec, unlisted_columns: bool) -> u32 {
+    let names_sources = || SOURCE_COLUMNS.iter().any(|name| query.sql.contains(name));
+    let reads_them = |relation: &Relation| match &relation.relation {
+        Some(Target::Table(table)) => table.numbered || !table.loads.is_empty() || names_sources(),
+        Some(Target::Stream(_)) => true,
+        Some(Target::Stage(_) | Target::Schema(_) | Target::Rows(_)) | None => false,
+    };
+    if unlisted_columns && query.relations.iter().any(reads_them) { UNLISTED_COLUMNS } else { 0 }
 }
 
 fn of_copy(copy: &CopySource) -> u32 {
@@ -184,6 +200,7 @@ fn of_scan(scan: &StageScan) -> u32 {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use stevedore_proto::v1::TableScan;
     use stevedore_types::file_format::FormatKind;
 
     use super::*;
@@ -197,6 +214,23 @@ mod tests {
         };
         let copy = CopySource { scan: Some(scan), ..CopySource::default() };
         SliceSpec { source: Some(Source::Copy(copy)), ..SliceSpec::default() }
+    }
+
+    #[test]
+    fn older_workers_read_only_the_listed_columns() {
+        let table = |numbered| Target::Table(TableScan { numbered, ..TableScan::default() });
+        for (sql, target, level) in [
+            ("SELECT a", table(false), 0),
+            ("SELECT source$row", table(false), 3),
+            ("SELECT a", table(true), 3),
+            ("SELECT a", Target::Stream(Default::default()), 3),
+        ] {
+            let relations = vec![Relation { name: String::new(), relation: Some(target) }];
+            let query = QuerySpec { sql: sql.to_owned(), relations, ..QuerySpec::default() };
+            let spec = SliceSpec { source: Some(Source::Query(query)), ..SliceSpec::default() };
+            assert_eq!(of_slice(&spec), 0);
+            assert_eq!(of_slice(&SliceSpec { unlisted_columns: true, ..spec }), level, "{sql}");
+        }
     }
 
     #[test]

@@ -35,6 +35,7 @@ use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
+use crate::members::worker_level::has_unlisted_columns;
 use crate::message_levels;
 use crate::node_stats::Queries;
 use crate::peers::Peers;
@@ -219,7 +220,9 @@ impl WorkerDirectory {
             let mut listed = listed.unwrap_or_default();
             listed.retain(|worker| is_of(worker, group));
             if listed.iter().any(|worker| worker.feature_level < KNOWN_LEVEL) {
-                let level = message_levels::of_query(spec);
+                let unlisted_columns = has_unlisted_columns(&*self.replica.local())?;
+                let level =
+                    message_levels::of_query(spec).max(message_levels::of_data_files(spec, unlisted_columns));
                 listed.retain(|worker| worker.feature_level >= level);
                 if listed.is_empty() {
                     last = too_old(group, level);

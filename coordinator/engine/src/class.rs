@@ -186,7 +186,9 @@ impl<'a> Class<'a> {
             Statement::Presign(_) => listing(PRESIGNED),
             Statement::Remove(_) => command(ResultKind::RowsAndChanges(REMOVED)),
             Statement::CreateToken(_) => command(ResultKind::RowsAndChanges(NEW_TOKEN)),
-            Statement::OptimizeTable { .. } => command(ResultKind::RowsAndChanges(OPTIMIZE_TABLE)),
+            Statement::OptimizeTable { .. } | Statement::RewriteTable { .. } => {
+                command(ResultKind::RowsAndChanges(OPTIMIZE_TABLE))
+            }
             Statement::Transaction(_)
             | Statement::CreateDatabase { .. }
             | Statement::DropDatabase { .. }

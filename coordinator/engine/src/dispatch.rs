@@ -102,6 +102,7 @@ impl Engine {
             Statement::AlterTableSetOptions { table, if_exists, options } => {
                 self.set_table_options(handle, &table, if_exists, options).await
             }
+            Statement::RewriteTable { table, dry_run } => self.rewrite_table(handle, &table, dry_run).await,
             Statement::OptimizeTable { table, what, dry_run } => {
                 self.optimize(handle, &table, what, dry_run).await
             }

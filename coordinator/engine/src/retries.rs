@@ -81,7 +81,9 @@ impl Engine {
             || Error::not_found(format!("statement {} has run, but its rows have expired", handle.id));
         match (statement, first) {
             (Statement::Remove(_), _) => self.repeated_remove(handle).await?.ok_or_else(expired),
-            (Statement::OptimizeTable { .. }, _) => self.repeated_optimize(handle).await?.ok_or_else(expired),
+            (Statement::OptimizeTable { .. } | Statement::RewriteTable { .. }, _) => {
+                self.repeated_optimize(handle).await?.ok_or_else(expired)
+            }
             (Statement::Pipe(PipeStatement::Queue { .. }), _) => self.queued_files(handle).await,
             (Statement::AdoptFiles(_), _) => crate::statements::adopt::result(0),
             (Statement::CreateToken(create), first) => repeated_token(create, &first),

@@ -442,6 +442,11 @@ pub enum Command {
         command: Box<Command>,
     },
 
+    /// Records that all workers support a feature level.
+    #[doc(hidden)]
+    RaiseWorkerLevel {
+        level: u32,
+    },
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -461,6 +466,7 @@ impl Command {
             Self::Noop => "noop",
             Self::Bootstrap { .. } => "bootstrap",
             Self::RaiseLevel { .. } => "raise_level",
+            Self::RaiseWorkerLevel { .. } => "raise_worker_level",
             Self::CreateDatabase { .. } => "create_database",
             Self::DropDatabase { .. } => "drop_database",
             Self::CreateTable(_) => "create_table",

@@ -98,6 +98,10 @@ pub(crate) fn feature_level() -> Key {
     Key::new(b"Ml")
 }
 
+pub(crate) fn worker_level() -> Key {
+    Key::new(b"Mv")
+}
+
 /// The sealing keys in use.
 pub(crate) fn sealing_keys() -> Key {
     Key::new(b"Ms")

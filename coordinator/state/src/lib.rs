@@ -36,6 +36,8 @@ pub mod tasks;
 pub mod transactions;
 pub mod view;
 pub mod worker_groups;
+#[doc(hidden)]
+pub mod worker_level;
 mod write_set;
 
 pub use apply::{Applied, apply};

@@ -17,8 +17,7 @@ def data_files(server, database):
 def chunks(paths):
     footers = [pq.read_metadata(path) for path in paths]
     groups = [footer.row_group(n) for footer in footers for n in range(footer.num_row_groups)]
-    found = [group.column(n) for group in groups for n in range(group.num_columns)]
-    return [chunk for chunk in found if chunk.path_in_schema != "_row_source"]
+    return [group.column(n) for group in groups for n in range(group.num_columns)]
 
 
 def codecs(paths):
@@ -42,7 +41,7 @@ def test_split_floats_are_not_copied_into_a_table(connection, files, data_files)
     run(connection, "CREATE TABLE t (x DOUBLE) RECOMPRESS = FALSE")
     run(connection, f"COPY INTO t FROM @{files.stage} FILE_FORMAT = (TYPE = PARQUET)")
     assert {chunk.encodings for chunk in chunks(data_files("t"))} == {("PLAIN", "RLE")}
-    assert pq.read_table(data_files("t")).to_pydict() == {**rows.to_pydict(), "_row_source": list(range(1, ROWS + 1))}
+    assert pq.read_table(data_files("t")).to_pydict() == rows.to_pydict()
 
 
 @pytest.fixture
@@ -126,4 +125,4 @@ def test_a_year_of_days_in_any_order_makes_a_file_a_day_with_little_memory(tmp_p
         run(connection, f"COPY INTO t FROM 'fs://{folder}/' FILE_FORMAT = (TYPE = CSV)")
     paths = list(server.data_dir.glob("warehouse/*/t-*/data/*.parquet"))
     assert len(paths) == 365
-    assert pq.read_table(paths).sort_by("n").to_pydict() == {**expected, "_row_source": [n + 1 for n in expected["n"]]}
+    assert pq.read_table(paths).sort_by("n").to_pydict() == expected

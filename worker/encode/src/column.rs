@@ -26,6 +26,9 @@ const MIN_PAGE_BYTES: usize = 64 << 10;
 /// The library keeps a compressor for each leaf and does not count its memory, which grows with the pages up to this size.
 const COMPRESSOR_BYTES: usize = 512 << 10;
 
+/// The limit on string and binary bounds in columns with long bounds.
+const LONG_BOUND_BYTES: usize = 1 << 10;
+
 /// How pages are written.
 #[derive(Debug, Clone, Copy)]
 pub struct PageOptions {
@@ -61,6 +64,8 @@ pub struct FileLayout {
     choices: Vec<Choices>,
     /// The column that is always delta-encoded.
     counter: Option<usize>,
+    /// For each column, the limit on its bounds if it is not the default.
+    bound_bytes: Vec<Option<usize>>,
     compatible: bool,
     compression: Compression,
 }
@@ -95,6 +100,7 @@ impl FileLayout {
         };
         let choices = leaves.iter().map(|_| Choices::default()).collect();
         Ok(Self {
+            bound_bytes: vec![None; leaves.len()],
             schema,
             parquet_schema,
             leaves,
@@ -109,6 +115,16 @@ impl FileLayout {
     #[must_use]
     pub fn with_counter(self, column: usize) -> Self {
         Self { counter: Some(column), ..self }
+    }
+
+    /// Keeps longer strings whole in the statistics of the columns that have these leaves.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_long_bounds(mut self, leaves: impl Iterator<Item = usize>) -> Self {
+        for leaf in leaves {
+            self.bound_bytes[self.parquet_schema.get_column_root_idx(leaf)] = Some(LONG_BOUND_BYTES);
+        }
+        self
     }
 
     /// Encodes consecutive values as a whole chunk of the [counter](Self::with_counter) column, at no cost per value.
@@ -144,15 +160,17 @@ impl FileLayout {
             false => self.choices[column].choose(sample, self.compatible),
         };
         let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(MIN_PAGE_BYTES);
+        let bound_bytes = self.bound_bytes[column];
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
             let pages = Pages::new(self.compression);
-            FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes)
+            FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes, bound_bytes)
         });
         let leaves = match flat {
             Some(flat) => Leaves::Flat(Box::new(flat)),
             None => {
                 let stored = &self.parquet_schema.root_schema().get_fields()[column];
-                let writers = leaf_writers(&field, stored, leaves.iter().zip(encodings), self.compression);
+                let writers =
+                    leaf_writers(&field, stored, leaves.iter().zip(encodings), self.compression, bound_bytes);
                 Leaves::Library(writers.map_err(|e| failed(&field, &e))?)
             }
         };

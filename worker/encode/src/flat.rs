@@ -96,6 +96,7 @@ impl FlatWriter {
         encoding: LeafEncoding,
         pages: Pages,
         page_bytes: usize,
+        bound_bytes: Option<usize>,
     ) -> Option<Self> {
         use DataType::{Date32, Decimal128, Int32, Int64, Timestamp};
         let values: Box<dyn Values> = match (ty, column.physical_type()) {
@@ -116,7 +117,7 @@ impl FlatWriter {
             page_bytes,
             values,
             valid: BooleanBufferBuilder::new(0),
-            facts: ColumnStats::default(),
+            facts: ColumnStats::with_bound_bytes(bound_bytes),
             pages,
         })
     }

@@ -6,7 +6,7 @@ use arrow::datatypes::{FieldRef, Schema};
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, ArrowRowGroupWriterFactory};
 use parquet::basic::{Compression, Encoding, Type as PhysicalType};
 use parquet::errors::Result;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::properties::{DEFAULT_STATISTICS_TRUNCATE_LENGTH, EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnDescPtr, Type, TypePtr};
 
@@ -18,10 +18,12 @@ pub(crate) fn leaf_writers<'a>(
     stored: &TypePtr,
     leaves: impl Iterator<Item = (&'a ColumnDescPtr, LeafEncoding)>,
     compression: Compression,
+    bound_bytes: Option<usize>,
 ) -> Result<Vec<ArrowColumnWriter>> {
     let mut properties = WriterProperties::builder()
         .set_compression(compression)
         .set_statistics_enabled(EnabledStatistics::Chunk)
+        .set_statistics_truncate_length(bound_bytes.or(DEFAULT_STATISTICS_TRUNCATE_LENGTH))
         // Our own chunks have no offset index, and either all chunks of a file have one or none does.
         .set_offset_index_disabled(true);
     for (leaf, encoding) in leaves {

@@ -14,6 +14,7 @@ pub mod spool;
 pub mod storage_access;
 #[cfg(test)]
 mod test_files;
+pub mod unlisted_columns;
 pub mod write;
 
 /// The stack size of every worker thread, including the runtime's. Expressions are evaluated recursively and may be 1,000

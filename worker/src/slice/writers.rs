@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use iceberg::spec::{PartitionSpec, Schema};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_files::storage_access::storage_spec;
-use stevedore_files::write::{BatchSink, TableWriter, WriteTarget, WrittenFile};
-use stevedore_iceberg::{row_lineage, row_source};
+use stevedore_files::write::{BatchSink, FileOptions, TableWriter, WriteTarget, WrittenFile};
+use stevedore_iceberg::metrics_modes::MetricsModes;
+use stevedore_iceberg::{encryption, row_lineage, row_source};
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{CopySource, RejectedRow, SliceSpec, TableTarget};
 use stevedore_types::{Error, Result};
@@ -58,12 +59,15 @@ impl SliceRunner {
         schema: Schema,
         partitioning: PartitionSpec,
     ) -> Result<TableWriter> {
+        encryption::check_properties(&target.properties)?;
         let access = target.warehouse.as_ref().ok_or_else(|| missing("the warehouse"))?;
         let store = self.stores.get(&storage_spec(access)?)?;
         let path = store.path_of_uri(&target.data_location)?;
         let objects = store
             .object_store()
             .ok_or_else(|| Error::not_supported(format!("writing tables to '{}'", store.root_uri())))?;
+        let metrics = MetricsModes::new(&target.properties, &schema);
+        let options = FileOptions { metrics, unlisted_columns: spec.unlisted_columns };
         let write = WriteTarget {
             schema,
             spec: partitioning,
@@ -75,7 +79,7 @@ impl SliceRunner {
             recompress: spec.recompress,
             spill_folder: self.folder.path().to_owned(),
         };
-        TableWriter::new(write, attempt_of(spec)?, self.encoders.clone())
+        TableWriter::with_options(write, options, attempt_of(spec)?, self.encoders.clone())
     }
 }
 

@@ -153,7 +153,8 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         }
         Statement::UndropTable { table } => needs.on(P::Drop, On::DatabaseOf(table.clone())),
         Statement::TruncateTable { table } => needs.relation(P::Delete, table),
-        Statement::OptimizeTable { table, what: _, dry_run: _ } => needs.relation(P::Super, table),
+        Statement::OptimizeTable { table, what: _, dry_run: _ }
+        | Statement::RewriteTable { table, dry_run: _ } => needs.relation(P::Super, table),
         Statement::RenameTable { table, if_exists, to } => {
             // Moving a table exposes it to everyone who has privileges on all tables of the new database.
             let moves = to.database.is_some() && to.database != table.database;

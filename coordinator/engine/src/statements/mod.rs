@@ -22,6 +22,7 @@ mod pipes;
 mod processes;
 mod remove;
 mod revert;
+mod rewrite_table;
 mod session;
 mod stages;
 mod streams;

@@ -20,16 +20,16 @@ use crate::session::handle::StatementHandle;
 /// The `action` value in the result of COMPACT.
 const COMPACT_ACTION: &str = "write files together";
 /// How many times a compaction yields to statements that change rows.
-const MAX_TRIES: u32 = 5;
+pub(super) const MAX_TRIES: u32 = 5;
 
 /// A row of the result: the action, a count, and bytes.
 type Done = (String, u64, Option<u64>);
 
-fn done(action: &str, count: u64, bytes: Option<u64>) -> Done {
+pub(super) fn done(action: &str, count: u64, bytes: Option<u64>) -> Done {
     (action.to_owned(), count, bytes)
 }
 
-fn result_of(done: Vec<Done>) -> Result<Execution> {
+pub(super) fn result_of(done: Vec<Done>) -> Result<Execution> {
     let row =
         |(action, count, bytes): Done| -> Vec<Value> { vec![action.into(), count.into(), bytes.into()] };
     Execution::rows(OPTIMIZE_TABLE, &done.into_iter().map(row).collect::<Vec<_>>())

@@ -89,8 +89,8 @@ impl Bundle {
     }
 }
 
-/// The files of each slice, ordered by benefit per cost, best first.
-fn bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Vec<LiveFile>> {
+/// Puts every file into a bundle, whether or not compacting it pays.
+fn all_bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Bundle> {
     let mut partitions: HashMap<(i32, Struct), Vec<LiveFile>> = HashMap::new();
     for file in files {
         partitions.entry(file.partition.clone()).or_default().push(file);
@@ -111,7 +111,13 @@ fn bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Vec<L
         }
         bundles.push(bundle);
     }
-    let worth_it = bundles.into_iter().filter(|bundle| bundle.should_compact(mode));
+    bundles.retain(|bundle| !bundle.files.is_empty());
+    bundles
+}
+
+/// The files of each slice, ordered by benefit per cost, best first.
+fn bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Vec<LiveFile>> {
+    let worth_it = all_bundles(files, target, mode).into_iter().filter(|bundle| bundle.should_compact(mode));
     let mut bundles: Vec<_> = worth_it.map(|bundle| (bundle.gain(), bundle.files)).collect();
     bundles.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1[0].location.cmp(&b.1[0].location)));
     bundles.into_iter().take(MAX_SLICES).map(|(_, files)| files).collect()
@@ -139,6 +145,39 @@ impl Candidates {
     /// Plans as much of the work as one job can do.
     pub fn compaction(&self, mode: CompactionMode) -> Compaction {
         Compaction { bundles: bundles(self.files.clone(), self.target, mode) }
+    }
+}
+
+/// The compaction of all files that a table had at one time.
+#[doc(hidden)]
+pub struct Rewrite {
+    bytes_by_location: HashMap<String, u64>,
+}
+
+impl Rewrite {
+    pub async fn of(context: &Context, table: &Table) -> Result<Self> {
+        let files = Self::live_files(context, table).await?;
+        Ok(Self { bytes_by_location: files.into_iter().map(|file| (file.location, file.bytes)).collect() })
+    }
+
+    /// The number and total size of the files.
+    pub fn size(&self) -> (u64, u64) {
+        (self.bytes_by_location.len() as u64, self.bytes_by_location.values().sum())
+    }
+
+    /// Plans one job for files that the table still has. `None` if there are none.
+    pub async fn next_step(&self, context: &Context, table: &Table) -> Result<Option<Compaction>> {
+        let mut files = Self::live_files(context, table).await?;
+        files.retain(|file| self.bytes_by_location.contains_key(&file.location));
+        let target = options::target_file_bytes(&table.options, &context.scheduling);
+        let bundles = all_bundles(files, target, CompactionMode::Full).into_iter().take(MAX_SLICES);
+        let bundles: Vec<_> = bundles.map(|bundle| bundle.files).collect();
+        Ok((!bundles.is_empty()).then_some(Compaction { bundles }))
+    }
+
+    async fn live_files(context: &Context, table: &Table) -> Result<Vec<LiveFile>> {
+        let metadata = context.committer.load(&table.metadata_location).await?;
+        context.committer.compaction_candidates(&metadata, u64::MAX, usize::MAX).await
     }
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
+use stevedore_cluster::members::worker_level::has_unlisted_columns;
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
@@ -195,6 +196,7 @@ fn table_slice(
         solo_bytes: 0,
         portion_bytes: context.scheduling.portion_bytes(),
         feature_level: feature_level(view)?,
+        unlisted_columns: has_unlisted_columns(view)?,
     })
 }
 
@@ -252,6 +254,7 @@ async fn unload_slice(
         solo_bytes: 0,
         portion_bytes: 0,
         feature_level: feature_level(view)?,
+        unlisted_columns: has_unlisted_columns(view)?,
     })
 }
 

@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use stevedore_cluster::leadership::while_leading;
+use stevedore_cluster::members::worker_level;
 use stevedore_cluster::message_levels;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::{Supervisor, propagate_panic};
@@ -360,6 +361,7 @@ impl Driver {
         let Assignment { slice, worker } = assignment;
         let replica = &self.context.replica;
         let Some(job) = jobs::job(&*replica.local(), slice.job)? else { return Ok(()) };
+        worker_level::raise(replica, &self.context.directory).await?;
         let Some(incarnation) = self.workers.incarnation(worker, &job.group) else { return Ok(()) };
         let command = Command::LeaseSlice {
             job: slice.job,

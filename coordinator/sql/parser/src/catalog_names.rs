@@ -133,6 +133,7 @@ impl Resolver<'_> {
             }
             S::DropTable { table, .. }
             | S::OptimizeTable { table, .. }
+            | S::RewriteTable { table, .. }
             | S::TruncateTable { table }
             | S::Verify { table, .. }
             | S::DescTable { table }

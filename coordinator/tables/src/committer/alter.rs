@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::{NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
+use stevedore_iceberg::metrics_modes;
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widened_field,
@@ -221,12 +222,15 @@ impl Committer {
         &self,
         metadata: &TableMetadata,
         schema: Schema,
-        set: HashMap<String, String>,
+        mut set: HashMap<String, String>,
         remove: &[String],
     ) -> Result<PendingCommit> {
         check_writable(metadata)?;
+        let (modes, old_modes) =
+            metrics_modes::after_schema_change(metadata.properties(), metadata.current_schema(), &schema);
+        set.extend(modes);
         let mut updates = schema_updates(schema, set);
-        updates.push(TableUpdate::RemoveProperties { removals: remove.to_vec() });
+        updates.push(TableUpdate::RemoveProperties { removals: [remove, &old_modes].concat() });
         Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
     }
 }

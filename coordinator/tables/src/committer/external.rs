@@ -13,7 +13,7 @@ use iceberg::spec::{
 };
 use iceberg::{TableRequirement, TableUpdate};
 use stevedore_iceberg::ancestry::Ancestry;
-use stevedore_iceberg::row_lineage;
+use stevedore_iceberg::{encryption, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::schema::TableSchema;
@@ -298,6 +298,8 @@ fn check_field_ids(base: &TableMetadata, new: &TableMetadata, last_reserved: i32
 
 /// Rejects a table that Stevedore could not read or append to.
 pub(crate) fn check_supported(metadata: &TableMetadata) -> Result<()> {
+    encryption::check_properties(metadata.properties())?;
+    metadata.snapshots().try_for_each(|snapshot| encryption::check_snapshot(snapshot))?;
     if metadata.format_version() == FormatVersion::V1 {
         return Err(
             Error::not_supported("Iceberg format version 1").hint("use or upgrade to format version 2")

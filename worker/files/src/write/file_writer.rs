@@ -12,7 +12,7 @@ use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use iceberg::spec::Struct;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{KeyValue, ParquetMetaData};
+use parquet::file::metadata::{FileMetaData, KeyValue, ParquetMetaData, ParquetMetaDataWriter};
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
@@ -28,6 +28,7 @@ use super::stats::{Finished, NanCounts, data_file_json};
 use super::table_writer::{ChunkSize, WriteContext};
 use super::upload::{self, Output, PartSink, Upload};
 use super::{EncodedFile, WrittenFile};
+use crate::unlisted_columns::{WRITER, unlist};
 
 /// Batches with fewer rows are concatenated before encoding.
 const FEW_ROWS: usize = 32;
@@ -255,7 +256,7 @@ impl FileWriter {
 
     fn start(&self) -> Result<OpenFile> {
         let context = &self.context;
-        let created_by = concat!("stevedore version ", env!("CARGO_PKG_VERSION")).to_owned();
+        let created_by = [WRITER, env!("CARGO_PKG_VERSION")].concat();
         let properties = Arc::new(WriterProperties::builder().set_created_by(created_by).build());
         let (sink, upload) = upload::start(&context.output, &self.name, &context.part_buffers);
         // The files carry Iceberg's field ids. An embedded Arrow schema would only be one more thing for readers to disagree on.
@@ -295,9 +296,11 @@ impl FileWriter {
         let segments = self.segments.numbers();
         let registry = context.sources.as_ref().filter(|_| !segments.is_empty());
         let sources = registry.map(|registry| registry.select(&segments)).transpose()?;
+        let unlisted_columns = context.unlisted_columns;
         let finish = move || {
             only_group.map_or(Ok(()), |columns| append_row_group(&mut parquet, columns, rows))?;
-            finish_parquet(parquet, sources.as_ref()).map(|(metadata, bytes)| (metadata, bytes, sources))
+            finish_parquet(parquet, sources.as_ref(), unlisted_columns)
+                .map(|(metadata, bytes)| (metadata, bytes, sources))
         };
         // This waits for the upload, so it must not run on an encoder thread.
         let finished = tokio::task::spawn_blocking(finish)
@@ -317,9 +320,8 @@ impl FileWriter {
             nans: &nans,
             sources: sources.as_ref(),
             partition: self.partition,
-            spec_id: context.table.spec.spec_id(),
         };
-        let json = data_file_json(&file, &context.table.schema, &context.table.partition_type)?;
+        let json = data_file_json(&file, &context.table)?;
         if let Output::Lane(out) = &context.output {
             let end = EncodedEnd {
                 file: self.name,
@@ -463,14 +465,41 @@ fn append_row_group(parquet: &mut ParquetFile, columns: Vec<RowGroupColumn>, row
     appended.map(drop).map_err(|e| parquet_failed(&e))
 }
 
-fn finish_parquet(mut parquet: ParquetFile, sources: Option<&SegmentMap>) -> Result<(ParquetMetaData, u64)> {
-    if let Some(sources) = sources {
-        parquet.append_key_value_metadata(KeyValue::new(FOOTER_KEY.to_owned(), sources.encode()?));
-    }
-    let metadata = parquet.finish().map_err(|e| parquet_failed(&e))?;
+fn finish_parquet(
+    mut parquet: ParquetFile,
+    sources: Option<&SegmentMap>,
+    unlisted_columns: bool,
+) -> Result<(ParquetMetaData, u64)> {
+    let sources = sources.map(SegmentMap::encode).transpose()?;
+    let entries = sources.map(|sources| vec![KeyValue::new(FOOTER_KEY.to_owned(), sources)]);
+    let metadata = write_footer(&mut parquet, entries, unlisted_columns).map_err(|e| parquet_failed(&e))?;
     let bytes = parquet.bytes_written() as u64;
     parquet.inner_mut().complete()?;
     Ok((metadata, bytes))
+}
+
+/// Replaces the library's `finish`, which would list every column.
+fn write_footer(
+    parquet: &mut ParquetFile,
+    entries: Option<Vec<KeyValue>>,
+    unlisted_columns: bool,
+) -> Result<ParquetMetaData, ParquetError> {
+    let (groups, properties) = (parquet.flushed_row_groups().to_vec(), parquet.properties());
+    let file = FileMetaData::new(
+        properties.writer_version().as_num(),
+        groups.iter().map(|group| group.num_rows()).sum(),
+        Some(properties.created_by().to_owned()),
+        entries,
+        Arc::new(parquet.schema_descr().clone()),
+        None,
+    );
+    let footer = ParquetMetaData::new(file, groups);
+    let footer = if unlisted_columns { unlist(footer)? } else { footer };
+    let mut bytes = Vec::new();
+    ParquetMetaDataWriter::new(&mut bytes, &footer).finish()?;
+    parquet.write_all(&bytes)?;
+    parquet.flush()?;
+    Ok(footer)
 }
 
 fn closed() -> Error {

@@ -54,6 +54,8 @@ pub use storage_arrays::foreign_types;
 pub use storage_arrays::to_storage;
 #[doc(hidden)]
 pub use table_layout::TableLayout;
+#[doc(hidden)]
+pub use table_writer::FileOptions;
 pub use table_writer::{TableWriter, WriteTarget};
 #[doc(hidden)]
 pub use upload::send_to_holder;

@@ -7,24 +7,23 @@ use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray}
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use iceberg::spec::{
-    DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, PrimitiveType, Schema, Struct,
-    StructType,
+    DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, PrimitiveType, Struct,
 };
 use parquet::basic::Type as PhysicalType;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
-use parquet::schema::types::ColumnDescriptor;
+use parquet::schema::types::{ColumnDescriptor, SchemaDescriptor};
+use stevedore_iceberg::metrics_modes::{MetricsMode, MetricsModes};
 use stevedore_iceberg::row_lineage::is_reserved;
 use stevedore_iceberg::row_source::SegmentMap;
 use stevedore_iceberg::{data_file_json, source_bounds};
 use stevedore_types::schema::FIELD_ID;
 use stevedore_types::{Error, Result};
 
-/// The number of columns that get statistics other than their size, as in Iceberg's default. Manifest entries with thousands of
-/// columns would cost more in planning than they save.
-const COLUMNS_WITH_STATISTICS: usize = 100;
-/// The maximum length of a bound, in characters or bytes.
-const BOUND_LENGTH: usize = 16;
+use super::TableLayout;
+
+/// Parquet statistics of the usual length hold at least this many characters.
+const SHORT_BOUND: usize = 16;
 /// A data file's JSON must fit into one chunk of a report.
 const JSON_BYTES: usize = 40 << 10;
 
@@ -113,55 +112,69 @@ pub(super) struct Finished<'a> {
     pub(super) nans: &'a NanCounts,
     pub(super) sources: Option<&'a SegmentMap>,
     pub(super) partition: Struct,
-    pub(super) spec_id: i32,
 }
 
-/// Serializes the data file as JSON that is small enough for a report. If necessary, the bounds of the last columns are dropped.
-pub(super) fn data_file_json(
-    file: &Finished<'_>,
-    schema: &Schema,
-    partition_type: &StructType,
-) -> Result<String> {
-    let mut columns = COLUMNS_WITH_STATISTICS;
-    loop {
-        let data_file = data_file(file, schema, columns)?;
-        let json = data_file_json::to_json(data_file, file.spec_id, partition_type)?;
-        if json.len() <= JSON_BYTES || columns == 0 {
-            return Ok(json);
-        }
-        columns /= 2;
+/// A Parquet column whose metrics mode is not `none`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct MeasuredLeaf {
+    pub(super) index: usize,
+    id: i32,
+    mode: MetricsMode,
+}
+
+impl MeasuredLeaf {
+    pub(super) fn has_long_bounds(&self) -> bool {
+        self.mode.bound_length() > Some(SHORT_BOUND)
     }
 }
 
-fn data_file(file: &Finished<'_>, schema: &Schema, columns: usize) -> Result<DataFile> {
+pub(super) fn measured_leaves(schema: &SchemaDescriptor, metrics: &MetricsModes) -> Vec<MeasuredLeaf> {
+    let leaves = schema.columns().iter().enumerate().filter_map(|(index, column)| {
+        let info = column.self_type().get_basic_info();
+        let id = info.has_id().then(|| info.id()).filter(|id| !is_reserved(*id))?;
+        Some(MeasuredLeaf { index, id, mode: metrics.of_field(id, index) })
+    });
+    leaves.filter(|leaf| leaf.mode != MetricsMode::None).collect()
+}
+
+/// Serializes the data file as JSON that is small enough for a report. If necessary, the last columns get no statistics.
+pub(super) fn data_file_json(file: &Finished<'_>, table: &TableLayout) -> Result<String> {
+    let mut leaves = table.measured.as_slice();
+    loop {
+        let data_file = data_file(file, table, leaves)?;
+        let json = data_file_json::to_json(data_file, table.spec.spec_id(), &table.partition_type)?;
+        if json.len() <= JSON_BYTES || leaves.is_empty() {
+            return Ok(json);
+        }
+        leaves = &leaves[..leaves.len() * JSON_BYTES / json.len()];
+    }
+}
+
+fn data_file(file: &Finished<'_>, table: &TableLayout, leaves: &[MeasuredLeaf]) -> Result<DataFile> {
     let mut sizes: HashMap<i32, u64> = HashMap::new();
     let mut values: HashMap<i32, u64> = HashMap::new();
     let mut nulls: HashMap<i32, u64> = HashMap::new();
     let mut bounds = Bounds::default();
-    // Limit the sizes too: they are useless without the other statistics, and with thousands of columns they are all that
-    // remains.
     for group in file.metadata.row_groups() {
-        for chunk in group.columns().iter().take(columns) {
-            let descriptor = chunk.column_descr();
-            let info = descriptor.self_type().get_basic_info();
-            if !info.has_id() || is_reserved(info.id()) {
-                continue;
-            }
-            let id = info.id();
+        for &MeasuredLeaf { index, id, mode } in leaves {
+            let chunk = group.column(index);
             *sizes.entry(id).or_default() += u64::try_from(chunk.compressed_size()).unwrap_or(0);
-            if descriptor.max_rep_level() > 0 {
+            if chunk.column_descr().max_rep_level() > 0 {
                 continue;
             }
             *values.entry(id).or_default() += u64::try_from(chunk.num_values()).unwrap_or(0);
             if let Some(count) = chunk.statistics().and_then(Statistics::null_count_opt) {
                 *nulls.entry(id).or_default() += count;
             }
-            if let Some(ty) = schema.field_by_id(id).and_then(|field| field.field_type.as_primitive_type()) {
-                bounds.include(id, ty, chunk);
+            if let Some(ty) =
+                table.schema.field_by_id(id).and_then(|field| field.field_type.as_primitive_type())
+            {
+                bounds.include(id, ty, mode, chunk);
             }
         }
     }
-    for (id, lower, upper) in file.sources.into_iter().flat_map(source_bounds::of) {
+    let of_sources = file.sources.map(|sources| source_bounds::with_mode(sources, table.source_metrics));
+    for (id, lower, upper) in of_sources.unwrap_or_default() {
         bounds.lower.insert(id, lower);
         bounds.upper.insert(id, upper);
     }
@@ -173,7 +186,7 @@ fn data_file(file: &Finished<'_>, schema: &Schema, columns: usize) -> Result<Dat
         .file_path(file.location.to_owned())
         .file_format(DataFileFormat::Parquet)
         .partition(file.partition.clone())
-        .partition_spec_id(file.spec_id)
+        .partition_spec_id(table.spec.spec_id())
         .record_count(u64::try_from(file.metadata.file_metadata().num_rows()).unwrap_or(0))
         .file_size_in_bytes(file.bytes)
         .column_sizes(sizes)
@@ -197,10 +210,8 @@ struct Bounds {
 }
 
 impl Bounds {
-    fn include(&mut self, id: i32, ty: &PrimitiveType, chunk: &ColumnChunkMetaData) {
-        if self.unbounded.contains(&id) {
-            return;
-        }
+    fn include(&mut self, id: i32, ty: &PrimitiveType, mode: MetricsMode, chunk: &ColumnChunkMetaData) {
+        let Some(length) = mode.bound_length().filter(|_| !self.unbounded.contains(&id)) else { return };
         let statistics = chunk.statistics();
         let min = statistics.and_then(Statistics::min_bytes_opt);
         let max = statistics.and_then(Statistics::max_bytes_opt);
@@ -212,9 +223,12 @@ impl Bounds {
                 return;
             }
         }
-        let min = min.and_then(|bytes| lower_bound(ty, bytes));
-        let max = max.and_then(|bytes| upper_bound(ty, bytes));
-        let (Some(min), Some(max)) = (min, max) else {
+        let min = min.and_then(|bytes| lower_bound(ty, bytes, length));
+        let max = max.and_then(|bytes| upper_bound(ty, bytes, length));
+        // Under `full`, engines compute MIN and MAX of strings from the bounds.
+        let is_truncated =
+            matches!(statistics, Some(Statistics::ByteArray(of)) if !of.min_is_exact() || !of.max_is_exact());
+        let Some((min, max)) = min.zip(max).filter(|_| mode != MetricsMode::Full || !is_truncated) else {
             self.unbounded.insert(id);
             self.lower.remove(&id);
             self.upper.remove(&id);
@@ -231,30 +245,30 @@ impl Bounds {
     }
 }
 
-fn lower_bound(ty: &PrimitiveType, bytes: &[u8]) -> Option<Datum> {
+fn lower_bound(ty: &PrimitiveType, bytes: &[u8], length: usize) -> Option<Datum> {
     match ty {
         PrimitiveType::String => {
             let text = std::str::from_utf8(bytes).ok()?;
-            Some(Datum::string(prefix(text)))
+            Some(Datum::string(prefix(text, length)))
         }
-        PrimitiveType::Binary => Some(Datum::binary(bytes[..bytes.len().min(BOUND_LENGTH)].to_vec())),
+        PrimitiveType::Binary => Some(Datum::binary(bytes[..bytes.len().min(length)].to_vec())),
         _ => exact(ty, bytes),
     }
 }
 
-fn upper_bound(ty: &PrimitiveType, bytes: &[u8]) -> Option<Datum> {
+fn upper_bound(ty: &PrimitiveType, bytes: &[u8], length: usize) -> Option<Datum> {
     match ty {
         PrimitiveType::String => {
             let text = std::str::from_utf8(bytes).ok()?;
-            let cut = prefix(text);
+            let cut = prefix(text, length);
             if cut.len() == text.len() {
                 Some(Datum::string(text))
             } else {
                 next_text(cut).map(Datum::string)
             }
         }
-        PrimitiveType::Binary if bytes.len() > BOUND_LENGTH => {
-            let mut cut = bytes[..BOUND_LENGTH].to_vec();
+        PrimitiveType::Binary if bytes.len() > length => {
+            let mut cut = bytes[..length].to_vec();
             while let Some(last) = cut.pop() {
                 if last < u8::MAX {
                     cut.push(last + 1);
@@ -269,8 +283,8 @@ fn upper_bound(ty: &PrimitiveType, bytes: &[u8]) -> Option<Datum> {
 }
 
 /// The first characters of a string.
-fn prefix(text: &str) -> &str {
-    text.char_indices().nth(BOUND_LENGTH).map_or(text, |(end, _)| &text[..end])
+fn prefix(text: &str, length: usize) -> &str {
+    text.char_indices().nth(length).map_or(text, |(end, _)| &text[..end])
 }
 
 /// The smallest string of at most this length that is greater than every string with this prefix.
@@ -319,17 +333,19 @@ mod tests {
     fn truncated_upper_bound_exceeds_every_string_with_its_prefix() {
         for text in ["short", "exactly 16 chars", "longer than sixteen characters", "ääääääääääääääääää"]
         {
-            let Some(bound) = upper_bound(&PrimitiveType::String, text.as_bytes()) else { panic!("{text}") };
+            let Some(bound) = upper_bound(&PrimitiveType::String, text.as_bytes(), 16) else {
+                panic!("{text}")
+            };
             assert!(bound >= Datum::string(text), "{text}");
             assert!(
-                lower_bound(&PrimitiveType::String, text.as_bytes()).unwrap() <= Datum::string(text),
+                lower_bound(&PrimitiveType::String, text.as_bytes(), 16).unwrap() <= Datum::string(text),
                 "{text}"
             );
         }
         let highest = "\u{10FFFF}".repeat(20);
-        assert_eq!(upper_bound(&PrimitiveType::String, highest.as_bytes()), None);
+        assert_eq!(upper_bound(&PrimitiveType::String, highest.as_bytes(), 16), None);
         assert_eq!(next_text("a\u{10FFFF}").as_deref(), Some("b"));
         assert_eq!(next_text("\u{D7FF}").as_deref(), Some("\u{E000}"));
-        assert_eq!(upper_bound(&PrimitiveType::Binary, &[0xFF; 20]), None);
+        assert_eq!(upper_bound(&PrimitiveType::Binary, &[0xFF; 20], 16), None);
     }
 }

@@ -7,11 +7,13 @@ use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{PartitionSpec, Schema, StructType};
 use stevedore_decode::parquet::ParquetLayout;
 use stevedore_encode::{FileLayout, PageOptions};
+use stevedore_iceberg::metrics_modes::{MetricsMode, MetricsModes};
 use stevedore_iceberg::row_source;
 use stevedore_types::Result;
 
 use super::column::TableEncoders;
 use super::parquet_schema::{first_columns, parquet_schema};
+use super::stats::{MeasuredLeaf, measured_leaves};
 
 #[derive(Debug)]
 pub struct TableLayout {
@@ -19,6 +21,8 @@ pub struct TableLayout {
     pub(super) spec: PartitionSpec,
     pub(super) partition_type: StructType,
     pub(super) file_layout: Arc<FileLayout>,
+    pub(super) measured: Vec<MeasuredLeaf>,
+    pub(super) source_metrics: MetricsMode,
     /// Whether the last column is the source column.
     pub(super) has_sources: bool,
     /// Set if row groups of source files can be copied. It does not list the source column.
@@ -35,6 +39,7 @@ impl TableLayout {
         spec: PartitionSpec,
         compatible_encodings: bool,
         recompress: bool,
+        metrics: MetricsModes,
     ) -> Result<Self> {
         let options = PageOptions { compatible: compatible_encodings, compressed: true };
         let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
@@ -42,14 +47,27 @@ impl TableLayout {
         let has_sources = schema.field_by_id(row_source::FIELD_ID).is_some();
         let columns = arrow_schema.fields().len() - usize::from(has_sources);
         let copied = first_columns(&parquet_schema, columns);
-        let file_layout = FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?;
+        let measured = measured_leaves(&parquet_schema, &metrics);
+        let long_bounds = measured.iter().filter(|leaf| leaf.has_long_bounds()).map(|leaf| leaf.index);
+        let file_layout = FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?
+            .with_long_bounds(long_bounds);
         let file_layout = Arc::new(if has_sources { file_layout.with_counter(columns) } else { file_layout });
         let passthrough = spec.is_unpartitioned().then(|| {
             let encoders = TableEncoders { layout: file_layout.clone(), recompress, compatible_encodings };
             Arc::new(ParquetLayout::new(&copied, Arc::new(encoders)))
         });
         let partition_type = spec.partition_type(&schema)?;
-        Ok(Self { partition_type, schema, spec, file_layout, has_sources, passthrough })
+        let source_metrics = metrics.of_sources();
+        Ok(Self {
+            partition_type,
+            schema,
+            spec,
+            file_layout,
+            measured,
+            source_metrics,
+            has_sources,
+            passthrough,
+        })
     }
 
     pub fn is_partitioned(&self) -> bool {

@@ -10,6 +10,7 @@ use iceberg::spec::{PartitionSpec, Schema, Struct};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
+use stevedore_iceberg::metrics_modes::MetricsModes;
 use stevedore_iceberg::row_source::SegmentRegistry;
 use stevedore_proto::v1::LaneOutput;
 use stevedore_storage::buffers::BufferPool;
@@ -60,6 +61,14 @@ pub struct WriteTarget {
     pub spill_folder: PathBuf,
 }
 
+/// What the footers and manifest entries of data files show to other engines.
+#[derive(Debug, Default)]
+pub struct FileOptions {
+    pub metrics: MetricsModes,
+    /// See [`crate::unlisted_columns`].
+    pub unlisted_columns: bool,
+}
+
 /// A file's buffered rows are encoded once they reach either limit.
 #[derive(Clone, Copy)]
 pub(super) struct ChunkSize {
@@ -73,6 +82,8 @@ pub(super) struct WriteContext {
     pub(super) data_location: String,
     /// Set if the footers describe row sources. A lane's helper leaves that to the holder.
     pub(super) sources: Option<Arc<SegmentRegistry>>,
+    /// Whether footers omit the lineage and source columns. Never set for a helper, whose holder needs them.
+    pub(super) unlisted_columns: bool,
     pub(super) output: Output,
     pub(super) part_buffers: BufferPool,
     pub(super) spill_folder: PathBuf,
@@ -102,6 +113,7 @@ impl WriteContext {
             table,
             data_location: String::new(),
             sources: None,
+            unlisted_columns: false,
             part_buffers: output.part_buffers(),
             output,
             spill_folder,
@@ -178,8 +190,23 @@ impl TableWriter {
     /// # Errors
     /// Unsupported for a table that cannot be written.
     pub fn new(target: WriteTarget, attempt: AttemptKey, encoders: Encoders) -> Result<Self> {
-        let table =
-            TableLayout::new(target.schema, target.spec, target.compatible_encodings, target.recompress)?;
+        Self::with_options(target, FileOptions::default(), attempt, encoders)
+    }
+
+    #[doc(hidden)]
+    pub fn with_options(
+        target: WriteTarget,
+        options: FileOptions,
+        attempt: AttemptKey,
+        encoders: Encoders,
+    ) -> Result<Self> {
+        let table = TableLayout::new(
+            target.schema,
+            target.spec,
+            target.compatible_encodings,
+            target.recompress,
+            options.metrics,
+        )?;
         let output = match target.data_location.starts_with("file:") {
             true => Output::Local(target.store, target.folder),
             false => Output::Store(target.store, target.folder),
@@ -187,6 +214,7 @@ impl TableWriter {
         let context = WriteContext {
             data_location: target.data_location.trim_end_matches('/').to_owned(),
             sources: table.has_sources.then(Arc::default),
+            unlisted_columns: options.unlisted_columns,
             ..WriteContext::new(
                 Arc::new(table),
                 output,

@@ -22,6 +22,7 @@ use parquet::file::metadata::{
 };
 use stevedore_compute::error::{from_iceberg, to_datafusion};
 use stevedore_compute::execution::progress::{ScanCursor, ScanProgress};
+use stevedore_files::unlisted_columns;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
@@ -149,6 +150,7 @@ impl AsyncFileReader for TableFileReader {
                 .with_prefetch_hint(Some(FOOTER_BYTES))
                 .load_and_finish(self, size)
                 .await?;
+            let metadata = unlisted_columns::restore(metadata)?;
             Ok(Arc::new(match file_index {
                 Some(file_index) => with_file_index(metadata, file_index),
                 None => metadata,

@@ -40,7 +40,7 @@ use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_iceberg::name_mapping::names_by_id;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_iceberg::table_metadata::History;
-use stevedore_iceberg::{row_lineage, row_source};
+use stevedore_iceberg::{encryption, row_lineage, row_source};
 use stevedore_proto::v1::TableScan;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
@@ -292,6 +292,7 @@ impl IcebergTable {
             Contents::Files(files) => return Ok(files.as_ref().clone()),
             Contents::Snapshot(snapshot) => Arc::clone(snapshot),
         };
+        encryption::check_snapshot(&snapshot)?;
         let (cache, files) = (Arc::clone(&self.cache), self.files.clone());
         let metadata = Arc::clone(&self.metadata);
         self.files.on_io(async move { cache.files(&files.file_io, &metadata, &snapshot).await }).await
@@ -449,6 +450,10 @@ impl IcebergTable {
         let positional: HashSet<usize> =
             files.iter().flat_map(|(_, applicable)| applicable.position.iter().copied()).collect();
         let positional: Vec<&TableFile> = positional.iter().filter_map(|i| all_deletes.get(*i)).collect();
+        positional
+            .iter()
+            .chain(equality)
+            .try_for_each(|file| encryption::check_file(file.entry.data_file()))?;
         let deleted_positions = deletes::positions(&self.files, &positional).await?;
 
         let mut partitioned = Vec::with_capacity(files.len());
@@ -683,6 +688,7 @@ fn hidden(name: &str) -> String {
 
 fn check_format(file: &TableFile) -> Result<()> {
     let data_file = file.entry.data_file();
+    encryption::check_file(data_file)?;
     if data_file.file_format() == DataFileFormat::Parquet {
         return Ok(());
     }

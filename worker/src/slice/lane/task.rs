@@ -9,6 +9,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use stevedore_files::read::guess_start;
 use stevedore_files::spool::{Spool, Spooled};
 use stevedore_files::write::{BatchSink, TableLayout, TableWriter, send_to_holder};
+use stevedore_iceberg::metrics_modes::MetricsModes;
 use stevedore_iceberg::row_source;
 use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::lane_task::Work;
@@ -92,10 +93,17 @@ impl SliceRunner {
         let layout = match known {
             Some((_, layout)) => layout,
             None => {
-                let table = parse_target(spec.target.as_ref().ok_or_else(|| missing("the target table"))?)?;
+                let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
+                let table = parse_target(target)?;
+                let metrics = MetricsModes::new(&target.properties, &table.schema);
                 let schema = if has_sources { row_source::with_source(&table.schema)? } else { table.schema };
-                let layout =
-                    TableLayout::new(schema, table.spec, spec.compatible_encodings, spec.recompress)?;
+                let layout = TableLayout::new(
+                    schema,
+                    table.spec,
+                    spec.compatible_encodings,
+                    spec.recompress,
+                    metrics,
+                )?;
                 let (layout, mut layouts) = (Arc::new(layout), self.lanes.layouts.lock());
                 layouts.push_front((attempt, layout.clone()));
                 layouts.truncate(LAYOUTS_KEPT);

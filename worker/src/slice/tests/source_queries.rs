@@ -23,10 +23,11 @@ impl Load {
 }
 
 impl Table {
-    /// A table with two loads.
+    /// A table with two loads. Only the file of the first lists its source column.
     async fn loaded() -> (Self, Load, Load) {
         let mut table = Self { feature_level: 2, ..Self::new() };
         let first = table.load(&[(0, "a", "1,x\n5,x\n"), (2, "c", "3,x\n")]).await;
+        table.feature_level = 3;
         let second = table.load(&[(0, "d", "4,x\n2,x\n")]).await;
         (table, first, second)
     }

@@ -43,6 +43,7 @@ impl Table {
     fn spec(&self, source: Source) -> SliceSpec {
         let mut spec = self.fixture.spec(source, &[]);
         spec.feature_level = self.feature_level;
+        spec.unlisted_columns = self.feature_level >= 3;
         let target = spec.target.as_mut().unwrap();
         let metadata = &self.history.metadata;
         target.iceberg_schema = serde_json::to_string(metadata.current_schema()).unwrap();

@@ -158,6 +158,12 @@ pub enum Statement {
         table: ObjectRef,
         if_exists: bool,
     },
+    /// OPTIMIZE TABLE REWRITE.
+    #[doc(hidden)]
+    RewriteTable {
+        table: ObjectRef,
+        dry_run: bool,
+    },
     OptimizeTable {
         table: ObjectRef,
         what: OptimizeWhat,
@@ -523,7 +529,7 @@ impl Statement {
             Self::CreateTable(create) if create.as_query.is_some() => "CREATE TABLE AS SELECT",
             Self::CreateTable(_) => "CREATE TABLE",
             Self::DropTable { .. } => "DROP TABLE",
-            Self::OptimizeTable { .. } => "OPTIMIZE TABLE",
+            Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
             Self::AdoptFiles(_) => "ALTER PIPE",
             Self::Verify { .. } => "VERIFY",

@@ -494,10 +494,13 @@ impl<'a> Parser<'a> {
         Ok(Statement::RenameTable { table, if_exists, to })
     }
 
-    /// `OPTIMIZE TABLE t [COMPACT | PURGE | ALL] [DRY RUN]`.
+    /// `OPTIMIZE TABLE t [COMPACT | PURGE | ALL | REWRITE] [DRY RUN]`.
     pub(super) fn optimize_table(&mut self) -> Result<Statement> {
         self.pos += 2;
         let table = self.object_ref("the name of a table")?;
+        if self.eat_kw("REWRITE") {
+            return Ok(Statement::RewriteTable { table, dry_run: self.eat_dry_run()? });
+        }
         let what = if self.eat_kw("PURGE") {
             OptimizeWhat::Purge
         } else if self.eat_kw("COMPACT") {
@@ -506,11 +509,15 @@ impl<'a> Parser<'a> {
             self.eat_kw("ALL");
             OptimizeWhat::All
         };
+        Ok(Statement::OptimizeTable { table, what, dry_run: self.eat_dry_run()? })
+    }
+
+    fn eat_dry_run(&mut self) -> Result<bool> {
         let dry_run = self.eat_kw("DRY");
         if dry_run {
             self.expect_kw("RUN")?;
         }
-        Ok(Statement::OptimizeTable { table, what, dry_run })
+        Ok(dry_run)
     }
 }
 

@@ -23,6 +23,8 @@ pub struct ColumnStats {
     pub(super) nulls: u64,
     pub(super) nans: u64,
     pub(super) bounds: Option<Bounds>,
+    /// Replaces `MAX_BOUND`.
+    bound_bytes: Option<usize>,
 }
 
 /// The minimum and maximum.
@@ -36,6 +38,11 @@ pub(super) enum Bounds {
 }
 
 impl ColumnStats {
+    #[doc(hidden)]
+    pub fn with_bound_bytes(bound_bytes: Option<usize>) -> Self {
+        Self { bound_bytes, ..Self::default() }
+    }
+
     pub fn add_nulls(&mut self, nulls: usize) {
         self.nulls += nulls as u64;
     }
@@ -198,7 +205,8 @@ impl ColumnStats {
             }
             (Bounds::Bytes(a, b), PhysicalType::BYTE_ARRAY) => {
                 let text = target.logical_type_ref() == Some(&LogicalType::String);
-                let (least, greatest) = (cut(&a, text), next_above(&b, text));
+                let limit = self.bound_bytes.unwrap_or(MAX_BOUND);
+                let (least, greatest) = (cut(&a, text, limit), next_above(&b, text, limit));
                 let exact = |bound: Option<&[u8]>, value: &[u8]| bound == Some(value);
                 let (least_exact, greatest_exact) = (exact(Some(least), &a), exact(greatest.as_deref(), &b));
                 let bytes = |bound: &[u8]| ByteArray::from(bound.to_vec());
@@ -287,8 +295,8 @@ impl<'a> Extremes<'a> {
 }
 
 /// Truncates a value to a prefix that is short enough for a bound.
-fn cut(value: &[u8], text: bool) -> &[u8] {
-    let mut end = value.len().min(MAX_BOUND);
+fn cut(value: &[u8], text: bool, limit: usize) -> &[u8] {
+    let mut end = value.len().min(limit);
     // Do not split a character.
     while text && end < value.len() && end > 0 && value[end] & 0xC0 == 0x80 {
         end -= 1;
@@ -297,8 +305,8 @@ fn cut(value: &[u8], text: bool) -> &[u8] {
 }
 
 /// Returns the value, or a shorter one that is greater than all values with its prefix. Returns `None` if there is none.
-fn next_above(value: &[u8], text: bool) -> Option<Vec<u8>> {
-    let cut = cut(value, text);
+fn next_above(value: &[u8], text: bool, limit: usize) -> Option<Vec<u8>> {
+    let cut = cut(value, text, limit);
     if cut.len() == value.len() {
         return Some(cut.to_vec());
     }
@@ -377,21 +385,21 @@ mod tests {
         let texts =
             ["short".to_owned(), "ä".repeat(40), "z".repeat(64), "\u{10FFFF}".repeat(40), "a".repeat(65)];
         for value in &texts {
-            let least = cut(value.as_bytes(), true);
+            let least = cut(value.as_bytes(), true, MAX_BOUND);
             assert!(least <= value.as_bytes() && std::str::from_utf8(least).is_ok() && least.len() <= 64);
-            if let Some(greatest) = next_above(value.as_bytes(), true) {
+            if let Some(greatest) = next_above(value.as_bytes(), true, MAX_BOUND) {
                 assert!(greatest.as_slice() >= value.as_bytes() && greatest.len() <= 64, "{value}");
                 assert!(String::from_utf8(greatest).is_ok());
             }
         }
-        assert_eq!(next_above(texts[3].as_bytes(), true), None);
+        assert_eq!(next_above(texts[3].as_bytes(), true, MAX_BOUND), None);
         assert_eq!(
-            next_above(texts[4].as_bytes(), true).unwrap(),
+            next_above(texts[4].as_bytes(), true, MAX_BOUND).unwrap(),
             format!("{}b", "a".repeat(63)).into_bytes()
         );
-        assert_eq!(next_above(&[0xFF; 65], false), None);
+        assert_eq!(next_above(&[0xFF; 65], false, MAX_BOUND), None);
         let mut bytes = [0xFF; 65];
         bytes[3] = 7;
-        assert_eq!(next_above(&bytes, false).unwrap(), [0xFF, 0xFF, 0xFF, 8]);
+        assert_eq!(next_above(&bytes, false, MAX_BOUND).unwrap(), [0xFF, 0xFF, 0xFF, 8]);
     }
 }
