@@ -1,6 +1,9 @@
 //! Converts Arrow results to text for display, and to typed records.
 
+use std::fmt;
+
 use arrow::array::RecordBatch;
+use arrow::buffer::NullBuffer;
 use arrow::json::ArrayWriter;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::TryStreamExt;
@@ -11,7 +14,7 @@ use stevedore_coordinator::engine::Execution;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-/// The most text that the results of one request hold, apart from their last row.
+/// The most text that the results of one request hold.
 const MAX_BYTES: usize = 8 << 20;
 /// What a value takes in memory and in a response, in addition to its text.
 const VALUE_OVERHEAD: usize = 32;
@@ -48,6 +51,49 @@ impl Limit {
     pub(crate) fn new(rows: usize) -> Self {
         Self { rows, bytes: MAX_BYTES }
     }
+
+    /// Formats a row and deducts its size. Returns `None` if it does not fit.
+    fn take_row(
+        &mut self,
+        columns: &[(ArrayFormatter<'_>, Option<NullBuffer>)],
+        index: usize,
+    ) -> Result<Option<Vec<Option<String>>>> {
+        let mut text =
+            BoundedText { text: String::new(), room: self.bytes.checked_sub(VALUE_OVERHEAD * columns.len()) };
+        let mut row = Vec::with_capacity(columns.len());
+        for (formatter, nulls) in columns {
+            let is_valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(index));
+            let written = is_valid.then(|| formatter.value(index).write(&mut text)).transpose();
+            if text.room.is_none() {
+                return Ok(None);
+            }
+            row.push(written?.map(|()| std::mem::take(&mut text.text)));
+        }
+        self.bytes = text.room.unwrap_or(0);
+        Ok(Some(row))
+    }
+}
+
+/// Accepts text while its JSON encoding fits.
+struct BoundedText {
+    text: String,
+    /// `None` once some text did not fit.
+    room: Option<usize>,
+}
+
+impl fmt::Write for BoundedText {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        let encoded_bytes = |byte| match byte {
+            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+            ..b' ' => 6,
+            _ => 1,
+        };
+        self.room =
+            self.room.and_then(|room| text.bytes().map(encoded_bytes).try_fold(room, usize::checked_sub));
+        self.room.ok_or(fmt::Error)?;
+        self.text.push_str(text);
+        Ok(())
+    }
 }
 
 impl Rows {
@@ -73,18 +119,11 @@ impl Rows {
             .map(|array| Ok((ArrayFormatter::try_new(array, &FORMAT)?, array.logical_nulls())));
         let columns = columns.collect::<Result<Vec<_>>>()?;
         for index in 0..batch.num_rows() {
-            if self.rows.len() == limit.rows || limit.bytes == 0 {
+            let row = if self.rows.len() < limit.rows { limit.take_row(&columns, index)? } else { None };
+            let Some(row) = row else {
                 self.truncated = true;
                 break;
-            }
-            let mut row = Vec::with_capacity(columns.len());
-            for (formatter, nulls) in &columns {
-                let is_valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(index));
-                let text = is_valid.then(|| formatter.value(index).try_to_string()).transpose()?;
-                limit.bytes =
-                    limit.bytes.saturating_sub(VALUE_OVERHEAD + text.as_ref().map_or(0, String::len));
-                row.push(text);
-            }
+            };
             self.rows.push(row);
         }
         Ok(())

@@ -117,6 +117,17 @@ def test_statements_return_exact_text_up_to_a_limit(api):
     assert (len(many["rows"]), many["truncated"]) == (10_000, True)
 
 
+@pytest.mark.parametrize("value", ["repeat('x', 9000000)", "repeat(chr(1), 2000000)"])
+def test_one_row_cannot_exceed_the_size_limit(api, value):
+    large, small = api.post("statements", sql=f"SELECT {value}; SELECT 1")["results"]
+    assert (len(large["rows"]), large["truncated"], small["rows"]) == (0, True, [["1"]])
+
+
+def test_a_fixed_limit_has_a_status_that_clients_do_not_retry(api):
+    error = api.error("POST", "statements", sql="SELECT 1" + " + 1" * 20_000)
+    assert (error["status"], error["kind"]) == (400, "resource_exhausted")
+
+
 def test_a_transaction_ends_with_its_request(console, api):
     name = console.table({})
     insert = f"BEGIN;\nINSERT INTO {name} VALUES (1, 'a');"

@@ -64,7 +64,7 @@ impl OpenQueries {
             return Err(Error::exhausted(format!(
                 "too many open results: the limit is {MAX_OPEN} per coordinator and {MAX_OPEN_OF_USER} per user"
             ))
-            .hint("read results to the end, or close them"));
+            .hint("read results to the end, or close them").retryable(true));
         }
         let query = Arc::new(start());
         all.insert(key, Kept { query: query.clone(), used: Instant::now() });

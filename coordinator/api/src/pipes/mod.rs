@@ -18,7 +18,7 @@ use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_engine::Engine;
 use stevedore_pipes::events::Inbox;
 use stevedore_tables::stores::Stores;
-use stevedore_types::Error;
+use stevedore_types::{Error, ErrorKind};
 
 use crate::auth::Authenticator;
 use crate::http::{HttpError, OriginPolicy, check_origin, json_response, read_bytes};
@@ -65,7 +65,11 @@ impl From<HttpError> for ApiError {
 
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
-        Self(error.into())
+        match error.kind() {
+            // A full pipe accepts the same files later, and a sender would drop them after another 4xx status.
+            ErrorKind::ResourceExhausted => Self(HttpError { status: StatusCode::TOO_MANY_REQUESTS, error }),
+            _ => Self(error.into()),
+        }
     }
 }
 

@@ -65,7 +65,11 @@ pub(crate) fn result_table(result: &Rows) -> Markup {
                 }
             }
         }
-        footer { @if result.truncated { "The first " } (counted(result.rows.len() as u64, "row")) }
+        @if result.truncated && result.rows.is_empty() {
+            footer { "The first row is too large to show. Select shorter values, or use another client." }
+        } @else {
+            footer { @if result.truncated { "The first " } (counted(result.rows.len() as u64, "row")) }
+        }
     }
 }
 
