@@ -197,7 +197,7 @@ const STREAMS: Columns = &[
 ];
 
 /// The columns of `system.table_health`.
-const HEALTH: Columns = &[
+pub(crate) const HEALTH: Columns = &[
     ("database", Text),
     ("table_name", Text),
     ("files", UnsignedBigInt),
@@ -208,6 +208,7 @@ const HEALTH: Columns = &[
     ("metadata_bytes", UnsignedBigInt),
     ("due", Text),
     ("last_compacted_on", Timestamp),
+    ("error", Text),
 ];
 
 /// The columns of TASK_HISTORY.

@@ -137,7 +137,26 @@ pub(crate) struct StreamStatus {
     pub(crate) is_nearly_lost: bool,
 }
 
+fn full_name(view: &dyn ReadView, table: &Table) -> Result<Option<String>> {
+    let database = catalog::databases(view)?.into_iter().find(|database| database.id == table.database);
+    Ok(database.map(|database| format!("{}.{}", database.name, table.name)))
+}
+
 impl StreamStatus {
+    fn invalid(stream: Stream, table_on: Option<String>, reason: String) -> Self {
+        Self { stream, table_on, table: None, metadata: None, behind: Err(reason), is_nearly_lost: false }
+    }
+
+    pub(crate) fn of_damaged_table(view: &dyn ReadView, stream: Stream) -> Result<Self> {
+        let table_on =
+            catalog::table_by_id(view, stream.table)?.map(|table| full_name(view, &table)).transpose()?;
+        Ok(Self::invalid(
+            stream,
+            table_on.flatten(),
+            "its table cannot be read; see system.table_health".to_owned(),
+        ))
+    }
+
     pub(crate) fn lag(&self) -> Lag {
         let of = |step| Lag::of(step, self.stream.append_only);
         let lag = self.behind.iter().flatten().map(of).fold(Lag::default(), Lag::plus);
@@ -169,24 +188,14 @@ impl History {
     ) -> Result<StreamStatus> {
         let table = catalog::table_by_id(view, stream.table)?;
         let Some(table) = table.filter(|table| table.dropped_on_ms.is_none()) else {
-            let behind = Err("its table was dropped or replaced".to_owned());
-            let (table, metadata) = (None, None);
-            return Ok(StreamStatus {
-                stream,
-                table_on: None,
-                table,
-                metadata,
-                behind,
-                is_nearly_lost: false,
-            });
+            return Ok(StreamStatus::invalid(stream, None, "its table was dropped or replaced".to_owned()));
         };
         let transaction = transaction.map(|id| transactions::transaction(view, id)).transpose()?.flatten();
         let table = match transaction {
             Some(transaction) => transactions::version_at_begin(view, &transaction, table)?,
             None => table,
         };
-        let database = catalog::databases(view)?.into_iter().find(|database| database.id == table.database);
-        let table_on = database.map(|database| format!("{}.{}", database.name, table.name));
+        let table_on = full_name(view, &table)?;
         let metadata = self.committer.load(&table.metadata_location).await?;
         let behind = between(&metadata, stream.offset, table.snapshot_id, stream.append_only);
         let is_nearly_lost =

@@ -13,6 +13,7 @@ use crate::external::TableResolver;
 use crate::history::History;
 mod accounts;
 mod audit_log;
+mod damage;
 pub(crate) mod definitions;
 pub(crate) mod external_catalogs;
 pub(crate) mod files;

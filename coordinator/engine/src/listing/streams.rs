@@ -109,6 +109,11 @@ impl Listings {
         Execution::rows(SHOW_STREAMS, &rows)
     }
 
+    async fn listed_status(&self, view: &dyn ReadView, stream: streams::Stream) -> Result<StreamStatus> {
+        let status = self.read_isolated(|| self.history.status_of_stream(view, stream.clone(), None)).await?;
+        status.or_else(|_| StreamStatus::of_damaged_table(view, stream))
+    }
+
     /// The rows of SHOW STREAMS and DESC STREAM.
     async fn stream_listing(
         &self,
@@ -120,7 +125,7 @@ impl Listings {
         let mut rows = Vec::new();
         for stream in streams::streams_of(view, found.id)? {
             if matches(&stream.name) {
-                rows.push(self.history.status_of_stream(view, stream, None).await?.display_row(database));
+                rows.push(self.listed_status(view, stream).await?.display_row(database));
             }
         }
         Ok(rows)
@@ -131,9 +136,7 @@ impl Listings {
         let mut rows = Vec::new();
         for database in catalog::databases(view)? {
             for stream in streams::streams_of(view, database.id)? {
-                rows.push(
-                    self.history.status_of_stream(view, stream, None).await?.system_row(&database.name),
-                );
+                rows.push(self.listed_status(view, stream).await?.system_row(&database.name));
             }
         }
         Ok(rows)

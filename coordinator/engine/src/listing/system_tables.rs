@@ -381,7 +381,7 @@ impl Listings {
             .collect();
         futures::stream::iter(all_tables(view)?)
             .map(|(database, table)| async move {
-                let schema = self.tables.schema_of_table(&table).await?;
+                let schema = self.listed_schema(&table).await?.unwrap_or(TableSchema { columns: Vec::new() });
                 Ok::<_, Error>((database, table.name, schema))
             })
             .buffered(METADATA_READS)

@@ -29,7 +29,7 @@ pub const STREAM: &str = "STREAM";
 pub struct TableListing {
     pub database: String,
     pub name: String,
-    /// Empty unless columns were requested.
+    /// Empty unless columns were requested, and for a damaged table.
     pub schema: Schema,
     pub table_type: &'static str,
 }
@@ -110,8 +110,8 @@ impl Listings {
         let mut listings = Vec::new();
         for database in catalog::databases(&*view)? {
             for table in catalog::tables(&*view, database.id)? {
-                let schema = if with_columns {
-                    self.tables.schema_of_table(&table).await?.to_arrow().as_ref().clone()
+                let schema = if with_columns && let Some(schema) = self.listed_schema(&table).await? {
+                    schema.to_arrow().as_ref().clone()
                 } else {
                     Schema::empty()
                 };
@@ -124,9 +124,11 @@ impl Listings {
             }
             for stream in streams::streams_of(&*view, database.id)? {
                 let schema = match catalog::table_by_id(&*view, stream.table)? {
-                    Some(table) if with_columns => {
-                        with_change_columns(&self.tables.schema_of_table(&table).await?)
-                    }
+                    Some(table) if with_columns => self
+                        .listed_schema(&table)
+                        .await?
+                        .as_ref()
+                        .map_or_else(Schema::empty, with_change_columns),
                     _ => Schema::empty(),
                 };
                 listings.push(TableListing {

@@ -29,8 +29,8 @@ impl Monitor {
     pub async fn table_health(&self, who: &Identity, database: &str, name: &str) -> Result<RecordBatch> {
         let name = ObjectRef { database: Some(database.to_owned()), name: name.to_owned() };
         let table = existing_table(&*self.access.seen(who).await?, &handle_of(who), &name)?;
-        let rows = self.listings.health_rows(vec![(database.to_owned(), table)]).boxed().await?;
-        batch_of(columns_of("system", "table_health")?, &rows)
+        let row = self.listings.health_of(database, &table).boxed().await?;
+        batch_of(columns_of("system", "table_health")?, &[row])
     }
 
     /// The newest rows of `task_history`: the runs of a task, or without one, the last ended run of each task.
