@@ -1,5 +1,7 @@
 //! Resolves the names in a statement to objects, as its transaction sees them.
 
+use std::collections::{HashMap, HashSet};
+
 use stevedore_parser::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::Grantee;
@@ -129,14 +131,18 @@ pub(crate) fn target_columns<'a>(
 ) -> Result<Vec<&'a Column>> {
     let Some(names) = names else { return Ok(schema.columns.iter().collect()) };
     let mut columns: Vec<&Column> = Vec::with_capacity(names.len());
+    let exact: HashMap<_, _> = schema.columns.iter().map(|column| (&column.name, column)).collect();
+    let folded: HashMap<_, _> =
+        schema.columns.iter().rev().map(|column| (column.name.to_ascii_lowercase(), column)).collect();
+    let mut seen = HashSet::new();
     for name in names {
-        let column = schema.column(name).ok_or_else(|| {
+        let column = exact.get(name).or_else(|| folded.get(&name.to_ascii_lowercase())).ok_or_else(|| {
             let known: Vec<&str> = schema.columns.iter().map(|column| column.name.as_str()).collect();
             Error::not_found(format!("column '{name}' does not exist in table '{table}'"))
                 .about(name)
                 .hint(format!("its columns are {}", known.join(", ")))
         })?;
-        if columns.iter().any(|other| other.id == column.id) {
+        if !seen.insert(column.id) {
             return Err(Error::invalid(format!("duplicate column '{name}'")).about(name));
         }
         columns.push(column);

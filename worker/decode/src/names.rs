@@ -1,17 +1,51 @@
-//! Generates names for file columns that have no name, or no meaningful one.
+//! Finds file columns by name, and names those that have no name, or no meaningful one.
+
+use std::collections::{HashMap, HashSet};
+
+/// The positions of a file's columns by name.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct NameIndex<'a> {
+    exact: HashMap<&'a str, Vec<usize>>,
+    folded: HashMap<String, Vec<usize>>,
+}
+
+impl<'a> NameIndex<'a> {
+    pub fn new(names: impl Iterator<Item = &'a str>) -> Self {
+        let mut index = Self::default();
+        for (place, name) in names.enumerate() {
+            index.exact.entry(name).or_default().push(place);
+            index.folded.entry(name.to_lowercase()).or_default().push(place);
+        }
+        index
+    }
+
+    /// Exact matches take precedence over those in another case.
+    pub fn find(&self, name: &str, case_sensitive: bool) -> &[usize] {
+        match self.exact.get(name) {
+            Some(places) => places,
+            None if case_sensitive => &[],
+            None => self.in_any_case(name),
+        }
+    }
+
+    pub fn in_any_case(&self, name: &str) -> &[usize] {
+        self.folded.get(&name.to_lowercase()).map_or(&[], Vec::as_slice)
+    }
+}
 
 /// Gives each unnamed column a unique name, such as `c1` for the first column, as in CSV without a header.
 pub fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
-    let mut names: Vec<&mut String> = names.collect();
-    for place in 0..names.len() {
-        if !names[place].is_empty() {
-            continue;
-        }
+    let (unnamed, named): (Vec<_>, Vec<_>) = names.enumerate().partition(|(_, name)| name.is_empty());
+    if unnamed.is_empty() {
+        return;
+    }
+    let taken: HashSet<String> = named.iter().map(|(_, name)| name.to_ascii_lowercase()).collect();
+    for (place, name) in unnamed {
         let plain = format!("c{}", place + 1);
-        let taken = |name: &str| names.iter().any(|other| other.eq_ignore_ascii_case(name));
         let numbered = (2..).map(|n| format!("{plain}_{n}"));
-        let free = std::iter::once(plain.clone()).chain(numbered).find(|name| !taken(name));
-        *names[place] = free.unwrap_or(plain);
+        let free = std::iter::once(plain.clone()).chain(numbered).find(|name| !taken.contains(name));
+        *name = free.unwrap_or(plain);
     }
 }
 

@@ -1,5 +1,6 @@
 //! The input and output types of decoders.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::{BooleanArray, RecordBatch};
@@ -153,6 +154,19 @@ pub struct DecodeSpec {
     pub max_block_bytes: usize,
 }
 
+/// The table columns that the statement's column list omits, in lower case.
+#[derive(Debug, Default)]
+pub(crate) struct OmittedColumns(HashSet<String>);
+
+impl OmittedColumns {
+    pub(crate) fn contains(&self, field: &str) -> bool {
+        match field.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            true => self.0.contains(&field.to_ascii_lowercase()),
+            false => self.0.contains(field),
+        }
+    }
+}
+
 impl DecodeSpec {
     /// The default of `max_block_bytes`. Common writers stay below 100 MB.
     pub const MAX_BLOCK_BYTES: usize = 128 << 20;
@@ -227,18 +241,20 @@ impl DecodeSpec {
         self.column_casts.get(index).unwrap_or(&self.cast)
     }
 
-    /// Whether a field matches a table column that the statement's column list omits.
-    pub(crate) fn is_omitted(&self, field: &str) -> bool {
+    pub(crate) fn omitted_columns(&self) -> OmittedColumns {
         let Some(table) = self.table.as_ref().filter(|table| table.len() > self.columns.len()) else {
-            return false;
+            return OmittedColumns::default();
         };
-        let same = |name: &String| name.eq_ignore_ascii_case(field);
-        table.iter().any(same) && !self.columns.iter().any(|column| same(&column.name))
+        let mut names: HashSet<String> = table.iter().map(|name| name.to_ascii_lowercase()).collect();
+        for column in &self.columns {
+            names.remove(&column.name.to_ascii_lowercase());
+        }
+        OmittedColumns(names)
     }
 
     /// Reports a file's field that matched no column, if columns are matched to a table by name.
-    pub(crate) fn report_unmatched(&self, field: &str) {
-        if self.table.is_some() && !self.is_omitted(field) {
+    pub(crate) fn report_unmatched(&self, field: &str, omitted: &OmittedColumns) {
+        if self.table.is_some() && !omitted.contains(field) {
             self.report(Finding::UnmatchedField, field);
         }
     }

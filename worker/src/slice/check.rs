@@ -16,7 +16,7 @@ use futures::stream::{self, BoxStream};
 use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
 
-use stevedore_decode::names::are_of_old_hive;
+use stevedore_decode::names::{NameIndex, are_of_old_hive};
 use stevedore_files::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
@@ -334,24 +334,19 @@ fn match_columns(
         let mut folders = (names.in_files..).zip(inferred.get(names.in_files..).unwrap_or_default());
         folders.find(|(_, found)| found.name.eq_ignore_ascii_case(&column.name)).map(|(at, _)| at)
     };
-    let in_folders = targets.iter().filter(|target| in_folder(target).is_some()).count();
+    let in_folders = Vec::from_iter((0..targets.len()).filter(|place| in_folder(targets[*place]).is_some()));
     // Records with enough fields contain the partition columns themselves.
-    let lacks_some = by_place && names.in_files + in_folders <= targets.len();
+    let lacks_some = by_place && names.in_files + in_folders.len() <= targets.len();
     let find_by_place = |place: usize, column: &Column| -> Option<usize> {
-        let before = targets.get(..place).unwrap_or_default().iter();
         let place = match in_folder(column) {
             Some(at) if lacks_some => return Some(at),
-            _ if lacks_some => place - before.filter(|target| in_folder(target).is_some()).count(),
+            _ if lacks_some => place - in_folders.partition_point(|other| *other < place),
             _ => place,
         };
         (place < names.in_files).then_some(place)
     };
-    let find_by_name = |column: &Column| -> Option<usize> {
-        inferred.iter().position(|found| found.name == column.name).or_else(|| {
-            let loose = |found: &InferredColumn| found.name.eq_ignore_ascii_case(&column.name);
-            if names.case_sensitive { None } else { inferred.iter().position(loose) }
-        })
-    };
+    let index = NameIndex::new(inferred.iter().map(|found| found.name.as_str()));
+    let find_by_name = |column: &Column| index.find(&column.name, names.case_sensitive).first().copied();
     // ORC files from old Hive versions load by position.
     let of_old_hive = format.kind == FormatKind::Orc
         && are_of_old_hive(inferred.iter().map(|found| found.name.as_str()))
@@ -369,6 +364,7 @@ fn match_columns(
         true => format!("${}", at + 1),
         false => source.name.clone(),
     };
+    let places: HashMap<i32, usize> = targets.iter().map(|target| target.id).zip(0..).collect();
     let mut used = vec![false; inferred.len()];
     let mut matched = Vec::new();
     for column in &table.columns {
@@ -377,14 +373,14 @@ fn match_columns(
             ty: Some(column.ty.to_string()),
             ..Matched::default()
         };
-        let place = targets.iter().position(|target| target.id == column.id);
+        let place = places.get(&column.id).copied();
         let found = place.and_then(|place| find(place, column));
         match found.and_then(|at| inferred.get(at).map(|source| (at, source))) {
             Some((at, source)) => {
-                for (n, (other, used)) in inferred.iter().zip(&mut used).enumerate() {
+                used[at] = true;
+                if !by_place && !names.case_sensitive {
                     // A different spelling of the name in other files or records maps to the same column.
-                    let loosely = !by_place && !names.case_sensitive;
-                    *used |= n == at || (loosely && other.name.eq_ignore_ascii_case(&column.name));
+                    index.in_any_case(&column.name).iter().for_each(|other| used[*other] = true);
                 }
                 row.source = Some(source_name(at, source));
                 row.source_type = Some(source.ty.to_string());

@@ -92,8 +92,8 @@ pub(super) fn target_types(target: &TableTarget, table: &TableSchema) -> Vec<Sql
     if target.field_ids.is_empty() {
         return table.columns.iter().map(|column| column.ty.clone()).collect();
     }
-    let column = |id: &i32| table.columns.iter().find(|column| column.id == *id);
-    target.field_ids.iter().map_while(column).map(|column| column.ty.clone()).collect()
+    let columns: HashMap<i32, &Column> = table.columns.iter().map(|column| (column.id, column)).collect();
+    target.field_ids.iter().map_while(|id| columns.get(id)).map(|column| column.ty.clone()).collect()
 }
 
 /// Converts rows from another source, such as a query result, to rows of a table.
@@ -135,11 +135,12 @@ impl Insert {
                 target.name
             )));
         }
+        let positions: HashMap<i32, usize> = targets.iter().copied().zip(0..).collect();
         let mut session = None;
         let now = stevedore_types::statement_start::of(settings);
         let mut columns = Vec::with_capacity(table.columns.len());
         for (index, column) in table.columns.iter().enumerate() {
-            let source = match targets.iter().position(|id| *id == column.id) {
+            let source = match positions.get(&column.id).copied() {
                 Some(position) => {
                     let from = result.field(position);
                     if !from.data_type().is_null() {

@@ -1,6 +1,6 @@
 //! CREATE TABLE, including LIKE and AS. The first metadata file is written before the table is added to the catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use iceberg::spec::Transform;
 use stevedore_cluster::proposal::Proposal;
@@ -278,8 +278,9 @@ pub(crate) fn columns_of_query(
         return Ok(declared.to_vec());
     }
     let mut columns: Vec<Column> = Vec::with_capacity(schema.fields().len());
+    let mut seen = HashSet::new();
     for field in schema.fields() {
-        if columns.iter().any(|column| column.name.eq_ignore_ascii_case(field.name())) {
+        if !seen.insert(field.name().to_ascii_lowercase()) {
             return Err(Error::invalid(format!("the query returns two columns named '{}'", field.name()))
                 .hint("give them distinct names with AS"));
         }

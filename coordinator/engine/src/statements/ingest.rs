@@ -7,6 +7,7 @@
 //! Never commits the rows of a client that disconnected before sending all of them, and never sends rows twice. So the job is
 //! aborted if the client, the worker or this coordinator fails partway, and the client must resend.
 
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -428,12 +429,12 @@ fn check_columns(schema: &Schema) -> Result<()> {
     if schema.fields().is_empty() {
         return Err(Error::invalid("the data to ingest has no columns"));
     }
+    let mut seen = HashSet::new();
     for (index, field) in schema.fields().iter().enumerate() {
         if field.name().is_empty() {
             return Err(Error::invalid(format!("column {} of the data to ingest has no name", index + 1)));
         }
-        let twin = |other: &arrow::datatypes::FieldRef| other.name().eq_ignore_ascii_case(field.name());
-        if schema.fields().iter().take(index).any(twin) {
+        if !seen.insert(field.name().to_ascii_lowercase()) {
             return Err(Error::invalid(format!(
                 "the data to ingest has two columns named '{}'",
                 field.name()
@@ -469,16 +470,19 @@ fn new_columns(schema: &Schema) -> Result<Vec<Column>> {
 /// Matches each input column to a table column by name.
 fn matched(schema: &Schema, table: &TableSchema, name: &str) -> Result<Vec<i32>> {
     let known = || table.columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
+    let by_name: HashMap<_, _> = table.columns.iter().map(|column| (&column.name, column)).collect();
     let mut ids = Vec::with_capacity(schema.fields().len());
     for field in schema.fields() {
-        let column = table.column(field.name()).ok_or_else(|| {
-            Error::not_found(format!("column '{}' does not exist in table '{name}'", field.name()))
-                .hint(format!("its columns are {}", known()))
-        })?;
+        let column =
+            by_name.get(field.name()).copied().or_else(|| table.column(field.name())).ok_or_else(|| {
+                Error::not_found(format!("column '{}' does not exist in table '{name}'", field.name()))
+                    .hint(format!("its columns are {}", known()))
+            })?;
         ids.push(column.id);
     }
+    let given: HashSet<i32> = ids.iter().copied().collect();
     let missing =
-        |column: &&Column| !column.nullable && column.default.is_none() && !ids.contains(&column.id);
+        |column: &&Column| !column.nullable && column.default.is_none() && !given.contains(&column.id);
     let missing: Vec<&str> =
         table.columns.iter().filter(missing).map(|column| column.name.as_str()).collect();
     match missing.as_slice() {

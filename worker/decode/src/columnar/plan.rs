@@ -11,8 +11,8 @@ use stevedore_types::sql_type::SqlType;
 use super::columns::FileColumn;
 use crate::cast;
 use crate::findings::Finding;
-use crate::names::name_unnamed;
-use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OutputColumn};
+use crate::names::{NameIndex, name_unnamed};
+use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OmittedColumns, OutputColumn};
 
 /// The immutable mapping between a file's columns and the requested ones.
 pub(crate) struct ColumnPlan {
@@ -67,9 +67,12 @@ impl ColumnPlan {
         if spec.must_share() && !columns.is_empty() && !shares_any(&columns, spec) {
             return Err(spec.nothing_shared(columns.iter().map(|column| column.name.as_str())));
         }
+        let names = NameIndex::new(columns.iter().map(|column| column.name.as_str()));
+        let mut is_read = vec![false; columns.len()];
+        let omitted = spec.omitted_columns();
         let mut outputs = Vec::with_capacity(spec.columns.len());
         for column in &spec.columns {
-            let source = source_of(column, &columns, spec)?;
+            let source = source_of(column, &columns, &names, spec)?;
             let ty = match (&column.ty, &source) {
                 (Some(ty), _) => ty.clone(),
                 (None, ColumnOrigin::Column(index)) => columns[*index].natural_type()?,
@@ -86,9 +89,11 @@ impl ColumnPlan {
                     {
                         check_type(&columns[*index], wanted, of)?;
                     }
-                    check_fields(&columns[*index], &ty, spec, outputs.len())?;
+                    check_fields(&columns[*index], &ty, spec, &omitted, outputs.len())?;
+                    is_read[*index] = true;
                 }
                 ColumnOrigin::WholeRow => {
+                    is_read.fill(true);
                     for column in &columns {
                         column.natural_type()?;
                     }
@@ -98,23 +103,12 @@ impl ColumnPlan {
             }
             outputs.push(Output { column: column.clone(), ty, source });
         }
-        let whole = outputs.iter().any(|output| matches!(output.source, ColumnOrigin::WholeRow));
-        let mut read: Vec<usize> = (0..columns.len())
-            .filter(|i| {
-                whole
-                    || outputs
-                        .iter()
-                        .any(|o| matches!(o.source, ColumnOrigin::Column(column) if column == *i))
-            })
+        for (column, _) in columns.iter().zip(&is_read).filter(|(_, is_read)| !**is_read) {
+            spec.report_unmatched(&column.name, &omitted);
+        }
+        let read = (0..columns.len())
+            .filter(|i| is_read[*i] || spec.keeps_records && columns[*i].natural_type().is_ok())
             .collect();
-        for (_, column) in columns.iter().enumerate().filter(|(i, _)| read.binary_search(i).is_err()) {
-            spec.report_unmatched(&column.name);
-        }
-        if spec.keeps_records {
-            read = (0..columns.len())
-                .filter(|i| read.binary_search(i).is_ok() || columns[*i].natural_type().is_ok())
-                .collect();
-        }
         let fields: Vec<Field> =
             outputs.iter().map(|output| output.ty.to_field(&output.column.name, true)).collect();
         let schema = Arc::new(Schema::new(fields));
@@ -180,7 +174,13 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
 ///
 /// # Errors
 /// Bad data for a lacking field if schema evolution inferred the type, and for a match under other names with LOSSLESS.
-fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output: usize) -> Result<()> {
+fn check_fields(
+    column: &FileColumn,
+    wanted: &SqlType,
+    spec: &DecodeSpec,
+    omitted: &OmittedColumns,
+    output: usize,
+) -> Result<()> {
     if spec.findings.is_none() || !column.source.data_type().is_nested() {
         return Ok(());
     }
@@ -201,7 +201,7 @@ fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output
             ))
             .hint("declare the column with all fields or as VARIANT, or cast it in the SELECT of the COPY"));
         }
-        spec.report_unmatched(&field);
+        spec.report_unmatched(&field, omitted);
     }
     Ok(())
 }
@@ -215,7 +215,12 @@ fn of_this_file(error: Error) -> Error {
     }
 }
 
-fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -> Result<ColumnOrigin> {
+fn source_of(
+    column: &OutputColumn,
+    columns: &[FileColumn],
+    names: &NameIndex<'_>,
+    spec: &DecodeSpec,
+) -> Result<ColumnOrigin> {
     let name = match &column.source {
         ColumnSource::WholeRow => return Ok(ColumnOrigin::WholeRow),
         ColumnSource::Position(index) if *index < columns.len() => return Ok(ColumnOrigin::Column(*index)),
@@ -228,20 +233,12 @@ fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -
         }
         ColumnSource::Name(name) => name,
     };
-    let matches = |same: &dyn Fn(&str) -> bool| -> Vec<usize> {
-        columns.iter().enumerate().filter(|(_, column)| same(&column.name)).map(|(i, _)| i).collect()
-    };
-    let mut found = matches(&|other| other == name);
-    if found.is_empty() && !spec.case_sensitive {
-        let lower = name.to_lowercase();
-        found = matches(&|other| other.to_lowercase() == lower);
-    }
     let list = |columns: &mut dyn Iterator<Item = &FileColumn>| {
         let names: Vec<&str> = columns.map(|column| column.name.as_str()).collect();
         let shown = names[..names.len().min(50)].join(", ");
         if names.len() > 50 { format!("{shown}, … ({} in total)", names.len()) } else { shown }
     };
-    match found.as_slice() {
+    match names.find(name, spec.case_sensitive) {
         [one] => Ok(ColumnOrigin::Column(*one)),
         [] if spec.is_required(column) => Err(Error::bad_data(format!(
             "column '{name}' is not in the file, which has: {}",

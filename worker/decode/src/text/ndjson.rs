@@ -1,5 +1,6 @@
 //! Decodes blocks of NDJSON and JSON records into batches. A bad field rejects only its row.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use stevedore_types::diagnostic::{Code, Diagnostic};
@@ -16,7 +17,7 @@ use crate::json::floats::FLOATS_ONLY;
 use crate::json::unescape::replace_lone_surrogates;
 use crate::ndjson::cells::{JsonCells, Sampled};
 use crate::ndjson::records::{Names, Problem, Records};
-use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns};
+use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, OmittedColumns};
 use crate::text::{BlockDecoder, EachBatch};
 
 /// The number of spans held at once, small enough to stay in the cache.
@@ -31,6 +32,7 @@ pub(crate) struct NdjsonDecoder {
     slots: Vec<Option<usize>>,
     /// For each slot, whether its field is required.
     required: Vec<bool>,
+    omitted: OmittedColumns,
 }
 
 impl NdjsonDecoder {
@@ -39,19 +41,16 @@ impl NdjsonDecoder {
     /// # Errors
     /// Invalid input for columns that are not selected by name, or for an unknown time zone.
     pub(crate) fn new(spec: Arc<DecodeSpec>) -> Result<Self> {
-        let mut names = Vec::new();
+        let (mut names, mut known) = (Vec::new(), HashMap::new());
         let mut slots = Vec::new();
         let mut required: Vec<bool> = Vec::new();
         for column in &spec.columns {
             let slot = match &column.source {
                 ColumnSource::WholeRow => None,
-                ColumnSource::Name(name) => Some(match names.iter().position(|known| known == name) {
-                    Some(slot) => slot,
-                    None => {
-                        names.push(name.clone());
-                        names.len() - 1
-                    }
-                }),
+                ColumnSource::Name(name) => Some(*known.entry(name).or_insert_with(|| {
+                    names.push(name.clone());
+                    names.len() - 1
+                })),
                 ColumnSource::Position(_) => {
                     return Err(Error::invalid(format!(
                         "column {} is selected by position, but JSON fields must be selected by name",
@@ -70,6 +69,7 @@ impl NdjsonDecoder {
             names: if spec.of_table { names.of_table() } else { names },
             slots,
             required,
+            omitted: spec.omitted_columns(),
             plan: BatchPlan::new(spec)?,
         })
     }
@@ -181,7 +181,7 @@ impl NdjsonDecoder {
                     Problem::Missing(slot) => self.missing_field(*slot),
                 });
             }
-            for (row, name) in records.unknown().iter().filter(|(_, name)| !spec.is_omitted(name)) {
+            for (row, name) in records.unknown().iter().filter(|(_, name)| !self.omitted.contains(name)) {
                 batches.reject(*row, || {
                     if expects_all { unsampled_field(name) } else { Fault::unknown_field(name) }
                 });
@@ -204,14 +204,14 @@ impl NdjsonDecoder {
                 let cells = cells(i);
                 builder.append_json(&cells, marks);
                 if cells.drops_attributes() {
-                    spec.report_unmatched(&format!("the attributes of {}", marks.column.name));
+                    spec.report_unmatched(&format!("the attributes of {}", marks.column.name), &self.omitted);
                 }
             });
             if batches.remaining_rows() == 0 {
                 let elements = block.elements.as_deref();
                 let position = elements.map_or(records.position(), |all| all[decoded - 1].0 as usize);
                 if each(batches.finish(position)?)?.is_break() {
-                    report_unmatched(&records, spec);
+                    report_unmatched(&records, spec, &self.omitted);
                     return Ok(block.rest(
                         position,
                         records.line(),
@@ -221,16 +221,16 @@ impl NdjsonDecoder {
                 }
             }
         }
-        report_unmatched(&records, spec);
+        report_unmatched(&records, spec, &self.omitted);
         batches.finish_block(each)?;
         Ok(None)
     }
 }
 
 /// Reports the fields that were dropped from accepted rows.
-fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec) {
+fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec, omitted: &OmittedColumns) {
     if !records.tell_unknown {
-        records.unmatched().for_each(|name| spec.report_unmatched(&name));
+        records.unmatched().for_each(|name| spec.report_unmatched(&name, omitted));
     }
 }
 

@@ -1,6 +1,7 @@
 //! A field takes precedence over a select alias of the same name. Text files do not declare their fields, so each file's
 //! header or first records decide. Files are examined only if the SELECT refers to an alias.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ pub(super) async fn of_file(
     let whole =
         [FileTask { range_start: 0, range_end: 0, part: 0, parts: 1, lines_before: 0, ..task.clone() }];
     let fields = columns_in_order(&whole, store, &transforms.format, false, SAMPLE, resources).await?;
-    let is_field = |alias: &&String| fields.iter().any(|(name, _)| name.to_lowercase() == **alias);
+    let fields: HashSet<String> = fields.iter().map(|(name, _)| name.to_lowercase()).collect();
+    let is_field = |alias: &&String| fields.contains(*alias);
     Ok(transforms.aliases.iter().filter(is_field).map(|name| (name.clone(), SqlType::String)).collect())
 }
 

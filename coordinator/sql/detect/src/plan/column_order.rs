@@ -1,5 +1,7 @@
 //! Finds files whose fields would be loaded, by position, into the wrong columns.
 
+use std::collections::HashSet;
+
 use stevedore_types::{Error, Result};
 
 use super::{MAX_FILES, Planner};
@@ -41,8 +43,9 @@ fn check_skipped_headers(messages: &dyn Messages, files: &[&FileReport], known: 
     for file in files {
         let names = normalized(&file.first_record);
         for (expected, owner) in [(&of_table, "the table"), (&of_first, "the first file")] {
+            let all: HashSet<&String> = expected.iter().collect();
             let is_misplaced = |&(at, name): &(usize, &String)| {
-                !name.is_empty() && expected.get(at) != Some(name) && expected.contains(name)
+                !name.is_empty() && expected.get(at) != Some(name) && all.contains(name)
             };
             if let Some((_, name)) = names.iter().enumerate().find(is_misplaced) {
                 return Err(Error::bad_data(format!(

@@ -13,6 +13,7 @@ mod sampling;
 mod server;
 mod statements;
 
+use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use column_types::{ColumnTypes, modify_statement};
@@ -185,7 +186,8 @@ impl<'a> Planner<'a> {
         let depth = Depth::First { files: 1, records: 1_000 };
         let mut fields =
             infer_columns(self.server, &self.request.files, format, depth).await.unwrap_or_default();
-        fields.retain(|field| !known.iter().any(|column| column.has_name(&field.name)));
+        let known: HashSet<String> = known.iter().map(|column| column.name.to_lowercase()).collect();
+        fields.retain(|field| !known.contains(&field.name.to_lowercase()));
         if !fields.is_empty() {
             self.note(&format!("the table has no column for {}", Column::in_sql(&fields)));
         }

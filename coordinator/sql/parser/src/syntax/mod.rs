@@ -9,6 +9,8 @@ mod types;
 
 pub(crate) use copy_options::unknown_option;
 pub(crate) use stage_source::read_stage_source;
+use std::collections::HashSet;
+
 use stevedore_types::{Error, Result};
 pub(crate) use types::{read_type, type_extent};
 
@@ -234,11 +236,11 @@ impl<'a> Parser<'a> {
     /// Parses `(name, …)` and returns the names as written. Rejects duplicates.
     pub(crate) fn column_list(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
-        let mut columns: Vec<String> = Vec::new();
+        let (mut columns, mut seen) = (Vec::new(), HashSet::new());
         loop {
             let token = self.peek();
             let name = self.name("the name of a column")?.text;
-            if columns.iter().any(|column| column.eq_ignore_ascii_case(&name)) {
+            if !seen.insert(name.to_ascii_lowercase()) {
                 return Err(self.at_token(Error::invalid(format!("duplicate column '{name}'")), token));
             }
             columns.push(name);

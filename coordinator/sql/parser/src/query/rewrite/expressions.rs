@@ -135,7 +135,7 @@ impl Rewriter {
             return;
         }
         let name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
-        if !self.columns.contains(&name) {
+        if self.seen_columns.insert(name.clone()) {
             self.columns.push(name);
         }
     }

@@ -55,6 +55,7 @@ pub(super) struct Rewriter {
     positions: Vec<(Option<String>, u32, (u32, u32))>,
     /// Columns read by name, in order of appearance.
     pub(super) columns: Vec<String>,
+    seen_columns: HashSet<String>,
     is_view: bool,
     /// How much text the function rewrites have duplicated.
     copied_bytes: usize,
@@ -86,6 +87,7 @@ impl Rewriter {
             stage_aliases: Vec::new(),
             positions: Vec::new(),
             columns: Vec::new(),
+            seen_columns: HashSet::new(),
             is_view: prepared.is_view,
             copied_bytes: 0,
             error: None,
