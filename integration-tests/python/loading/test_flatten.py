@@ -1,6 +1,7 @@
 """FLATTEN and unnest in the SELECT of a COPY, where a record yields many rows or none."""
 
 import gzip
+import hashlib
 import json
 
 import pyarrow as pa
@@ -114,3 +115,32 @@ def test_a_large_document_is_not_copied_for_each_element(loads):
     files = f"{loads.location} (FILE_FORMAT => 'json')"
     for query in [f"$1:id AS id FROM {files}, FLATTEN($1:items)", f"$1:id AS id, unnest($1:items) FROM {files}"]:
         assert loads.sql(f"SELECT sum(id::INT) FROM (SELECT {query})") == [(10_000,)]
+
+
+def test_expressions_on_a_large_record_run_once(loads):
+    """Each statement would copy and hash 100 GB."""
+    text = "a" * 2_000_000
+    loads.write({"a.ndjson": json.dumps({"text": text, "items": [[n] for n in range(50_000)]})})
+    loads.create("digest VARCHAR, n BIGINT")
+    files, value = f"{loads.location} (FILE_FORMAT => 'ndjson')", "$1:text::STRING"
+    select = f"SELECT md5({value}) AS digest, length({value})"
+    expected = [(hashlib.md5(text.encode()).hexdigest(), 2_049_999, 50_000)]
+    for query in [
+        f"{select} + f.index AS n FROM @, FLATTEN($1:items) f WHERE f.index < length({value})",
+        f"{select} + g.value::INT AS n FROM @, FLATTEN($1:items) f, FLATTEN(f.value) g",
+        f"{select} + unnest($1:items)[0]::INT AS n FROM @",
+    ]:
+        loads.sql("TRUNCATE TABLE t")
+        loads.sql(copy(loads, query, "FORCE = TRUE"))
+        for rows in "t", f"({query.replace('@', files)})":
+            assert loads.sql(f"SELECT digest, max(n), count(*) FROM {rows} GROUP BY 1") == expected
+
+
+def test_an_expression_on_the_record_fails_only_for_the_rows_that_need_it(loads):
+    loads.write({"a.csv": "1|[1,2]\nempty|[]\nfiltered|[0]\nbad|[1,2,3]\n"})
+    loads.create("n INT, id VARCHAR")
+    select = "SELECT CASE WHEN index > 0 THEN $1::INT + 1 ELSE 0 END, $1 || uuid() FROM @, FLATTEN($2) WHERE value > 0"
+    loads.sql(copy(loads, select, "ON_ERROR = CONTINUE REJECTS = r", "CSV FIELD_DELIMITER = '|'"))
+    assert loads.sql("SELECT sum(n), count(DISTINCT id) FROM t") == [(2, 3)]
+    rejected = loads.sql("SELECT line, error_code, left(message, 27) FROM r ORDER BY 3")
+    assert rejected == [(4, "invalid_value", f"item {n}: invalid value 'bad'") for n in (2, 3)]

@@ -88,7 +88,7 @@ REFUSED = {
         "queries exceeded the worker's memory_budget of 256 MiB",
     ),
     "large value beside a long list": (
-        "SELECT max(length(s)), count(u) FROM (SELECT s, unnest(range(0, 20000)) u FROM doc)",
+        "SELECT max(s), count(u) FROM (SELECT s, unnest(range(0, 20000)) u FROM doc)",
         "UNNEST would repeat the other columns of a row 20000 times",
     ),
     "regexp_replace": (

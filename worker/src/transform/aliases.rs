@@ -1,9 +1,10 @@
 //! Decides which names in the SELECT of a COPY refer to its aliases: those that cannot be columns of the file.
 
+use std::collections::HashSet;
+
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_query::planning::aliases::{expand_in_transform, operands_of_transform};
-use stevedore_query::scans::hive_partitions::is_same_name;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::{Error, Result};
 
@@ -15,10 +16,9 @@ pub(super) fn expand(
     request: &TransformRequest<'_>,
     state: &SessionState,
 ) -> Result<()> {
-    let is_column = |name: &str| {
-        let mut columns = request.source_columns.iter().map(|(name, _)| name).chain(&request.folders.names);
-        !may_be_named(name) || columns.any(|column| is_same_name(column, name))
-    };
+    let columns = request.source_columns.iter().map(|(name, _)| name).chain(&request.folders.names);
+    let columns: HashSet<String> = columns.map(|name| name.to_lowercase()).collect();
+    let is_column = |name: &str| !may_be_named(name) || columns.contains(&name.to_lowercase());
     if request.format.is_positional() || request.format.missing_field_as == MissingFieldAs::Error {
         return expand_in_transform(statement, &is_column, state);
     }

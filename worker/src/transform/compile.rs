@@ -11,47 +11,37 @@ use std::sync::Arc;
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use chrono::{DateTime, Utc};
-use datafusion::catalog::{MemorySchemaProvider, SchemaProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column as DfColumn, DFSchema};
-use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::utils::collect_columns;
-use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_compute::functions::{self, CAST};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
-use stevedore_query::flatten::syntax;
-use stevedore_query::planning::coercion;
-use stevedore_query::planning::coercion::text::of_text_file;
-use stevedore_query::planning::fields;
-use stevedore_query::planning::grouping::reject_ignored_clauses;
-use stevedore_query::planning::names::{RelationColumns, Relations};
 use stevedore_query::planning::optimizer::optimizes_scans;
-use stevedore_query::planning::{names, parse, with_tables};
+use stevedore_query::planning::{coercion, parse};
 use stevedore_query::scans::file_columns::FileColumn;
 use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::row_filter::{exact_row_filter, row_filter};
-use stevedore_query::scans::stage_scan::WHOLE_ROW;
-use stevedore_query::session::{QueryEngine, simplified};
+use stevedore_query::session::QueryEngine;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::analyze::analyze;
 use super::defaults::DefaultValue;
 use super::expand::Level;
+use super::input::InputColumns;
 use super::rules::{LoadRules, with_epochs};
-use super::select::{Select, qualify_element_columns};
-use super::sources::{SourceColumn, Sources, source_columns};
+use super::select::Select;
+use super::sources::{SourceColumn, source_columns};
 use super::{Output, OutputSource, PathFallback, Transform, TransformRequest, star};
 
 impl Transform {
@@ -80,7 +70,7 @@ impl Transform {
         let targets = target_columns(request.table, request.field_ids)?;
         let casts: Vec<CastOptions> = targets.iter().map(|column| rules.cast_of(column, &cast)).collect();
         let mut compiled = if request.sql.is_empty() {
-            by_match(&state, &request, &targets, now)?
+            by_match(&request, &targets)
         } else {
             by_select(&state, &request, &targets, &casts, now).await?
         };
@@ -184,10 +174,11 @@ pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> R
     if field_ids.is_empty() {
         return Ok(table.columns.iter().collect());
     }
+    let columns: HashMap<i32, &Column> = table.columns.iter().map(|column| (column.id, column)).collect();
     let column = |id: &i32| {
-        let mut columns = table.columns.iter();
         columns
-            .find(|column| column.id == *id)
+            .get(id)
+            .copied()
             .ok_or_else(|| Error::internal(format!("the table has no column with id {id}")))
     };
     field_ids.iter().map(column).collect()
@@ -201,12 +192,7 @@ fn has_default(column: &Column, request: &TransformRequest<'_>) -> bool {
     column.default.is_some() || !column.nullable && is_asked_for
 }
 
-fn by_match(
-    state: &SessionState,
-    request: &TransformRequest<'_>,
-    targets: &[&Column],
-    now: DateTime<Utc>,
-) -> Result<Compiled> {
+fn by_match(request: &TransformRequest<'_>, targets: &[&Column]) -> Compiled {
     let positional = request.format.is_positional();
     let mut columns: Vec<OutputColumn> = Vec::new();
     let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
@@ -249,18 +235,14 @@ fn by_match(
         .filter_map(|index| Some(targets.get(*index)?.ty.to_field(&format!("c{index}"), true)))
         .collect();
     let input: SchemaRef = Arc::new(Schema::new(fields));
-    let df_schema = DFSchema::try_from(Arc::clone(&input)).map_err(|e| from_datafusion(&e))?;
-    let sources = (0..targets.len())
-        .map(|index| {
-            let column = Expr::Column(DfColumn::new_unqualified(format!("c{index}")));
-            let (expr, _) = physical(state, column, &df_schema, now)?;
-            Ok(OutputSource::Expression {
-                expr,
-                direct: order.iter().position(|place| *place == index),
-                format: None,
-            })
-        })
-        .collect::<Result<Vec<_>>>()?;
+    let mut places = vec![0; order.len()];
+    order.iter().enumerate().for_each(|(place, index)| places[*index] = place);
+    let source = |place: usize| OutputSource::Expression {
+        expr: Arc::new(PhysicalColumn::new(input.field(place).name(), place)),
+        direct: Some(place),
+        format: None,
+    };
+    let sources = places.into_iter().map(source).collect();
     let fields = columns.len();
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
     spec.of_table = !positional;
@@ -276,7 +258,7 @@ fn by_match(
     }
     mark_path_fallbacks(&mut spec, &path_fallbacks);
     let decoded_for = decoded.into_iter().map(Some).collect();
-    Ok(Compiled {
+    Compiled {
         spec,
         file_columns,
         path_fallbacks,
@@ -285,7 +267,7 @@ fn by_match(
         levels: Vec::new(),
         sources,
         decoded_for,
-    })
+    }
 }
 
 /// Makes the decoder mark rows that lack a column whose value can come from the path.
@@ -309,7 +291,7 @@ async fn by_select(
     super::aliases::expand(&mut statement, request, state)?;
     let star_width = star::expand(&mut statement, request, targets)?;
     let mut sources = source_columns(&statement, request, star_width);
-    let (mut select, formats) = analyzed(state, &mut statement, request, &sources).await?;
+    let (mut select, formats) = analyze(state, statement, request, &sources).await?;
     if select.projection.len() != targets.len() {
         return Err(Error::invalid(format!(
             "the SELECT of the COPY returns {} columns, but {} are expected",
@@ -318,18 +300,16 @@ async fn by_select(
         )));
     }
 
+    for ((expr, cast), target) in select.projection.iter_mut().zip(casts).zip(targets) {
+        *expr = with_epochs(std::mem::take(expr).unalias(), &cast.epochs);
+        coercion::fit_to_target(expr, &target.ty);
+    }
     select.prune().map_err(|e| from_datafusion(&e))?;
-    let Select { filter, levels, projection } = select;
+    let Select { filter, levels, mut projection } = select;
     let mut uses: HashMap<String, usize> = HashMap::new();
     for expr in projection.iter().chain(&filter) {
         count_columns(expr, &mut uses)?;
     }
-    let mut projection: Vec<Expr> = projection
-        .into_iter()
-        .zip(casts)
-        .map(|(expr, cast)| with_epochs(expr.unalias(), &cast.epochs))
-        .collect();
-    projection.iter_mut().zip(targets).for_each(|(expr, target)| coercion::fit_to_target(expr, &target.ty));
     let selected: Vec<Option<String>> =
         projection.iter().map(|expr| Some(expr.try_as_col()?.name.clone())).collect();
     let mut direct: Vec<Option<String>> = vec![None; projection.len()];
@@ -391,16 +371,14 @@ async fn by_select(
 
     let fields: Vec<Field> =
         sources.iter().map(|(name, column)| column.sql_type().to_field(name, true)).collect();
-    let all = Arc::new(Schema::new(fields));
-    let mut df_schema = DFSchema::try_from(all).map_err(|e| from_datafusion(&e))?;
-    let filter =
-        filter.map(|filter| Ok::<_, Error>(physical(state, filter, &df_schema, now)?.0)).transpose()?;
+    let mut available = InputColumns::new(fields);
+    let filter = filter.map(|filter| Ok::<_, Error>(available.compile(state, filter, now)?.0)).transpose()?;
     let compile =
-        |level| Level::compile(level, &mut df_schema, |expr, schema| physical(state, expr, schema, now));
+        |level| Level::compile(level, &mut available, |expr, input| input.compile(state, expr, now));
     let mut levels = levels.into_iter().map(compile).collect::<Result<Vec<_>>>()?;
     let mut exprs = Vec::with_capacity(projection.len());
     for (expr, target) in projection.into_iter().zip(targets) {
-        let (expr, field) = physical(state, expr, &df_schema, now)?;
+        let (expr, field) = available.compile(state, expr, now)?;
         stevedore_decode::cast::check_field(&field, &target.ty)
             .map_err(|e| e.context(format!("column '{}'", target.name)))?;
         exprs.push(expr);
@@ -442,11 +420,8 @@ async fn by_select(
             }
         }
     }
-    let input: SchemaRef =
-        Arc::new(Schema::new(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect::<Vec<_>>()));
-    let place = |expr: Arc<dyn PhysicalExpr>| {
-        datafusion::physical_expr::utils::reassign_expr_columns(expr, &input).map_err(|e| from_datafusion(&e))
-    };
+    let input = InputColumns::new(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect());
+    let place = |expr| input.bind(expr);
     *of_records = of_records.drain(..).map(place).collect::<Result<_>>()?;
     let sources = exprs
         .into_iter()
@@ -473,50 +448,16 @@ async fn by_select(
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
     }
-    Ok(Compiled { spec, file_columns, path_fallbacks, input, filter, levels, sources, decoded_for })
-}
-
-/// The expressions of the SELECT, with types coerced, and the formats of its results.
-async fn analyzed(
-    state: &SessionState,
-    statement: &mut Statement,
-    request: &TransformRequest<'_>,
-    sources: &Sources,
-) -> Result<(Select, Vec<Option<FieldFormat>>)> {
-    let error = |e| from_datafusion(&e);
-    let field = |(name, column): &(String, SourceColumn)| {
-        let field = column.sql_type().to_field(name, true);
-        let is_text = request.format.kind.is_delimited() && matches!(column, SourceColumn::Decoded(_));
-        if is_text { of_text_file(field) } else { field }
-    };
-    let fields: Vec<Field> = sources.iter().map(field).collect();
-    let hidden = sources
-        .iter()
-        .filter(|(name, column)| {
-            let is_extra = name == WHOLE_ROW || matches!(column, SourceColumn::File(FileColumn::Metadata(_)));
-            is_extra || sources.lacking.contains(name)
-        })
-        .map(|(name, _)| name.clone())
-        .collect();
-    let columns =
-        RelationColumns { columns: fields.iter().map(|field| field.name().clone()).collect(), hidden };
-    let relations: Relations = [(request.relation.to_owned(), columns)].into();
-    qualify_element_columns(statement, request.source_columns);
-    names::resolve(statement, &relations);
-    reject_ignored_clauses(statement, state)?;
-    syntax::lower(statement, true);
-    let tables = MemorySchemaProvider::new();
-    let table = Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))));
-    tables.register_table(request.relation.to_owned(), table).map_err(error)?;
-    let state = with_tables(state.clone(), tables)?;
-    let mut marked = Box::new(statement.clone());
-    coercion::prepare(marked.as_mut());
-    let plan = state.statement_to_plan(DfStatement::Statement(marked)).await.map_err(error)?;
-    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).map_err(error)?;
-    let format = FieldFormat::loaded(request.format);
-    let (plan, formats) =
-        fields::apply(plan, &state, &|_, name| sources.origin(name, format.as_ref())).map_err(error)?;
-    Ok((Select::of(&plan).map_err(error)?, formats))
+    Ok(Compiled {
+        spec,
+        file_columns,
+        path_fallbacks,
+        input: input.schema,
+        filter,
+        levels,
+        sources,
+        decoded_for,
+    })
 }
 
 fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {
@@ -559,18 +500,4 @@ fn drop_innermost_cast(expr: Expr) -> Result<Expr> {
     })
     .data()
     .map_err(|e| from_datafusion(&e))
-}
-
-/// Creates a physical expression and the field that describes its result.
-pub(super) fn physical(
-    state: &SessionState,
-    expr: Expr,
-    schema: &DFSchema,
-    now: DateTime<Utc>,
-) -> Result<(Arc<dyn PhysicalExpr>, Field)> {
-    let error = |e| from_datafusion(&e);
-    let expr = simplified(state, expr, schema, now)?;
-    let expr = state.create_physical_expr(expr, schema).map_err(error)?;
-    let field = expr.return_field(schema.as_arrow()).map_err(error)?;
-    Ok((expr, field.as_ref().clone()))
 }

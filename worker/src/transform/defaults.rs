@@ -8,7 +8,6 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
 use chrono::{DateTime, Utc};
-use datafusion::common::DFSchema;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
@@ -21,7 +20,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
-use super::compile::physical;
+use super::input::InputColumns;
 
 /// A compiled DEFAULT.
 #[derive(Debug, Clone)]
@@ -47,9 +46,8 @@ impl DefaultValue {
     ) -> Result<Option<Self>> {
         let Some(text) = &column.default else { return Ok(None) };
         let compile = || -> Result<(Arc<dyn PhysicalExpr>, Field)> {
-            let schema = DFSchema::empty();
             let expr = coercion::plan_constant(state, text).map_err(|e| from_datafusion(&e))?;
-            physical(state, expr, &schema, now)
+            InputColumns::new(Vec::new()).compile(state, expr, now)
         };
         let (expr, field) =
             compile().context(|| format!("the default {text} of column '{}'", column.name))?;

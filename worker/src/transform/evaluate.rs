@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::compute::kernels::zip::zip;
-use arrow::compute::{concat, filter, filter_record_batch, interleave};
+use arrow::compute::{filter, filter_record_batch, interleave};
 use arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
+use stevedore_compute::expand::deferred::{check_size, in_halves};
 use stevedore_compute::functions::cast::cast_column;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::fault::{Fault, FaultKind, RowFault};
@@ -28,9 +29,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::rows::{BadRow, TableRows};
 use super::{Output, OutputSource, Transform};
-
-/// The memory limit for one expression's values in a batch.
-const COLUMN_BYTES: usize = 512 << 20;
 
 /// A row that the transform rejects.
 struct Reject<'a> {
@@ -491,14 +489,7 @@ impl<'a> FallibleExpr<'a> {
             }
             return Ok(new_null_array(&self.ty, rows));
         }
-        let half = rows / 2;
-        let left = self.evaluate(&batch.slice(0, half), first, rejects)?;
-        let right = self.evaluate(&batch.slice(half, rows - half), first + half, rejects)?;
-        let bytes = left.to_data().get_slice_memory_size()? + right.to_data().get_slice_memory_size()?;
-        if bytes > COLUMN_BYTES {
-            return Err(too_large());
-        }
-        Ok(concat(&[left.as_ref(), right.as_ref()])?)
+        in_halves(batch, |half, offset| self.evaluate(half, first + offset, rejects))
     }
 
     fn values(&self, batch: &RecordBatch) -> Result<ArrayRef> {
@@ -506,17 +497,11 @@ impl<'a> FallibleExpr<'a> {
         match self.expr.evaluate(batch).map_err(|e| from_datafusion(&e))? {
             ColumnarValue::Array(values) => Ok(values),
             ColumnarValue::Scalar(value) => {
-                if rows > 1 && value.size().saturating_mul(rows) > COLUMN_BYTES {
-                    return Err(too_large());
+                if rows > 1 {
+                    check_size(value.size().saturating_mul(rows))?;
                 }
                 value.to_array_of_size(rows).map_err(|e| from_datafusion(&e))
             }
         }
     }
-}
-
-fn too_large() -> Error {
-    let error =
-        format!("the values of an expression take more than {} MiB for a batch of rows", COLUMN_BYTES >> 20);
-    Error::exhausted(error).hint("load fewer or shorter values")
 }

@@ -7,17 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use arrow::array::RecordBatch;
-use arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::common::DFSchema;
+use arrow::datatypes::{Field, SchemaRef};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
-use stevedore_compute::error::from_datafusion;
 use stevedore_compute::expand::{Expanded, Expander, Expansion};
 use stevedore_decode::spec::DecodedBatch;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::Result;
 
 use super::evaluate::{Failures, Rows};
+use super::input::InputColumns;
 use super::select::PlannedLevel;
 use super::{TableRows, Transform};
 
@@ -38,8 +37,8 @@ impl Level {
     /// Replaces `schema`, that of the level's input, with that of its output.
     pub(super) fn compile(
         level: PlannedLevel,
-        schema: &mut DFSchema,
-        physical: impl Fn(Expr, &DFSchema) -> Result<(Arc<dyn PhysicalExpr>, Field)>,
+        schema: &mut InputColumns,
+        physical: impl Fn(Expr, &InputColumns) -> Result<(Arc<dyn PhysicalExpr>, Field)>,
     ) -> Result<Self> {
         let (mut inputs, mut fields) = (Vec::new(), Vec::new());
         for (name, expr) in level.repeated {
@@ -51,10 +50,10 @@ impl Level {
             inputs.push(physical(argument, schema)?.0);
         }
         fields.extend(level.fields);
-        *schema = DFSchema::try_from(Schema::new(fields)).map_err(|e| from_datafusion(&e))?;
+        *schema = InputColumns::new(fields);
         let filter =
             level.filter.map(|filter| physical(filter, schema)).transpose()?.map(|(filter, _)| filter);
-        Ok(Self { expansion: level.expansion, inputs, schema: Arc::clone(schema.inner()), filter })
+        Ok(Self { expansion: level.expansion, inputs, schema: Arc::clone(&schema.schema), filter })
     }
 }
 

@@ -9,10 +9,12 @@
 //! reject such queries.
 
 mod aliases;
+mod analyze;
 mod compile;
 mod defaults;
 mod evaluate;
 mod expand;
+mod input;
 mod rows;
 mod rules;
 mod select;

@@ -20,6 +20,8 @@ use stevedore_types::sql_type::SqlType;
 #[derive(Debug, Default)]
 pub(crate) struct LoadRules {
     columns: Vec<ColumnRules>,
+    /// The index in `columns` for each field id.
+    places: HashMap<i32, usize>,
     /// EPOCH_UNIT.
     stated: Epochs,
     pub(super) findings: Option<Arc<Findings>>,
@@ -28,7 +30,6 @@ pub(crate) struct LoadRules {
 
 #[derive(Debug)]
 struct ColumnRules {
-    id: i32,
     name: String,
     is_inferred: bool,
     unit: Option<Arc<InferredUnit>>,
@@ -43,7 +44,6 @@ impl LoadRules {
     ) -> Self {
         let stated = Epochs::stated(format.epoch_unit);
         let rules = |column: &Column| ColumnRules {
-            id: column.id,
             name: column.name.clone(),
             is_inferred: properties.get(&inferred_type_property(column.id)) == Some(&column.ty.to_string()),
             unit: (stated.is_none() && !has_fields(&column.ty)).then(Arc::default),
@@ -51,6 +51,7 @@ impl LoadRules {
         let columns = table.columns.iter().map(rules).collect();
         Self {
             columns,
+            places: table.columns.iter().map(|column| column.id).zip(0..).collect(),
             stated: stated.unwrap_or_default(),
             findings: Some(Arc::default()),
             ..Self::default()
@@ -64,12 +65,16 @@ impl LoadRules {
             unit: (rules.name == column).then(|| Arc::clone(counts)),
             ..*rules
         };
-        Self { columns: self.columns.iter().map(rules).collect(), ..Self::default() }
+        Self {
+            columns: self.columns.iter().map(rules).collect(),
+            places: self.places.clone(),
+            ..Self::default()
+        }
     }
 
     /// The cast options for a column, derived from the statement's.
     pub(super) fn cast_of(&self, column: &Column, statement: &CastOptions) -> CastOptions {
-        let Some(rules) = self.columns.iter().find(|rules| rules.id == column.id) else {
+        let Some(rules) = self.places.get(&column.id).map(|place| &self.columns[*place]) else {
             return statement.clone();
         };
         CastOptions {
@@ -121,6 +126,10 @@ fn has_fields(ty: &SqlType) -> bool {
         SqlType::Array(element) => has_fields(element),
         _ => false,
     }
+}
+
+pub(super) fn is_cast(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if cast_with_epochs(&call.func, call.args.len(), &Epochs::default()).is_some())
 }
 
 /// If the expression is a cast of a field, adds the epoch rule for numbers to that cast.

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use arrow::datatypes::Field;
-use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -14,12 +13,14 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Unnest, ident};
 use datafusion::sql::sqlparser::ast::{self, Ident, SetExpr, Statement, TableFactor, VisitorMut};
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::expand::{ElementColumn, Expansion};
-use stevedore_query::flatten::paths::EarlyPaths;
+use stevedore_query::flatten::record_values::{Definitions, RecordValues};
 use stevedore_query::flatten::syntax::Call;
 use stevedore_query::flatten::{FlattenNode, element_field};
 use stevedore_types::Error;
 use stevedore_types::sql_type::SqlType;
 use stevedore_walk::walk_mut;
+
+use super::rules::is_cast;
 
 /// All columns are unqualified.
 #[derive(Default)]
@@ -148,23 +149,36 @@ impl Select {
 
     /// Decides what each level repeats and produces.
     pub(super) fn prune(&mut self) -> DfResult<()> {
-        let mut consumers: Vec<&mut Expr> = self.projection.iter_mut().collect();
+        let mut consumers: Vec<&mut Expr> = self.projection.iter_mut().flat_map(movable_parts).collect();
         for (number, level) in self.levels.iter_mut().enumerate().rev() {
             let PlannedLevel { expansion, arguments, repeated, fields, filter } = level;
-            let (paths, mut used) = (EarlyPaths::new(number), BTreeSet::new());
+            let (values, mut used) = (RecordValues::new(number), BTreeSet::new());
             for expr in consumers.into_iter().chain(filter) {
-                let is_repeated = |column: &Column| !contains(fields, &column.name);
-                *expr = paths.extract(std::mem::take(expr), is_repeated)?.data;
+                let record = repeated_columns(expr, fields);
+                *expr = values.extract(std::mem::take(expr), &record)?.data;
                 used.extend(expr.column_refs().into_iter().map(|column| column.name.clone()));
             }
             let outputs = std::iter::zip(std::mem::take(&mut expansion.outputs), std::mem::take(fields));
             (expansion.outputs, *fields) = outputs.filter(|(_, field)| used.remove(field.name())).unzip();
-            repeated.extend(paths.columns().filter(|(name, _)| used.remove(name)));
+            repeated.extend(values.into_columns().into_iter().filter(|(name, _)| used.remove(name)));
             repeated.extend(used.into_iter().map(|name| (name.clone(), ident(name))));
             consumers = repeated.iter_mut().map(|(_, expr)| expr).chain(arguments).collect();
         }
         Ok(())
     }
+}
+
+/// The outermost cast of an output infers the epoch unit of its column, so it must see only the rows that are loaded.
+fn movable_parts(output: &mut Expr) -> &mut [Expr] {
+    match (is_cast(output), output) {
+        (true, Expr::ScalarFunction(call)) => &mut call.args,
+        (_, output) => std::slice::from_mut(output),
+    }
+}
+
+fn repeated_columns(expr: &Expr, elements: &[Field]) -> Definitions {
+    let repeated = expr.column_refs().into_iter().filter(|column| !contains(elements, &column.name));
+    repeated.map(|column| (column.clone(), Expr::Column(column.clone()))).collect()
 }
 
 fn refused(plan: &LogicalPlan) -> Error {

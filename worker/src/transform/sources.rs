@@ -1,6 +1,6 @@
 //! Finds the columns that the SELECT of a COPY can refer to: fields, metadata and Hive partitions.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
@@ -36,8 +36,10 @@ impl SourceColumn {
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     columns: Vec<(String, SourceColumn)>,
+    /// The indexes in `columns` for each name in lower case.
+    places: HashMap<String, Vec<usize>>,
     /// The names of columns that the file lacks, which * does not expand to.
-    pub(super) lacking: HashSet<String>,
+    lacking: HashSet<String>,
     /// By column name, the Hive partition key that provides the value when a record lacks the column.
     pub(super) path_fallbacks: HashMap<String, String>,
 }
@@ -48,18 +50,43 @@ impl Sources {
     }
 
     pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut SourceColumn> {
-        self.columns.iter_mut().find(|(known, _)| known == name).map(|(_, column)| column)
+        self.place(name).map(|place| &mut self.columns[place].1)
+    }
+
+    fn place(&self, name: &str) -> Option<usize> {
+        self.places.get(&name.to_lowercase())?.iter().copied().find(|place| self.columns[*place].0 == name)
+    }
+
+    /// Only the columns with these names, in any case.
+    pub(super) fn named(&self, names: &BTreeSet<String>) -> Self {
+        let places: BTreeSet<_> =
+            names.iter().filter_map(|name| self.places.get(&name.to_lowercase())).flatten().collect();
+        let mut named = Self::default();
+        for (name, column) in places.into_iter().map(|place| self.columns[*place].clone()) {
+            named.push(name, column);
+        }
+        named
+    }
+
+    pub(super) fn is_in_star(&self, name: &str, column: &SourceColumn) -> bool {
+        let is_extra = name == WHOLE_ROW || matches!(column, SourceColumn::File(FileColumn::Metadata(_)));
+        !is_extra && !self.lacking.contains(name)
     }
 
     pub(super) fn origin(&self, name: &str, format: Option<&FieldFormat>) -> Origin {
         let Some(format) = format.cloned() else { return Origin::Other };
-        match self.iter().find(|(known, _)| known == name) {
+        match self.place(name).map(|place| &self.columns[place]) {
             Some((_, SourceColumn::Decoded(_))) => Origin::Field(format),
             Some((_, SourceColumn::File(FileColumn::Folder(_)))) => {
                 Origin::Field(format.after(Edit::Normalize))
             }
             _ => Origin::Other,
         }
+    }
+
+    fn push(&mut self, name: String, column: SourceColumn) {
+        self.places.entry(name.to_lowercase()).or_default().push(self.columns.len());
+        self.columns.push((name, column));
     }
 
     /// Adds a named field of a text file. If the field is missing, the path may provide its value.
@@ -72,7 +99,7 @@ impl Sources {
     fn add(&mut self, planned: &str, name: &str, ty: SqlType, source: ColumnSource) {
         let column =
             OutputColumn { name: name.to_owned(), ty: Some(ty), source, nullable: true, has_default: false };
-        self.columns.push((planned.to_owned(), SourceColumn::Decoded(column)));
+        self.push(planned.to_owned(), SourceColumn::Decoded(column));
     }
 }
 
@@ -131,7 +158,7 @@ pub(super) fn source_columns(
     }
     for (name, metadata) in Metadata::ALL {
         if mentioned.iter().any(|mentioned| mentioned.eq_ignore_ascii_case(name)) {
-            sources.columns.push((name.to_owned(), SourceColumn::File(FileColumn::Metadata(metadata))));
+            sources.push(name.to_owned(), SourceColumn::File(FileColumn::Metadata(metadata)));
         }
     }
     let folders: Vec<&String> = request
@@ -150,7 +177,7 @@ pub(super) fn source_columns(
                 sources.lacking.insert(planned.clone());
             }
             let column = HivePartitionColumn::new(folder, SqlType::Variant);
-            sources.columns.push((planned, SourceColumn::File(FileColumn::Folder(column))));
+            sources.push(planned, SourceColumn::File(FileColumn::Folder(column)));
         }
     }
     sources

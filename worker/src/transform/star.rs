@@ -4,6 +4,7 @@
 //! no columns, so there it expands to the fields that a COPY without a SELECT would load into those target columns.
 //! Beside other expressions, it also matches by name if the file has exactly those target columns.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
@@ -37,11 +38,11 @@ pub(super) fn expand(
         )
         .hint("the target needs a column for each field of the files and for each expression"));
     }
-    let is_same = |name: &str, column: &Column| {
-        name == column.name || (!request.case_sensitive && name.to_lowercase() == column.name.to_lowercase())
-    };
-    let is_target =
-        |(name, _): &(String, _)| targets.iter().skip(start).take(width).any(|column| is_same(name, column));
+    let key = |name: &str| if request.case_sensitive { name.to_owned() } else { name.to_lowercase() };
+    let supplied: HashSet<_> =
+        targets.iter().skip(start).take(width).map(|column| key(&column.name)).collect();
+    let spellings: HashMap<_, _> = mentioned.iter().rev().map(|name| (key(name), name)).collect();
+    let is_target = |(name, _): &(String, _)| supplied.contains(&key(name));
     let has_targets = request.source_columns.len() + request.folders.names.len() >= width
         && request.source_columns.iter().all(is_target);
     if request.format.kind.is_text() || (select.projection.len() > 1 && has_targets) {
@@ -49,7 +50,7 @@ pub(super) fn expand(
             // A JSON field is decoded under only one spelling of its name.
             let name = match request.format.is_positional() {
                 true => format!("${number}"),
-                false => mentioned.iter().find(|name| is_same(name, column)).unwrap_or(&column.name).clone(),
+                false => spellings.get(&key(&column.name)).copied().unwrap_or(&column.name).clone(),
             };
             let alias = Ident::with_quote('"', format!("__star_{number}"));
             SelectItem::ExprWithAlias { expr: Expr::Identifier(Ident::with_quote('"', name)), alias }

@@ -144,6 +144,7 @@ fn widest_value(column: &ArrayRef) -> usize {
     match Sizes::of(column) {
         Sizes::Each(offsets) => offsets.lengths().max().unwrap_or(0),
         Sizes::Average(bytes) => bytes,
+        sizes @ Sizes::Fields(_) => (0..column.len()).map(|row| sizes.at(row)).max().unwrap_or(0),
     }
 }
 
@@ -151,6 +152,7 @@ fn widest_value(column: &ArrayRef) -> usize {
 enum Sizes<'a> {
     Each(&'a OffsetBuffer<i32>),
     Average(usize),
+    Fields(Vec<Self>),
 }
 
 impl<'a> Sizes<'a> {
@@ -159,6 +161,7 @@ impl<'a> Sizes<'a> {
         match column.data_type() {
             DataType::Utf8 => Self::Each(column.as_string::<i32>().offsets()),
             DataType::Binary => Self::Each(column.as_binary::<i32>().offsets()),
+            DataType::Struct(_) => Self::Fields(column.as_struct().columns().iter().map(Self::of).collect()),
             other => Self::Average(other.primitive_width().unwrap_or_else(|| {
                 column.to_data().get_slice_memory_size().unwrap_or(0) / column.len().max(1)
             })),
@@ -178,6 +181,7 @@ impl<'a> Sizes<'a> {
         match self {
             Self::Each(offsets) => offsets[row + 1].abs_diff(offsets[row]) as usize,
             Self::Average(size) => *size,
+            Self::Fields(fields) => fields.iter().map(|field| field.at(row)).sum(),
         }
     }
 }

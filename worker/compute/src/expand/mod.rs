@@ -1,5 +1,6 @@
 //! Computes the rows of FLATTEN and `unnest`: one for each element of a value.
 
+pub mod deferred;
 mod expander;
 mod json;
 

@@ -6,8 +6,9 @@
 
 mod exec;
 mod node;
-pub mod paths;
 mod planner;
+pub(crate) mod pushdown;
+pub mod record_values;
 pub mod syntax;
 
 pub(crate) use exec::FlattenExec;

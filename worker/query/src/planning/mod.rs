@@ -168,9 +168,8 @@ pub(crate) async fn run(
     control: &Arc<Control>,
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
-    let plan =
-        grouping::optimize(state, flatten::paths::evaluate_early(coercion::bind_calls(plan.clone())?)?)?;
-    let plan = coercion::prepare_joins(plan)?;
+    let plan = grouping::optimize(state, coercion::bind_calls(plan.clone())?)?;
+    let plan = coercion::prepare_joins(flatten::pushdown::evaluate_early(plan, state)?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =

@@ -3,7 +3,7 @@
 //! Identifiers are case-insensitive, so relations are planned with lower-case column names. A result column that is a plain
 //! column of a relation is spelled as in the table or file. Other columns are spelled as in the statement.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use arrow::datatypes::Schema;
@@ -23,10 +23,10 @@ pub(crate) struct Spelling {
 /// Returns the planned name of each column: its lower-case name or, if an earlier column already has that, a name that users
 /// cannot write.
 pub fn planned_names<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
-    let mut planned: Vec<String> = Vec::new();
+    let (mut planned, mut seen) = (Vec::new(), HashSet::new());
     for (index, name) in names.enumerate() {
         let folded = name.to_lowercase();
-        planned.push(if planned.contains(&folded) { format!("{name}\u{0}{index}") } else { folded });
+        planned.push(if seen.insert(folded.clone()) { folded } else { format!("{name}\u{0}{index}") });
     }
     planned
 }

@@ -16,7 +16,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::error::Result as DfResult;
-use datafusion::execution::session_state::SessionStateBuilder;
+use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -40,6 +40,7 @@ type Rewrite<'a> = &'a dyn Fn(LogicalPlan) -> DfResult<Transformed<LogicalPlan>>
 type Guard = fn(LogicalPlan, Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
+const UNUSED_COLUMNS: &str = "optimize_projections";
 /// Pushes filter conditions into Parquet scans, matching columns by name. Tables take their filters from the logical plan
 /// instead.
 const STATIC_FILTERS: &str = "FilterPushdown";
@@ -97,6 +98,12 @@ pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     session.with_optimizer_rules(logical.collect()).with_physical_optimizer_rules(physical.collect())
 }
 
+/// Removes the columns that a plan no longer reads.
+pub(crate) fn prune_columns(plan: LogicalPlan, state: &SessionState) -> DfResult<LogicalPlan> {
+    let mut rules = state.optimizers().iter().filter(|rule| rule.name() == UNUSED_COLUMNS);
+    rules.try_fold(plan, |plan, rule| rule.rewrite(plan, state).data())
+}
+
 fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
     let guard: Guard = match rule.name() {
         // The analyzer has turned subqueries into joins.
@@ -110,7 +117,7 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
         "simplify_expressions" => |plan, rule| simplifier_guards::guard_node(plan)?.transform_data(rule),
         "push_down_filter" => filters::push_down,
         "replace_distinct_aggregate" => columns::replace_distinct,
-        "optimize_projections" => columns::prune,
+        UNUSED_COLUMNS => columns::prune,
         _ => return Some(rule),
     };
     Some(Arc::new(GuardedRule(rule, guard)))
