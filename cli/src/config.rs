@@ -21,10 +21,12 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
 pub(crate) struct CommonKeys {
     /// Private hosts, domains and CIDR ranges that the egress policy allows.
     pub(crate) private_endpoints: Vec<String>,
+    /// Has no effect on a worker, which has no metrics of pipes.
+    pub(crate) hide_pipe_names: bool,
 }
 
 impl CommonKeys {
-    const NAMES: [&str; 1] = ["private_endpoints"];
+    const NAMES: [&str; 2] = ["private_endpoints", "hide_pipe_names"];
 }
 
 /// Reads the file of a coordinator or worker, if it has one.

@@ -45,3 +45,6 @@ pub mod tables {
     pub use stevedore_jobs::maintenance;
     pub use stevedore_tables::{committer, stores, table_queues};
 }
+
+#[doc(hidden)]
+pub use stevedore_pipes::labels::hide_pipe_names_in_metrics;

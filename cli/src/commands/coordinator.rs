@@ -83,6 +83,9 @@ pub(super) struct CoordinatorArgs {
     /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
+    /// Label the metrics of pipes with ids instead of names.
+    #[arg(long, env = "STEVEDORE_HIDE_PIPE_NAMES")]
+    hide_pipe_names: bool,
     #[command(flatten)]
     sealing: SealingKeyArgs,
     /// Bootstrap a new cluster. Use once, on each initial member, with empty data directories.
@@ -133,6 +136,9 @@ pub(super) async fn assemble_or(
         ca_bundle: file.ca_bundle,
         private_endpoints: common.private_endpoints,
     })?;
+    if args.hide_pipe_names || common.hide_pipe_names {
+        stevedore_coordinator::hide_pipe_names_in_metrics();
+    }
     let node_id = NodeId(args.node_id.or(file.node_id).unwrap_or(1));
     let listen = args.listen.or(file.listen).unwrap_or_else(|| "127.0.0.1:8900".to_owned());
     let cluster_listen =

@@ -50,6 +50,9 @@ pub(super) struct LocalArgs {
     /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
+    /// Label the metrics of pipes with ids instead of names.
+    #[arg(long, env = "STEVEDORE_HIDE_PIPE_NAMES")]
+    hide_pipe_names: bool,
     /// A file with the password of the administrator `admin`, which is created if there are no users.
     #[arg(long, env = "STEVEDORE_ADMIN_PASSWORD_FILE")]
     admin_password_file: Option<PathBuf>,
@@ -80,6 +83,9 @@ fn catalog_lines(url: &str) -> String {
 
 pub(super) async fn run(args: LocalArgs) -> Result<()> {
     args.network.install(NetworkArgs::default())?;
+    if args.hide_pipe_names {
+        stevedore_coordinator::hide_pipe_names_in_metrics();
+    }
     let warehouse_options = args.warehouse_options.over(Default::default())?;
     let mut options = StartOptions::default();
     args.vending.apply(&CoordinatorFile::default(), &mut options)?;

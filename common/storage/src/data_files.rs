@@ -7,6 +7,7 @@ use stevedore_types::error::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::file_selector::{Exclusion, FileSelector};
 use stevedore_types::location::{Location, is_temporary};
+use stevedore_types::quote::literal;
 
 use super::manifests::Manifests;
 use super::{FileTally, ListOptions, Store};
@@ -92,8 +93,9 @@ impl Rule {
             let more = self.others.count();
             notes.push(Note::new(self.others.diagnostic(Code::PREFIX_MATCH, &name_of), format!(
                 "the path is a prefix: besides '{name}' it matches {more} more {}, {others}; to select only \
-                 that file, use its directory with FILES = ('{name}')",
-                self.others.noun()
+                 that file, use its directory with FILES = ({})",
+                self.others.noun(),
+                literal(name)
             )));
         }
         if self.unnameable.count() > 0 {

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::job_keys::{display_key, stored_key};
-use stevedore_engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, seen_job};
+use stevedore_engine::{
+    DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, row_values, seen_job,
+};
 use stevedore_jobs::progress::display_phase;
 use stevedore_proto::v1;
 use stevedore_proto::v1::diagnostic_service_server::DiagnosticService;
@@ -15,8 +17,7 @@ use stevedore_proto::v1::job_service_server::JobService;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
-use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, SkippedFiles};
-use stevedore_state::view::ReadView;
+use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
 use stevedore_status::{diagnostic_message, error_diagnostic, error_info, status_of};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{FileIndex, JobId};
@@ -40,22 +41,18 @@ impl Jobs {
         Self { engine }
     }
 
-    async fn job_message(&self, view: &dyn ReadView, job: &Job) -> Result<v1::Job> {
-        let spec = jobs::job_spec(view, job.id)?;
+    async fn job_message(&self, rights: &Rights, job: &Job) -> Result<v1::Job> {
+        let view = &**rights.view();
+        let (ref job, spec) = redacted(rights, job)?;
         let progress = self.engine.progress().totals(job).await;
         let waits_for = if needs_worker(job) { self.engine.lacking(&job.group).await } else { String::new() };
         Ok(v1::Job {
             waits_for,
             job_id: job.id.to_string(),
-            idempotency_key: spec
-                .as_ref()
-                .and_then(|spec| spec.idempotency_key.as_deref())
-                .map(display_key)
-                .unwrap_or_default()
-                .to_owned(),
+            idempotency_key: spec.idempotency_key.as_deref().map(display_key).unwrap_or_default().to_owned(),
             kind: job.kind.as_str().to_owned(),
-            statement: spec.as_ref().map(|spec| spec.statement.clone()).unwrap_or_default(),
-            table: spec.map(|spec| spec.table_name).unwrap_or_default(),
+            statement: spec.statement,
+            table: spec.table_name,
             phase: phase_message(display_phase(view, job)?).into(),
             progress: Some(progress),
             error: job.error.as_ref().map(error_info),
@@ -77,7 +74,7 @@ impl Jobs {
 
     async fn find(&self, rights: &Rights, id: JobId) -> Result<v1::Job> {
         let job = seen_job(rights, id)?.ok_or_else(|| unknown(id))?;
-        self.job_message(&**rights.view(), &job).await
+        self.job_message(rights, &job).await
     }
 
     async fn submit(
@@ -113,6 +110,7 @@ impl Jobs {
         let rights = self.engine.rights(&caller.who()).await?;
         let id = requested_job(&rights, &request)?;
         let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
+        let (job, _) = redacted(&rights, &job)?;
         let message =
             |note: Note| v1::Note { diagnostic: Some(diagnostic_message(&note.diagnostic)), text: note.text };
         Ok(v1::JobDiagnostics {
@@ -131,7 +129,7 @@ impl Jobs {
                 if found.len() < limit
                     && let Some(job) = seen_job(&rights, id)?
                 {
-                    found.push(self.job_message(view, &job).await?);
+                    found.push(self.job_message(&rights, &job).await?);
                 }
             }
             return Ok(v1::ListJobsResponse { jobs: found, next_page_token: String::new() });
@@ -145,7 +143,7 @@ impl Jobs {
         let mut found = Vec::with_capacity(page.len());
         for job in &page {
             if seen_job(&rights, job.id)?.is_some() {
-                found.push(self.job_message(view, job).await?);
+                found.push(self.job_message(&rights, job).await?);
             }
         }
         Ok(v1::ListJobsResponse { jobs: found, next_page_token })
@@ -171,7 +169,8 @@ impl Jobs {
             let after = place.map(narrow).transpose()?.map(FileIndex);
             let page = jobs::file_statuses(&**view, &job, after, limit)?;
             let next = page.last().filter(|_| page.len() == limit).map(|last| last.file.to_string());
-            files.extend(page.into_iter().map(file_message));
+            let shows_errors = row_values::may_see_of_job(&rights, id)?;
+            files.extend(page.into_iter().map(|file| file_message(file, shows_errors)));
             if let Some(next_page_token) = next {
                 return Ok(v1::ListJobFilesResponse { files, next_page_token });
             }
@@ -197,6 +196,11 @@ fn requested_job(rights: &Rights, request: &v1::GetJobRequest) -> Result<JobId> 
         (id, _) => id.parse()?,
     };
     Ok(id)
+}
+
+fn redacted(rights: &Rights, job: &Job) -> Result<(Job, JobSpec)> {
+    let spec = jobs::job_spec(&**rights.view(), job.id)?.ok_or_else(|| unknown(job.id))?;
+    row_values::redacted(rights, job.clone(), spec)
 }
 
 fn unknown(id: JobId) -> Error {
@@ -234,14 +238,15 @@ fn phase_message(phase: JobPhase) -> v1::JobPhase {
     }
 }
 
-fn file_message(file: FileStatus) -> v1::JobFile {
+fn file_message(file: FileStatus, shows_errors: bool) -> v1::JobFile {
+    let is_shown = shows_errors || file.first_error.is_empty();
     v1::JobFile {
         path: file.name,
         status: file.status.as_str().to_owned(),
         size: file.version.size,
         rows_loaded: file.rows,
         errors_seen: file.errors,
-        first_error: file.first_error,
+        first_error: if is_shown { file.first_error } else { row_values::WITHHELD_ERROR.to_owned() },
         first_error_line: file.first_error_line,
         claimed_by: String::new(),
     }
@@ -301,9 +306,9 @@ impl JobService for Jobs {
             loop {
                 // Release the view before yielding, since the client may take a long time to receive the message.
                 let (job, message) = {
-                    let view = service.engine.replica().local();
-                    let job = jobs::job(&*view, id).and_then(|job| job.ok_or_else(|| unknown(id))).map_err(status_of)?;
-                    let message = service.job_message(&*view, &job).await.map_err(status_of)?;
+                    let rights = Rights::of(service.engine.replica().local(), &who).map_err(status_of)?;
+                    let job = jobs::job(&**rights.view(), id).and_then(|job| job.ok_or_else(|| unknown(id))).map_err(status_of)?;
+                    let message = service.job_message(&rights, &job).await.map_err(status_of)?;
                     (job, message)
                 };
                 let ended = job.phase.is_ended();

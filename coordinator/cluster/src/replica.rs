@@ -354,6 +354,7 @@ impl Replica {
 /// Whether a restore could not tell from the tables' own files that the command was applied.
 fn needs_checkpoint(mut command: &Command) -> bool {
     while let Command::Owned { command: inner, .. }
+    | Command::Sponsored { command: inner, .. }
     | Command::Statement(StatementCommand::Run { command: inner, .. }) = command
     {
         command = inner;

@@ -233,6 +233,7 @@ impl<'a> Class<'a> {
             | Statement::DropRole { .. }
             | Statement::Grant(_)
             | Statement::Revoke(_)
+            | Statement::IntegrationGrant(_)
             | Statement::NotSupportedYet(_)
             | Statement::NotSupported(_) => command(ResultKind::Nothing),
             Statement::WithSettings { statement, .. } => Self::of(statement),

@@ -232,6 +232,7 @@ impl Engine {
             }
             Statement::Grant(grant) => self.accounts.grant(handle, &grant).await,
             Statement::Revoke(grant) => self.accounts.revoke(handle, &grant).await,
+            Statement::IntegrationGrant(grant) => self.accounts.grant_on_integration(handle, grant).await,
             Statement::ShowGrants { shown, like } => {
                 self.listings.show_grants(handle, &shown, like.as_deref()).await
             }

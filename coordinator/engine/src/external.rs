@@ -17,6 +17,7 @@ use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::rest_client::RestClient;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
+use stevedore_types::quote::identifier;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -98,7 +99,7 @@ impl TableResolver {
         Err(Error::not_found(format!("database '{catalog}.{database}' does not exist"))
             .diagnosed(Code::MISSING_DATABASE)
             .about(database)
-            .hint(format!("SHOW DATABASES FROM {catalog} lists them")))
+            .hint(format!("SHOW DATABASES FROM {} lists them", identifier(catalog))))
     }
 
     /// Returns `None` for a name in the cluster's own catalog.

@@ -49,10 +49,12 @@ use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
 use stevedore_types::ids::JobId;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 use tracing::Instrument;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::access::row_values;
 use self::class::{Class, ResultKind};
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::Engine;
@@ -294,5 +296,5 @@ fn with_quoting_hint(error: Error, sql: &str) -> Error {
         return error;
     };
     let more = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();
-    error.hint(format!("double quotes enclose names: for a string, write '{spelled}'{more}"))
+    error.hint(format!("double quotes enclose names: for a string, write {}{more}", quote::literal(&spelled)))
 }

@@ -13,7 +13,7 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{external_catalogs, transactions};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use crate::columns::system::{columns_of, is_virtual_database};
 use crate::session::handle::StatementHandle;
@@ -21,6 +21,12 @@ use crate::session::handle::StatementHandle;
 /// Database and name of a reference.
 pub(crate) fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
     (table.database.clone().unwrap_or_else(|| handle.database.clone()), table.name.clone())
+}
+
+/// A reference with its database.
+pub(crate) fn full_name(handle: &StatementHandle, table: &ObjectRef) -> ObjectRef {
+    let (database, name) = qualified(handle, table);
+    ObjectRef { database: Some(database), name }
 }
 
 /// Checks that a database of the cluster's own catalog exists.
@@ -35,8 +41,10 @@ pub(crate) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
         Some((catalog, _)) => {
             Err(Error::not_supported(format!("this operation in the external catalog '{}'", catalog.name)))
         }
-        None if external_catalogs::catalog(view, name)?.is_some() => Err(no_database(name)
-            .hint(format!("'{name}' is a catalog: write {name}.<database>, or USE CATALOG {name}"))),
+        None if external_catalogs::catalog(view, name)?.is_some() => Err(no_database(name).hint(format!(
+            "'{0}' is a catalog: write {0}.<database>, or USE CATALOG {0}",
+            quote::identifier(name)
+        ))),
         None => Err(no_database(name)),
     }
 }

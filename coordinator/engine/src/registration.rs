@@ -5,6 +5,7 @@ use std::sync::Arc;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::ObjectRef;
+use stevedore_state::accounts::Rights;
 use stevedore_state::catalog;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};
@@ -14,6 +15,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use crate::access::warehouse_files::WarehouseFiles;
 use crate::execution::Execution;
 use crate::names::{existing_database, qualified};
 use crate::session::handle::StatementHandle;
@@ -79,12 +81,16 @@ impl TableRegistrar {
             None => {}
         }
         let store = self.stores.warehouse().store();
+        let files = WarehouseFiles::new(Rights::of(view.clone(), &handle.who)?, store)?;
+        files.require_readable(&store.path_of_uri(location).ok())?;
         let existing = self.committer.read_existing(store, location).await?;
-        let directory = store.uri(&self.path_for_table(existing.location())?);
+        let path = self.path_for_table(existing.location())?;
+        let directory = store.uri(&path);
         let neighbors = external::tables_at(&*view, &format!("{directory}/"))?;
         if neighbors.iter().any(|table| table.dropped_on_ms.is_none()) {
             return Err(external::directory_in_use(&directory));
         }
+        files.require_directory(&path)?;
         // Backups tell tables apart by their UUID, and keep dropped ones too.
         let is_known = external::has_uuid(&*view, existing.uuid())?;
         drop(view);

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::replica::Replica;
-use stevedore_state::accounts::Principal;
+use stevedore_state::accounts::{Principal, Rights};
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
 use stevedore_state::statements::{self, StatementCommand, StatementKey};
@@ -12,6 +12,7 @@ use stevedore_types::ids::derived_id;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use crate::access::{dependents, sponsors};
 use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
 
@@ -33,20 +34,32 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// Proposes a statement's command, with the owner of the objects that the command creates.
+    /// Proposes a statement's command, with the owner and the sponsors of the objects that the command defines.
     pub(crate) async fn submit_command(
         &self,
         handle: &StatementHandle,
         attempt: u64,
         command: Command,
     ) -> Proposal {
-        let command = match &handle.asked_by {
-            Some(asked) if command.creates_an_object() => {
-                Command::Owned { owner: asked.owner.clone(), command: Box::new(command) }
-            }
-            _ => command,
-        };
-        self.replica.submit_statement(key_of(handle), attempt, command).await
+        match self.on_behalf_of(handle, command) {
+            Ok(command) => self.replica.submit_statement(key_of(handle), attempt, command).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        }
+    }
+
+    /// Authorization has brought the local state up to date.
+    fn on_behalf_of(&self, handle: &StatementHandle, mut command: Command) -> Result<Command> {
+        let rights = Rights::of(self.replica.local(), &handle.who)?;
+        let changes = sponsors::changes(&rights, &command)?;
+        dependents::check_visible(&rights, &command, &changes)?;
+        if let Some(asked) = handle.asked_by.as_ref().filter(|_| command.creates_an_object()) {
+            command = Command::Owned { owner: asked.owner.clone(), command: Box::new(command) };
+        }
+        Ok(if changes.is_empty() {
+            command
+        } else {
+            Command::Sponsored { changes, command: Box::new(command) }
+        })
     }
 
     /// Proposes the statement's own command: once, however often the handle is run.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
 use stevedore_cluster::replica::Replica;
+use stevedore_state::accounts::sponsors::{self, Access, Reference};
 use stevedore_state::catalog;
 use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{self, NotificationIntegration};
@@ -16,6 +17,17 @@ use url::Url;
 /// Limits one attempt, from name resolution to the response headers.
 const DEADLINE: Duration = Duration::from_secs(10);
 pub const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
+
+/// Whether a task or pipe may still send to a webhook. If not, its notification is reported as failed, and must be discarded.
+#[doc(hidden)]
+pub fn may_notify(replica: &Replica, sender: &Reference, name: &str) -> Result<bool> {
+    let is_allowed = sponsors::is_allowed(&*replica.local(), sender, &Access::Webhook(name.to_owned()))?;
+    if !is_allowed {
+        tracing::warn!(integration = name, %sender, "a notification is discarded: USAGE was revoked");
+        metrics::counter!("stevedore_notifications_total", "outcome" => "failed").increment(1);
+    }
+    Ok(is_allowed)
+}
 
 /// Makes one attempt. `payload` takes the id of the cluster.
 ///

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::webhooks::{self, timestamp};
+use stevedore_state::accounts::sponsors::ReferenceKind;
 use stevedore_state::pipes::{self, Alert, AlertKind, Pipe, PipeChange};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
@@ -37,7 +38,9 @@ async fn deliver_waiting(replica: &Replica, stores: &Stores, pipe: &Pipe) -> Res
     let alerts = pipes::alerts(&*replica.local(), pipe.id)?;
     for alert in alerts {
         let payload = |cluster: &str| payload(pipe, &alert, cluster);
-        webhooks::notify(replica, stores, &alert.integration, alert.created_on_ms, payload).await?;
+        if webhooks::may_notify(replica, &ReferenceKind::PipeAlerts.of(&pipe.name), &alert.integration)? {
+            webhooks::notify(replica, stores, &alert.integration, alert.created_on_ms, payload).await?;
+        }
         replica.propose(pipe.change(PipeChange::EndAlert { number: alert.number })).await?;
     }
     Ok(())

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::bound::Binder;
 use crate::lister::Lister;
 use crate::loader::Loader;
-use crate::{alerts, events};
+use crate::{alerts, events, labels};
 
 /// The state is read at this interval regardless of events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -188,7 +188,7 @@ async fn maintain_once(replica: &Replica, scheduler: &Scheduler) -> Result<()> {
         let oldest = pipes::oldest_wait(&*replica.local(), pipe.id)?;
         let is_idle = progress.is_idle(&pipe, now_ms);
         let lacks_workers = !pipe.definition.is_paused && !scheduler.has_workers(&pipe.definition.warehouse);
-        let labels = [("pipe", pipe.name.clone())];
+        let labels = [("pipe", labels::of_pipe(&pipe))];
         metrics::gauge!("stevedore_pipe_pending_files", &labels).set(progress.pending_files() as f64);
         metrics::gauge!("stevedore_pipe_failed_files", &labels).set(progress.count(FileState::Failed) as f64);
         metrics::gauge!("stevedore_pipe_skipped_files", &labels)

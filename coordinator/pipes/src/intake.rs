@@ -9,8 +9,10 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::CHUNK_BYTES;
 use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange, PipeFile, PipeStep};
+use stevedore_tables::stores::Stores;
 use stevedore_types::{Error, Result};
 
+use crate::event_access::may_receive;
 use crate::routes::{RouteCache, Routes};
 use crate::selection::Selection;
 
@@ -45,6 +47,8 @@ struct Arrivals {
     events: Vec<usize>,
     files: Vec<NewFile>,
     unfinished: Vec<String>,
+    /// The pipe may not learn the names.
+    is_withheld: bool,
 }
 
 impl Arrivals {
@@ -61,7 +65,13 @@ impl Arrivals {
     }
 
     fn new(pipe: &Pipe) -> Self {
-        Self { pipe: pipe.clone(), events: Vec::new(), files: Vec::new(), unfinished: Vec::new() }
+        Self {
+            pipe: pipe.clone(),
+            events: Vec::new(),
+            files: Vec::new(),
+            unfinished: Vec::new(),
+            is_withheld: false,
+        }
     }
 
     fn add(&mut self, index: usize, event: &ObjectEvent, path: String) {
@@ -74,6 +84,13 @@ impl Arrivals {
     }
 
     async fn record(self, replica: &Replica) -> Result<()> {
+        if self.is_withheld {
+            // The listing finds the files once the privilege returns. During an upgrade, the periodic one does.
+            if replica.level()? >= 3 {
+                replica.propose(self.pipe.step(PipeStep::RequestListing)).await?;
+            }
+            return Ok(());
+        }
         if replica.level()? >= 3 {
             for paths in chunks(self.unfinished) {
                 replica.propose(self.pipe.step(PipeStep::BeginUploads(paths))).await?;
@@ -86,14 +103,21 @@ impl Arrivals {
 /// Gives events to the pipes of an integration. Returns the outcome of each event.
 pub(crate) async fn deliver(
     replica: &Replica,
+    stores: Arc<Stores>,
     routes: Arc<RouteCache>,
     integration: String,
     events: Vec<ObjectEvent>,
 ) -> Result<Vec<Delivery>> {
     let (view, mut deliveries) = (replica.read().await?, vec![Delivery::Unmatched; events.len()]);
-    let by_pipe =
-        blocking(move || routes.get(&*view).map(|routes| Arrivals::of(&routes, &integration, &events)))
-            .await??;
+    let by_pipe = blocking(move || -> Result<_> {
+        let mut by_pipe = Arrivals::of(&*routes.get(&*view)?, &integration, &events);
+        for arrivals in &mut by_pipe {
+            arrivals.is_withheld =
+                !may_receive(&view, &stores, &arrivals.pipe, &integration).unwrap_or(false);
+        }
+        Ok(by_pipe)
+    })
+    .await??;
     let record = |mut arrivals: Arrivals| async move {
         (std::mem::take(&mut arrivals.events), arrivals.record(replica).await)
     };

@@ -17,6 +17,7 @@ use stevedore_types::file_identity::FileEntry;
 use crate::baseline::ExistingFiles;
 use crate::bound::BoundPipe;
 use crate::intake::chunks;
+use crate::labels;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::{Selection, compiled};
 use crate::transitions::is_given_up;
@@ -65,7 +66,8 @@ pub async fn refresh(
 
 impl FileSearch {
     pub(crate) async fn run(self, replica: &Replica) -> Result<Listed> {
-        metrics::counter!("stevedore_pipe_listings_total", "pipe" => self.pipe.name.clone()).increment(1);
+        metrics::counter!("stevedore_pipe_listings_total", "pipe" => labels::of_pipe(&self.pipe))
+            .increment(1);
         let (mut files, mut markers) = (self.files()?, self.bound.markers());
         let (search, mut listed) = (Arc::new(self), Listed::default());
         loop {

@@ -25,6 +25,7 @@ use crate::batching::Batching;
 use crate::bound::{Binder, BoundPipe};
 use crate::inspection::Inspection;
 use crate::intake::{chunks, propose_all};
+use crate::labels;
 use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
 use crate::warnings::warn;
@@ -56,7 +57,7 @@ pub(crate) struct Loader {
 }
 
 fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
-    let labels = [("pipe", pipe.name.clone())];
+    let labels = [("pipe", labels::of_pipe(pipe))];
     metrics::counter!("stevedore_pipe_loaded_files_total", &labels).increment(result.totals.files);
     metrics::counter!("stevedore_pipe_loaded_rows_total", &labels).increment(rows);
     metrics::counter!("stevedore_pipe_missed_files_total", &labels).increment(result.totals.missed_files);

@@ -5,6 +5,7 @@ use stevedore_state::pipes::{Pipe, PipeStep};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 
+use crate::labels;
 use crate::transitions::clipped;
 
 /// Starts the counters of the warnings that are worth an alert at 0, because `increase()` misses the first value of a series.
@@ -21,7 +22,7 @@ pub(crate) fn register_counters(pipe: &Pipe) {
 }
 
 fn counter(pipe: &Pipe, code: &Code) -> metrics::Counter {
-    metrics::counter!("stevedore_pipe_warnings_total", "pipe" => pipe.name.clone(), "code" => code.as_str().to_owned())
+    metrics::counter!("stevedore_pipe_warnings_total", "pipe" => labels::of_pipe(pipe), "code" => code.as_str().to_owned())
 }
 
 pub(crate) async fn warn(

@@ -154,6 +154,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
             writes.owner = Some(owner.clone());
             run(writes, command)
         }
+        Command::Sponsored { changes, command } => accounts::sponsors::run(writes, changes, command),
         Command::Diagnosed { diagnostics, command } => {
             let result = run(writes, command)?;
             jobs::diagnostics::record(writes, diagnostics)?;

@@ -37,6 +37,7 @@ use stevedore_types::secret::Sealed;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
+use crate::accounts::sponsors::AccessChange;
 use crate::accounts::{AccountCommand, Grantee};
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::views::{ViewChange, ViewCommand};
@@ -435,6 +436,12 @@ pub enum Command {
         owner: Grantee,
         command: Box<Command>,
     },
+    /// Wraps a command that defines an object, and records by whose privileges that object uses others.
+    #[doc(hidden)]
+    Sponsored {
+        changes: Vec<AccessChange>,
+        command: Box<Command>,
+    },
     /// Wraps a command that has notes or file reports, and adds their codes and fields.
     #[doc(hidden)]
     Diagnosed {
@@ -520,7 +527,9 @@ impl Command {
             Self::Account(command) => command.name(),
             Self::Sealing(command) => command.name(),
             Self::Statement(command) => command.name(),
-            Self::Owned { owner: _, command } | Self::Diagnosed { diagnostics: _, command } => command.name(),
+            Self::Owned { owner: _, command }
+            | Self::Sponsored { changes: _, command }
+            | Self::Diagnosed { diagnostics: _, command } => command.name(),
             Self::NoteWorkerGroup { .. } => "note_worker_group",
             Self::ForgetWorkerGroup { .. } => "forget_worker_group",
         }

@@ -700,6 +700,9 @@ pub(crate) fn access_token(id: u64) -> Key {
 pub(crate) fn former_user(name: &str) -> Key {
     Key::new(b"Uf").text(name)
 }
+pub(crate) fn sponsors(kind: u8, name: &str) -> Key {
+    Key::new(b"Us").u8(kind).text(name)
+}
 /// Closed sessions, kept until their tokens expire.
 pub(crate) fn closed_sessions() -> Key {
     Key::new(b"Ue")

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::{Error, Result};
 
+use crate::accounts::sponsors;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -50,6 +51,9 @@ fn too_old(level: u32, version: &str) -> Error {
 pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Outcome<CommandResult> {
     if level > KNOWN_LEVEL {
         return Err(Stop::Failed(too_old(level, version)));
+    }
+    if feature_level(writes.view())? < sponsors::LEVEL && sponsors::LEVEL <= level {
+        sponsors::upgrade(writes)?;
     }
     if level > feature_level(writes.view())? {
         writes.put(keys::feature_level(), &Raised { level, version: version.to_owned() })?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use crate::accounts::Grantee;
 use crate::event::Event;
@@ -88,6 +88,11 @@ impl<'a> WriteSet<'a> {
     /// The current feature level. Behaviour of higher levels must not be applied yet.
     pub(crate) fn level(&self) -> Result<u32> {
         level::feature_level(&self.overlay)
+    }
+
+    /// A name for the SQL in a hint. Refusals are stored, so released levels keep it unquoted.
+    pub(crate) fn sql_name(&self, name: &str) -> Result<String> {
+        Ok(if self.level()? < 3 { name.to_owned() } else { quote::identifier(name) })
     }
 
     pub(crate) fn put<T: Serialize>(&mut self, key: Key, record: &T) -> Result<()> {

@@ -36,7 +36,7 @@ pub fn routes(
     stores: Arc<Stores>,
     config: &CoordinatorConfig,
 ) -> Router {
-    let inbox = Inbox::new(authenticator.replica.clone());
+    let inbox = Inbox::new(authenticator.replica.clone(), stores.clone());
     let policy = OriginPolicy::of(config.http_listen, config.http_sql);
     Router::new()
         .route("/v1/data/pipes/{name}/insertFiles", post(insert_files::post))

@@ -273,7 +273,7 @@ fn number(statement: &Statement) -> usize {
         Statement::ShowRoles { .. } => 76,
         Statement::SetRole { .. } => 77,
         Statement::SetSecondaryRoles { .. } => 78,
-        Statement::Grant(_) => 79,
+        Statement::Grant(_) | Statement::IntegrationGrant(_) => 79,
         Statement::Revoke(_) => 80,
         Statement::ShowGrants { .. } => 81,
         Statement::CreateToken(_) => 82,

@@ -4,21 +4,27 @@
 //! exist, and IF EXISTS does nothing. For this, names are resolved in the state as the user sees it ([`Seen`]), which listings
 //! also read. Nothing is checked without accounts, or for administrators.
 
+pub(crate) mod catalogs;
+pub(crate) mod dependents;
 mod external;
+pub(crate) mod integrations;
 #[cfg(test)]
 mod matrix;
 mod needs;
 mod programs;
+pub mod row_values;
+pub(crate) mod sponsors;
 mod touched;
 mod views;
+pub(crate) mod warehouse_files;
 
 use std::sync::Arc;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_parser::ast::{GivenName, GrantedOn, ObjectRef, PipeStatement, Statement};
+use stevedore_parser::ast::{GrantedOn, ObjectRef, PipeStatement, Statement};
+use stevedore_state::accounts::sponsors::require_for_stage;
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
-use stevedore_state::event_sources::{Channel, event_source};
 use stevedore_state::pipes::require_pipe;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs, streams, tasks};
@@ -27,7 +33,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use self::needs::is_operators;
 pub(crate) use self::needs::{Need, Needs, On, needs};
@@ -48,6 +54,14 @@ enum Verdict {
 struct FoundObject {
     object: Object,
     name: String,
+    /// The name in a statement.
+    sql: String,
+}
+
+impl FoundObject {
+    fn new(object: Object, parts: &[&str]) -> Self {
+        Self { object, name: parts.join("."), sql: quote::qualified(parts.iter().copied()) }
+    }
 }
 
 /// A statement that does nothing.
@@ -87,18 +101,24 @@ fn needs_to_run(statement: &Statement, handle: &StatementHandle) -> Result<Needs
     Ok(needs)
 }
 
-fn denied(rights: &Rights, privilege: Privilege, what: &str, name: &str) -> Error {
-    let on = if name.is_empty() { "*.*".to_owned() } else { format!("{} {name}", what.to_uppercase()) };
-    let of = if name.is_empty() { "the cluster".to_owned() } else { format!("{what} '{name}'") };
-    let hint = match privilege {
-        Privilege::Ownership => {
-            format!("its owner or an administrator can do it, or GRANT OWNERSHIP ON {on} TO ROLE …")
-        }
-        _ => format!("its owner or an administrator can run GRANT {privilege} ON {on} TO ROLE …"),
+fn require(rights: &Rights, privilege: Privilege, found: &FoundObject) -> Result<()> {
+    if rights.may(privilege, &found.object)? { Ok(()) } else { Err(denied(rights, privilege, found)) }
+}
+
+fn denied(rights: &Rights, privilege: Privilege, FoundObject { object, name, sql }: &FoundObject) -> Error {
+    let kind = object.kind().as_str();
+    let (on, of) = match object {
+        Object::Everything => ("*.*".to_owned(), "the cluster".to_owned()),
+        _ => (format!("{} {sql}", kind.to_uppercase()), format!("{kind} '{name}'")),
+    };
+    let who = match (object, privilege) {
+        (Object::External(_), _) => "an administrator can run",
+        (_, Privilege::Ownership) => "its owner or an administrator can do it, or",
+        _ => "its owner or an administrator can run",
     };
     Error::denied(format!("{} has no {privilege} on {of}", rights.shown()))
         .about(name.rsplit('.').next().unwrap_or_default())
-        .hint(hint)
+        .hint(format!("{who} GRANT {privilege} ON {on} TO ROLE …"))
 }
 
 /// The authorization check of one request. It needs only the state.
@@ -144,7 +164,7 @@ impl Check<'_> {
         let found = find(&*self.seen, self.handle, on)?;
         // External databases and tables have no records that the view could hide.
         match found.first() {
-            Some(FoundObject { object: object @ Object::External(_), name })
+            Some(FoundObject { object: object @ Object::External(_), name, .. })
                 if !self.rights.sees(object)? =>
             {
                 Err(match object.kind() {
@@ -160,12 +180,10 @@ impl Check<'_> {
     /// A view, task or pipe runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
     fn acting_as(&self, on: &On, owner: &Grantee) -> Result<()> {
         let rights = self.rights;
-        let is_his = match owner {
-            Grantee::Role(role) => rights.has_role(role),
-            Grantee::User(user) => !rights.is_role() && rights.name() == user,
-        };
-        for FoundObject { object, name } in find(&**rights.view(), self.handle, on)? {
-            if !is_his && matches!(object, Object::View(_) | Object::Task(_) | Object::Pipe(_)) {
+        for FoundObject { object, name, .. } in find(&**rights.view(), self.handle, on)? {
+            if !rights.includes(owner)
+                && matches!(object, Object::View(_) | Object::Task(_) | Object::Pipe(_))
+            {
                 let (who, kind) = (rights.shown(), object.kind().as_str());
                 let error = Error::denied(format!(
                     "{who} may not transfer {kind} '{name}' to {owner}, because it would run with that \
@@ -179,23 +197,32 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn receiving_events(&self, integration: &GivenName) -> Result<()> {
+    /// Checks what an object reaches in turn: the table of a stream, or the credentials of a stage.
+    fn indirect_access(
+        &self,
+        privilege: Privilege,
+        FoundObject { object, name, .. }: &FoundObject,
+    ) -> Result<()> {
         let (rights, view) = (self.rights, &**self.rights.view());
-        if rights.may(Privilege::Super, &Object::Everything)? {
-            return Ok(());
+        match (privilege, object) {
+            (Privilege::Select, Object::Stream(id))
+                if let Some(stream) = streams::stream_by_id(view, *id)?
+                    && !rights.may(Privilege::Select, &Object::Table(stream.table))? =>
+            {
+                Err(Error::denied(format!(
+                    "{} has no SELECT on the table of stream '{name}'",
+                    rights.shown()
+                ))
+                .hint("reading a stream reads its table: GRANT SELECT on the table too"))
+            }
+            (Privilege::Read | Privilege::Write, Object::Stage(_)) => require_for_stage(
+                rights,
+                &catalog::require_stage(view, name)?,
+                privilege,
+                self.allows_ambient,
+            ),
+            _ => Ok(()),
         }
-        let name = integration.resolve(|name| event_source(view, name).map(|source| source.is_some()))?;
-        if let Some(Channel::Queue { connection, .. }) =
-            event_source(view, &name)?.map(|source| source.channel)
-            && let Some(connection) = catalog::connection(view, &connection)?
-            && rights.may(Privilege::AccessConnection, &Object::Connection(connection.id))?
-        {
-            return Ok(());
-        }
-        let who = rights.shown();
-        Err(Error::denied(format!("{who} may not receive the events of notification integration '{name}'"))
-            .about(name)
-            .hint("this requires ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"))
     }
 
     fn need(&self, need: &Need) -> Result<Verdict> {
@@ -209,44 +236,23 @@ impl Check<'_> {
                     }
                     found => found?,
                 };
-                for FoundObject { object, name } in found {
-                    if !rights.may(*privilege, &object)? {
-                        let kind = object.kind().as_str();
-                        let error = denied(rights, *privilege, kind, &name);
-                        return Err(match object {
-                            Object::External(_) => error.hint(format!(
-                                "an administrator can run GRANT {privilege} ON {} {name} TO ROLE …",
-                                kind.to_uppercase()
-                            )),
-                            _ => error,
-                        });
-                    }
-                    // Reading a stream reads its table.
-                    if let (Privilege::Select, Object::Stream(id)) = (privilege, &object)
-                        && let Some(stream) = streams::stream_by_id(&**rights.view(), *id)?
-                        && !rights.may(Privilege::Select, &Object::Table(stream.table))?
-                    {
-                        return Err(Error::denied(format!(
-                            "{} has no SELECT on the table of stream '{name}'",
-                            rights.shown()
-                        ))
-                        .hint("reading a stream reads its table: GRANT SELECT on the table too"));
-                    }
+                for found in found {
+                    require(rights, *privilege, &found)?;
+                    self.indirect_access(*privilege, &found)?;
                 }
             }
             Need::Sight(on) => drop(self.find_seen(on)?),
             Need::Replacing(privilege, on) => {
                 // An object that the user cannot see still occupies the name.
-                for FoundObject { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
+                for found in find(&**rights.view(), handle, on).unwrap_or_default() {
+                    let FoundObject { object, name, .. } = &found;
                     let kind = object.kind().as_str();
-                    if !rights.sees(&object)? {
+                    if !rights.sees(object)? {
                         return Err(Error::already_exists(format!("{kind} '{name}' already exists"))
                             .diagnosed(Code::of_existing(kind))
                             .hint("choose another name"));
                     }
-                    if !rights.may(*privilege, &object)? {
-                        return Err(denied(rights, *privilege, kind, &name));
-                    }
+                    require(rights, *privilege, &found)?;
                 }
             }
             Need::Operators { url, wants_identity, privilege } => {
@@ -267,18 +273,15 @@ impl Check<'_> {
                 if rights.may(Privilege::Grant, &everything)? {
                     return Ok(Verdict::Allowed);
                 }
-                for FoundObject { object, name } in self.find_seen(on)? {
-                    if !rights.may(Privilege::Ownership, &object)? {
-                        return Err(denied(rights, Privilege::Ownership, object.kind().as_str(), &name));
-                    }
+                for found in self.find_seen(on)? {
+                    require(rights, Privilege::Ownership, &found)?;
                 }
             }
             Need::ActingAs(on, owner) => self.acting_as(on, owner)?,
-            Need::Events(integration) => self.receiving_events(integration)?,
+            Need::Events(integration) => integrations::check_events(rights, integration)?,
+            Need::Alerts(integration) => integrations::check_alerts(rights, integration)?,
             Need::GivingRole(role) => {
-                if !rights.may(Privilege::Grant, &everything)? {
-                    return Err(denied(rights, Privilege::Grant, "", ""));
-                }
+                require(rights, Privilege::Grant, &FoundObject::new(everything, &[]))?;
                 if accounts::with_their_roles(&**rights.view(), [role.clone()])?.contains(ACCOUNT_ADMIN) {
                     return Err(administrators_only(&format!("grant or revoke role '{role}'")));
                 }
@@ -305,7 +308,7 @@ impl Check<'_> {
 /// # Errors
 /// Not found, with the message that the statement itself would give.
 fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<FoundObject>> {
-    let one = |object: Object, name: &str| Ok(vec![FoundObject { object, name: name.to_owned() }]);
+    let one = |object: Object, name: &str| Ok(vec![FoundObject::new(object, &[name])]);
     match on {
         On::Everything => one(Object::Everything, ""),
         On::Catalog(name) => one(external_catalogs::require_catalog(view, name)?.object(None, None), name),
@@ -335,6 +338,7 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
         }
         On::Task(name) => one(Object::Task(tasks::require_task(view, name)?.id), name),
         On::Pipe(name) => one(Object::Pipe(require_pipe(view, name)?.id), name),
+        On::Integration(name) => Ok(vec![integrations::found(name)]),
         On::Predecessor(given) => {
             let name = given.resolve(|text| tasks::task(view, text).map(|task| task.is_some()))?;
             find(view, handle, &On::Task(name))
@@ -347,11 +351,11 @@ fn find_database(view: &dyn ReadView, name: &str) -> Result<Vec<FoundObject>> {
         return Ok(Vec::new());
     }
     if let Some((catalog, database)) = external_catalogs::split(view, name)? {
-        return Ok(vec![FoundObject { object: catalog.object(Some(database), None), name: name.to_owned() }]);
+        return Ok(vec![FoundObject::new(catalog.object(Some(database), None), &[&catalog.name, database])]);
     }
     existing_database(view, name)?;
     let found = catalog::database(view, name)?;
-    let found = found.map(|found| FoundObject { object: Object::Database(found.id), name: name.to_owned() });
+    let found = found.map(|found| FoundObject::new(Object::Database(found.id), &[name]));
     Ok(found.into_iter().collect())
 }
 
@@ -365,21 +369,19 @@ fn find_relation(
     if is_virtual_database(&database) {
         return Ok(Vec::new());
     }
-    let full_name = format!("{database}.{name}");
+    let one = |object| Ok(vec![FoundObject::new(object, &[&database, &name])]);
     if let Some((catalog, database)) = external_catalogs::split(view, &database)? {
-        return Ok(vec![FoundObject {
-            object: catalog.object(Some(database), Some(&name)),
-            name: full_name,
-        }]);
+        let object = catalog.object(Some(database), Some(&name));
+        return Ok(vec![FoundObject::new(object, &[&catalog.name, database, &name])]);
     }
     if let Some(table) = catalog::table(view, &database, &name)? {
-        return Ok(vec![FoundObject { object: Object::Table(table.id), name: full_name }]);
+        return one(Object::Table(table.id));
     }
     if let Some(stream) = streams::stream(view, &database, &name)? {
-        return Ok(vec![FoundObject { object: Object::Stream(stream.id), name: full_name }]);
+        return one(Object::Stream(stream.id));
     }
     if let Some(found) = catalog::views::named(view, &database, &name)? {
-        return Ok(vec![FoundObject { object: Object::View(found.id), name: full_name }]);
+        return one(Object::View(found.id));
     }
     existing_table(view, handle, relation).map(|_| Vec::new())
 }
@@ -428,7 +430,7 @@ impl Authorizer {
         }
         handle.asked_by = rights.asked_by();
         // A ticket could name another user's job and so obtain its result.
-        if !rights.may_see_job(JobId(handle.id))? {
+        if !rights.may_see_job(JobId(handle.id))? || !row_values::may_see_of_job(&rights, JobId(handle.id))? {
             return Err(Error::denied("the statement belongs to another user"));
         }
         programs::check(&handle.who, rights.name(), &statement)?;

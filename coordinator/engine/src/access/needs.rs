@@ -7,6 +7,7 @@ use stevedore_parser::ast::{
     PipeOption, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart, TableFunction,
     TaskOptions,
 };
+use stevedore_parser::catalog_options::CONNECTION_NAME;
 use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::Grantee;
 use stevedore_types::file_identity::OnChange;
@@ -36,6 +37,8 @@ pub(crate) enum On {
     Warehouse(String),
     Task(String),
     Pipe(String),
+    /// A webhook. It is resolved by name only.
+    Integration(String),
     /// A task that AFTER names.
     Predecessor(GivenName),
 }
@@ -68,6 +71,8 @@ pub(crate) enum Need {
     DroppingUser(String),
     /// Receiving an integration's events, which reveal the names of files: requires access to its connection, or SUPER.
     Events(GivenName),
+    /// Sending alerts to a webhook: requires USAGE on it, or SUPER.
+    Alerts(GivenName),
 }
 
 /// The requirements of a statement, in the order in which they are checked.
@@ -118,9 +123,14 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         }
         Statement::Use { database } => needs.0.push(Need::Sight(On::Database(database.clone()))),
         Statement::Catalog(statement) => match &**statement {
-            // A catalog can use any connection, the machine's identity and local directories.
-            CatalogStatement::Create { .. }
-            | CatalogStatement::Drop { .. }
+            // The statement also checks the machine's identity and the destination of rows.
+            CatalogStatement::Create { options, .. } => {
+                needs.on(P::Super, On::Everything);
+                if let Some(name) = options.get(CONNECTION_NAME) {
+                    needs.on(P::AccessConnection, On::Connection(name.to_owned()));
+                }
+            }
+            CatalogStatement::Drop { .. }
             | CatalogStatement::ShowCreate { .. }
             | CatalogStatement::ResolveJob { .. } => needs.on(P::Super, On::Everything),
             CatalogStatement::ResolveTable { table } => needs.relation(P::Alter, table),
@@ -148,7 +158,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         }
         Statement::RegisterTable { table, if_not_exists: _, metadata_location: _ } => {
             needs.on(P::Create, On::DatabaseOf(table.clone()));
-            // The metadata can refer to any file in the warehouse, including those of dropped tables.
+            // It takes over files that no table has. The statement checks those of other tables.
             needs.on(P::Super, On::Everything);
         }
         Statement::UndropTable { table } => needs.on(P::Drop, On::DatabaseOf(table.clone())),
@@ -333,6 +343,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.on(P::DropRole, On::Everything);
             needs.0.push(Need::GivingRole(name.clone()));
         }
+        Statement::IntegrationGrant(grant) => needs.0.push(Need::Giving(On::Integration(grant.name.clone()))),
         Statement::Grant(grant) | Statement::Revoke(grant) => match &grant.what {
             Granted::Role(role) => needs.0.push(Need::GivingRole(role.clone())),
             Granted::Ownership(on) => {
@@ -453,6 +464,7 @@ impl Needs {
             match option {
                 PipeOption::Warehouse(name) => self.warehouse(name),
                 PipeOption::Integration(Some(name)) => self.0.push(Need::Events(name.clone())),
+                PipeOption::ErrorIntegration(Some(name)) => self.0.push(Need::Alerts(name.clone())),
                 _ => {}
             }
         }
@@ -460,6 +472,7 @@ impl Needs {
 
     fn task_options(&mut self, options: &TaskOptions) {
         options.warehouse.iter().for_each(|name| self.warehouse(name));
+        self.0.extend(options.error_integration.clone().map(Need::Alerts));
     }
 
     /// A task delays the schedule of its predecessors and prevents dropping them, so the user must own them.

@@ -36,7 +36,8 @@ pub(super) fn touch(
             // The object and its owner are recorded separately.
             Need::ActingAs(..) => {}
             Need::Operators { url, .. } => entry.touch("location", &redacted_url(url)),
-            Need::Events(GivenName::Exact(name) | GivenName::Text(name)) => {
+            Need::Events(GivenName::Exact(name) | GivenName::Text(name))
+            | Need::Alerts(GivenName::Exact(name) | GivenName::Text(name)) => {
                 entry.touch("notification integration", name);
             }
             Need::GivingRole(role) => entry.touch("role", role),
@@ -98,6 +99,7 @@ fn object<'a>(
         On::Warehouse(name) => ("warehouse", name.clone()),
         On::Task(name) => ("task", name.clone()),
         On::Pipe(name) => ("pipe", name.clone()),
+        On::Integration(name) => ("notification integration", name.clone()),
     })
 }
 
@@ -143,14 +145,19 @@ pub(super) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
             if let Granted::Role(role) = &grant.what {
                 entry.touch("role", role);
             }
-            match &grant.grantee {
-                Grantee::User(name) => ("user", name),
-                Grantee::Role(name) => ("role", name),
-            }
+            kind_and_name(&grant.grantee)
         }
+        Statement::IntegrationGrant(grant) => kind_and_name(&grant.grantee),
         _ => return,
     };
     entry.touch(kind, name);
+}
+
+fn kind_and_name(grantee: &Grantee) -> (&'static str, &String) {
+    match grantee {
+        Grantee::User(name) => ("user", name),
+        Grantee::Role(name) => ("role", name),
+    }
 }
 
 #[cfg(test)]

@@ -7,12 +7,15 @@ use std::sync::Arc;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::passwords;
-use stevedore_parser::ast::{AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified};
+use stevedore_parser::ast::{
+    AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified, IntegrationAccess, IntegrationGrant,
+};
 use stevedore_state::accounts::{
     self, AccountCommand, Grantee, Kind, Object, PasswordHash, Principal, Rights, UserChange,
-    missing_grantee, role_exists,
+    missing_grantee, role_exists, sponsors,
 };
 use stevedore_state::command::Command;
+use stevedore_state::event_sources::event_source;
 use stevedore_state::result::CommandResult;
 use stevedore_tables::stores::Stores;
 use stevedore_types::privilege::Privilege;
@@ -20,7 +23,7 @@ use stevedore_types::{Error, Result};
 
 use crate::access::{Authorizer, granted_object};
 use crate::execution::{Execution, SessionChange};
-use crate::names::{grantee_of, mode_flags};
+use crate::names::{grantee_of, mode_flags, require_integration};
 use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
 
@@ -211,6 +214,26 @@ impl AccountStatements {
                 let privileges = privileges_on(object.kind(), privileges, self.replica.level()?)?;
                 AccountCommand::Revoke { object, privileges, from }
             }
+        };
+        self.account(handle, command).await
+    }
+
+    pub(crate) async fn grant_on_integration(
+        &self,
+        handle: &StatementHandle,
+        IntegrationGrant { name, access, grantee }: IntegrationGrant,
+    ) -> Result<Execution> {
+        self.replica.require_level(sponsors::LEVEL, "privileges on an integration")?;
+        if event_source(&*self.replica.read().await?, &name)?.is_some() {
+            return Err(Error::not_supported(format!("privileges on '{name}', which is not a webhook"))
+                .hint("its events need ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"));
+        }
+        let object = Object::Integration(require_integration(&*self.replica.local(), &name)?.name);
+        let (privileges, grantee) = ([Privilege::Usage].into(), grantee_of(&grantee));
+        let command = match access {
+            IntegrationAccess::GrantUsage => AccountCommand::Grant { object, privileges, to: grantee },
+            IntegrationAccess::RevokeUsage => AccountCommand::Revoke { object, privileges, from: grantee },
+            IntegrationAccess::GrantOwnership => AccountCommand::GiveOwnership { object, to: grantee },
         };
         self.account(handle, command).await
     }

@@ -4,12 +4,13 @@ use arrow::array::{Array, TimestampMicrosecondArray};
 use chrono::{DateTime, SecondsFormat};
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
-use stevedore_parser::ast::TimeTravel;
+use stevedore_parser::ast::{ObjectRef, TimeTravel};
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
 use stevedore_tables::committer::{METADATA_SUFFIX, timeline};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
+use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::History;
@@ -55,22 +56,22 @@ pub(crate) fn shown(micros: i64) -> String {
     }
 }
 
-fn hint_of(table: &str) -> String {
-    format!("SELECT * FROM system.snapshots('{table}') lists them")
+fn hint_of(table: &ObjectRef) -> String {
+    format!("SELECT * FROM system.snapshots({}) lists them", literal(&table.in_sql()))
 }
 
 /// Looks up a snapshot by id.
-pub(crate) fn named(metadata: &TableMetadata, table: &str, id: &str) -> Result<i64> {
+pub(crate) fn named(metadata: &TableMetadata, table: &ObjectRef, id: &str) -> Result<i64> {
     id.trim().parse().ok().filter(|id| metadata.snapshot_by_id(*id).is_some()).ok_or_else(|| {
         Error::not_found(format!("snapshot '{id}' of table '{table}' does not exist"))
-            .about(table.rsplit('.').next().unwrap_or(table))
+            .about(&table.name)
             .hint(hint_of(table))
     })
 }
 
 /// The snapshot that was current at the given time. If it has expired, no other one is substituted.
-fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
-    let about = |error: Error| error.about(table.rsplit('.').next().unwrap_or(table));
+fn as_of(metadata: &TableMetadata, table: &ObjectRef, at_us: i64) -> Result<i64> {
+    let about = |error: Error| error.about(&table.name);
     let periods = timeline::periods(metadata);
     let Some(first) = periods.first() else {
         return Err(about(
@@ -111,7 +112,7 @@ impl History {
         &self,
         handle: &StatementHandle,
         metadata: &TableMetadata,
-        table: &str,
+        table: &ObjectRef,
         at: &TimeTravel,
     ) -> Result<i64> {
         match at {

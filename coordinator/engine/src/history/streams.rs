@@ -15,6 +15,7 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::committer::Retention;
 use stevedore_tables::committer::options::retention;
 use stevedore_types::ids::TransactionId;
+use stevedore_types::quote::table_name;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
@@ -117,10 +118,11 @@ pub(crate) fn read_up_to(
     to
 }
 
-/// The error for a stream whose changes cannot be determined. `stream` is its full name.
-pub(crate) fn unreadable(stream: &str, why: &str) -> Error {
-    Error::conflict(format!("stream '{stream}' cannot be read: {why}"))
-        .about(stream.rsplit('.').next().unwrap_or(stream))
+/// The error for a stream whose changes cannot be determined.
+pub(crate) fn unreadable(database: &str, name: &str, why: &str) -> Error {
+    let stream = table_name(database, name);
+    Error::conflict(format!("stream '{database}.{name}' cannot be read: {why}"))
+        .about(name)
         .hint(format!("CREATE OR REPLACE STREAM {stream} … recreates it from a point that you choose"))
 }
 

@@ -3,11 +3,12 @@
 use futures::future::join_all;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::security::audit::{Newest, Record};
-use stevedore_state::accounts::{self, Object, Rights};
+use stevedore_state::accounts::{self, Grantee, Object, Rights};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
 use super::Listings;
+use crate::access::row_values::redacted_statement;
 use crate::columns::system::AUDIT_LOG;
 use crate::results::Value;
 
@@ -60,6 +61,12 @@ fn merged(responses: Vec<Newest>) -> Vec<Record> {
     records
 }
 
+fn without_row_values(rights: &Rights, record: Record) -> Result<Record> {
+    let by = record.user.clone().map(Grantee::User);
+    let statement = record.statement.map(|sql| redacted_statement(rights, by.as_ref(), record.time, sql));
+    Ok(Record { statement: statement.transpose()?, ..record })
+}
+
 impl Listings {
     /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
     pub(super) async fn audit_rows(&self, rights: &Rights) -> Result<Vec<Vec<Value>>> {
@@ -93,10 +100,9 @@ impl Listings {
                 }
             }
         }
-        let as_seen = |record: Record| if sees_all { record } else { record.as_told() };
-        rows.extend(
-            merged(responses).into_iter().filter(|record| record.time >= since_ms).map(as_seen).map(row),
-        );
+        for record in merged(responses).into_iter().filter(|record| record.time >= since_ms) {
+            rows.push(row(if sees_all { without_row_values(rights, record)? } else { record.as_told() }));
+        }
         Ok(rows)
     }
 }

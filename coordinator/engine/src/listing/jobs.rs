@@ -12,6 +12,7 @@ use stevedore_types::{Error, Result};
 
 use super::Listings;
 use super::like::Like;
+use crate::access::row_values::redacted;
 use crate::columns::statements::JOBS;
 use crate::execution::Execution;
 use crate::results::Value;
@@ -42,10 +43,11 @@ pub fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
 
 /// Like [`seen_job`], with its specification. A hidden job is reported as not found.
 pub(crate) fn require_job(rights: &Rights, id: JobId) -> Result<(Job, JobSpec)> {
-    seen_job(rights, id)?.zip(jobs::job_spec(&**rights.view(), id)?).ok_or_else(|| {
+    let (job, spec) = seen_job(rights, id)?.zip(jobs::job_spec(&**rights.view(), id)?).ok_or_else(|| {
         Error::not_found(format!("job {id} not found"))
             .hint("jobs are kept for job_history_days, and a pipe keeps only its latest batches")
-    })
+    })?;
+    redacted(rights, job, spec)
 }
 
 /// Whether a job cannot continue without a worker.
@@ -63,9 +65,10 @@ fn find_jobs(rights: &Rights, like: &Like, max_ended: usize) -> Result<Vec<(Job,
     let view = &**rights.view();
     let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
         let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
-        let is_wanted = like.matches(&spec.statement)
-            && rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)?;
-        Ok(is_wanted.then_some((job, spec)))
+        if !rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)? {
+            return Ok(None);
+        }
+        Ok(Some(redacted(rights, job, spec)?).filter(|(_, spec)| like.matches(&spec.statement)))
     };
     let mut found = Vec::new();
     for id in jobs::live_jobs(view)?.into_iter().rev() {

@@ -18,13 +18,10 @@ use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
 
+use crate::access::row_values::WITHHELD_ERROR;
 use crate::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::results::{Columns, Value, schema_of};
 use crate::rows::{MAX_ROWS, PAGE, PagedScan, RowBuffer};
-
-/// Replaces a file's error for a user who may not read its table.
-pub(crate) const WITHHELD_ERROR: &str =
-    "withheld: the error may quote a value, and needs SELECT on the table";
 
 /// The database of an external table is `catalog.database`.
 pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {

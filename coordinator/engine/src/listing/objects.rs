@@ -8,6 +8,7 @@ use stevedore_state::catalog::{
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::location::signatures;
+use stevedore_types::quote::literal;
 
 use super::Listings;
 use super::like::Like;
@@ -69,7 +70,7 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
             encryption = secrets.contains_key("master_key");
             credentials = !secrets.is_empty();
             shown = match source {
-                StageSource::Named(name) => format!("connection_name = '{name}'"),
+                StageSource::Named(name) => format!("connection_name = {}", literal(name)),
                 StageSource::Inline { .. } => {
                     masked_params(&params, secrets.keys().filter(|key| !signatures::is_placeholder(key)))
                 }
@@ -78,7 +79,7 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
         }
     };
     let format = match &stage.file_format {
-        Some(StageFormat::Named(name)) => format!("FORMAT_NAME = '{name}'"),
+        Some(StageFormat::Named(name)) => format!("FORMAT_NAME = {}", literal(name)),
         Some(StageFormat::Inline(format)) => format.to_string(),
         None => String::new(),
     };

@@ -2,8 +2,9 @@
 
 use arrow::array::RecordBatch;
 use iceberg::spec::{Snapshot, TableMetadata};
-use stevedore_state::catalog::Table;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
+use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
 use crate::columns::system::SNAPSHOTS;
@@ -36,7 +37,11 @@ fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
 }
 
 /// The rows of `system.snapshots`: all of them, or the newest `limit`.
-pub(crate) fn rows(metadata: &TableMetadata, table: &Table, limit: Option<u64>) -> Result<Vec<RecordBatch>> {
+pub(crate) fn rows(
+    metadata: &TableMetadata,
+    table: &ObjectRef,
+    limit: Option<u64>,
+) -> Result<Vec<RecordBatch>> {
     let mut snapshots: Vec<&Snapshot> = metadata.snapshots().map(AsRef::as_ref).collect();
     snapshots
         .sort_by_key(|snapshot| std::cmp::Reverse((snapshot.sequence_number(), snapshot.timestamp_ms())));
@@ -48,7 +53,10 @@ pub(crate) fn rows(metadata: &TableMetadata, table: &Table, limit: Option<u64>) 
                 "table '{}' has more snapshots than one statement may read",
                 table.name
             ))
-            .hint(format!("read the newest: system.snapshots('{}', result_limit => 1000)", table.name)));
+            .hint(format!(
+                "read the newest: system.snapshots({}, result_limit => 1000)",
+                literal(&table.in_sql())
+            )));
         }
     }
     rows.finish()

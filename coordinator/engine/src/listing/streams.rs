@@ -77,7 +77,7 @@ impl Listings {
         let standing = self.history.status_of_stream(view, stream, handle.transaction_id()).await?;
         let has_data = standing.lag().rows > 0;
         if let Err(why) = &standing.behind {
-            return Err(unreadable(&format!("{database}.{}", standing.stream.name), why));
+            return Err(unreadable(&database, &standing.stream.name, why));
         }
         let mut rows = RowBuffer::new(STATUS, 1);
         rows.push(vec![has_data.into()])?;

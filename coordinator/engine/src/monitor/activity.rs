@@ -12,8 +12,8 @@ use stevedore_state::activity::{Loaded, Series};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
-use super::load_targets::table_object;
 use super::{Monitor, time};
+use crate::access::row_values::table_object;
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -15,8 +15,8 @@ use stevedore_types::privilege::Privilege;
 use super::Monitor;
 use super::load_targets::{may_on_table, table_with_load};
 use super::paging::{page_limit, parse_token};
+use crate::access::row_values::WITHHELD_ERROR;
 use crate::listing::jobs::require_job;
-use crate::listing::load_history::WITHHELD_ERROR;
 
 /// Records of skipped files that are read for one page. Many have only a count.
 const MAX_SKIPPED_CHUNKS: usize = 5_000;

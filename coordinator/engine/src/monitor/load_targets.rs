@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use stevedore_state::accounts::{Object, Rights};
+use stevedore_state::accounts::Rights;
 use stevedore_state::catalog::{self, Table};
-use stevedore_state::external_catalogs::{self, ExternalName};
+use stevedore_state::external_catalogs;
 use stevedore_state::jobs::Job;
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::ids::{DatabaseId, TableId};
 use stevedore_types::privilege::Privilege;
+
+use crate::access::row_values::table_object;
 
 /// The database and name of tables, cached for one request.
 pub(super) struct TableNames<'a> {
@@ -44,14 +46,6 @@ impl<'a> TableNames<'a> {
         };
         Ok(entry.insert(name).as_ref())
     }
-}
-
-/// The object that has a table's grants.
-pub(super) fn table_object(view: &dyn ReadView, id: TableId) -> Result<Object> {
-    let Some(link) = external_catalogs::link(view, id)? else { return Ok(Object::Table(id)) };
-    let ExternalName { catalog, database, table } = &link.name;
-    let catalog = external_catalogs::catalog(view, catalog)?;
-    Ok(catalog.map_or(Object::Table(id), |catalog| catalog.object(Some(database), Some(table))))
 }
 
 /// Whether the user has a privilege on a job's table.

@@ -16,6 +16,7 @@ use stevedore_types::Result;
 use super::load_targets::TableNames;
 use super::paging::{page_limit, parse_token};
 use super::{ErrorDetails, Monitor, time};
+use crate::access::row_values::redacted;
 use crate::listing::jobs::{ListedJob, needs_worker};
 use crate::rows::PAGE;
 
@@ -299,7 +300,11 @@ impl<'a> LoadReader<'a> {
         };
         let is_selected = (entry.summary.is_some() || self.matches(&JobSummary::of(view, &job)?, filter)?)
             && self.rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)?;
-        is_selected.then(|| self.read(job, spec)).transpose()
+        if !is_selected {
+            return Ok(None);
+        }
+        let (job, spec) = redacted(self.rights, job, spec)?;
+        self.read(job, spec).map(Some)
     }
 
     fn matches(&mut self, job: &JobSummary, filter: &LoadFilter) -> Result<bool> {

@@ -58,10 +58,10 @@ impl Engine {
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table =
-                self.tables.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
+            let name = stevedore_parser::parse_table_name(&name)?;
+            let table = self.tables.resolve_table(view, handle, &name).await?;
             let metadata = self.tables.metadata_of(&table).await?;
-            let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
+            let rows = snapshots::rows(&metadata, &name, count("result_limit"))?;
             return rows_target(&rows);
         }
         let location = text("location")

@@ -29,7 +29,7 @@ use crate::listing::external_catalogs::loaded_tables;
 use crate::listing::load_history::HistoryScan;
 use crate::listing::pipe_files::PipeFileScan;
 use crate::listing::system_tables::all_tables;
-use crate::names::{existing_table, qualified, require_stream, stream_of_name};
+use crate::names::{existing_table, full_name, qualified, require_stream, stream_of_name};
 use crate::session::handle::StatementHandle;
 
 impl Engine {
@@ -129,16 +129,15 @@ impl Engine {
             ))
             .about(name));
         }
+        let full_name = full_name(handle, table);
         if let Some(table) = self.tables.external_table(view, handle, table).await? {
-            let snapshot_id =
-                self.history.snapshot_at(handle, table.metadata(), &table.name.to_string(), at).await?;
+            let snapshot_id = self.history.snapshot_at(handle, table.metadata(), &full_name, at).await?;
             return external_target(table, Some(snapshot_id)).await;
         }
         let table = existing_table(view, handle, table)?;
         let pinned = pinned_metadata(handle, &table)?;
         let metadata_location = pinned.unwrap_or(table.metadata_location);
         let metadata = self.committer.load(&metadata_location).await?;
-        let full_name = format!("{database}.{name}");
         let snapshot_id = match handle.pin(&pin_of(table.id, relation)) {
             Some(id) => named(&metadata, &full_name, id)?,
             None => self.history.snapshot_at(handle, &metadata, &full_name, at).await?,

@@ -72,7 +72,7 @@ impl Engine {
         let append_only = stream.append_only;
         let standing = self.history.status_of_stream(view, stream, handle.transaction_id()).await?;
         let (id, offset) = (standing.stream.id, standing.stream.offset);
-        let behind = standing.behind.map_err(|why| unreadable(&full_name, &why))?;
+        let behind = standing.behind.map_err(|why| unreadable(&database, &standing.stream.name, &why))?;
         let Some(table) = standing.table else {
             return Err(Error::internal(format!("the table of stream '{full_name}' is missing")));
         };

@@ -161,12 +161,14 @@ impl Engine {
         let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };
+        let seen = self.access.seen(&handle.who).await?;
         for name in edit.new_names() {
             check_column_name(name)?;
-            if let Some(error) = streams::hides_column(&*self.replica.local(), table.id, name)? {
+            if let Some(error) = streams::hides_column(&*seen, table.id, name)? {
                 return Err(error.context(format!("table '{}'", table.name)));
             }
         }
+        drop(seen);
         self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
     }
 

@@ -12,6 +12,7 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
+use crate::access::catalogs;
 use crate::core::Engine;
 use crate::execution::{Execution, SessionChange};
 use crate::names::mode_flags;
@@ -74,10 +75,14 @@ impl Engine {
     ) -> Result<Execution> {
         self.replica.require_level(2, "CREATE CATALOG")?;
         let (if_not_exists, or_replace) = mode_flags(mode);
-        let view = self.replica.read().await?;
-        if or_replace || external_catalogs::catalog(&*view, &name)?.is_none() {
-            let client = external::connect(&self.stores, &*view, &name, options.clone())?;
-            drop(view);
+        let rights = self.access.rights(&handle.who).await?;
+        if or_replace || external_catalogs::catalog(&**rights.view(), &name)?.is_none() {
+            catalogs::check_destination(&rights, &name, &options)?;
+            if self.stores.allows_ambient_credentials() {
+                catalogs::check_machine_identity(&rights, &options)?;
+            }
+            let client = external::connect(&self.stores, &**rights.view(), &name, options.clone())?;
+            drop(rights);
             client.check().await.map_err(|error| match error.kind() {
                 // The cluster itself is available, so clients must not retry.
                 ErrorKind::Unavailable => Error::invalid(error.message_with_context())

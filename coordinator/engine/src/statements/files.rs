@@ -1,6 +1,7 @@
 //! PRESIGN, and the links that it creates for stores that cannot sign URLs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -8,10 +9,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::PresignFile;
-use stevedore_state::accounts;
+use stevedore_state::accounts::{self, Identity, Object, Principal, Rights, sponsors};
+use stevedore_state::catalog;
+use stevedore_state::view::ReadView;
 use stevedore_storage::Presigned;
-use stevedore_tables::stores::{ResolvedSource, SourcePlan};
+use stevedore_tables::stores::{ResolvedSource, SourcePlan, Stores};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::StageId;
+use stevedore_types::privilege::Privilege;
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -33,13 +38,38 @@ struct FileLink {
     /// The user who created the link, and that user's stamp; `None` without accounts.
     user: Option<(String, u64)>,
     ends_on_ms: UnixMillis,
+    /// The named stage that the file is in.
+    #[serde(default)]
+    stage: Option<(String, StageId)>,
+    /// The roles that single sign-on gave the user's session.
+    #[serde(default)]
+    session_roles: BTreeSet<String>,
+}
+
+impl FileLink {
+    fn is_still_allowed(&self, view: Arc<dyn ReadView>, stores: &Stores) -> Result<bool> {
+        let (Some((user, _)), Some((name, id))) = (&self.user, &self.stage) else { return Ok(true) };
+        let Some(stage) = catalog::stage(&*view, name)?.filter(|found| found.id == *id) else {
+            return Ok(false);
+        };
+        let who = Identity {
+            principal: Principal::User(user.clone()),
+            of_session: self.session_roles.clone(),
+            ..Identity::default()
+        };
+        let rights = Rights::of(view, &who)?;
+        let privilege = if self.upload { Privilege::Write } else { Privilege::Read };
+        Ok(rights.may(privilege, &Object::Stage(stage.id))?
+            && sponsors::require_for_stage(&rights, &stage, privilege, stores.allows_ambient_credentials())
+                .is_ok())
+    }
 }
 
 impl Engine {
     /// The URL is signed here. Anyone who has it can access the file without signing in.
     pub(crate) async fn presign(&self, handle: &StatementHandle, presign: &PresignFile) -> Result<Execution> {
         let view = self.replica.read().await?;
-        let (plan, _) = self.stores.plan(&*view, &handle.user, &presign.location, None, None)?;
+        let (plan, stage) = self.stores.plan(&*view, &handle.user, &presign.location, None, None)?;
         let source = self.stores.resolve(&*view, &plan)?;
         let at = |e: Error| e.context(format!("location {}", presign.location));
         let path = source.file().map_err(at)?;
@@ -50,6 +80,8 @@ impl Engine {
                     plan,
                     location: presign.location.to_string(),
                     upload: presign.upload,
+                    stage: stage.map(|stage| (stage.name, stage.id)),
+                    session_roles: handle.who.of_session.clone(),
                     user: accounts::user(&*view, &handle.user)?.map(|user| (user.name, user.stamp)),
                     ends_on_ms: self.replica.now_ms() + i64::from(presign.expire_seconds) * 1_000,
                 })?;
@@ -104,6 +136,9 @@ impl Engine {
         };
         if !is_same_user {
             return Err(refused("is no longer valid, because the user who created it was changed"));
+        }
+        if !link.is_still_allowed(view.clone(), &self.stores)? {
+            return Err(refused("is no longer valid, because its user has lost access to the stage"));
         }
         let source = self.stores.resolve(&*view, &link.plan)?;
         let mut entry = self.audit.begin(link.user.as_ref().map(|(name, _)| name.as_str()));

@@ -46,7 +46,7 @@ impl Engine {
                 "the rows have {given} values, but the target has {} columns",
                 columns.len()
             ))
-            .hint(format!("list the target columns: INSERT INTO {} (…) …", insert.table)));
+            .hint(format!("list the target columns: INSERT INTO {} (…) …", insert.table.in_sql())));
         }
         let query = insert.source.query();
         let field_ids = columns.iter().map(|column| column.id).collect();

@@ -10,6 +10,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::event_sources::{alter_command, type_mismatch};
+use crate::access::integrations::check_redirection;
 use crate::core::Engine;
 use crate::execution::Execution;
 use crate::names::{mode_flags, require_integration};
@@ -69,6 +70,9 @@ impl Engine {
             None,
             options.webhook.as_ref().unwrap_or(&WebhookOptions::default()),
         )?;
+        if or_replace {
+            check_redirection(&self.access.rights(&handle.who).await?, &options.name, &webhook)?;
+        }
         let command = TaskCommand::CreateIntegration {
             name: options.name.clone(),
             enabled: options.enabled.unwrap_or(true),
@@ -86,6 +90,7 @@ impl Engine {
         options: &NotificationOptions,
         if_exists: bool,
     ) -> Result<Execution> {
+        let rights = self.access.rights(&handle.who).await?;
         self.read_and_propose(handle, |view| {
             if let Some(source) = event_source(view, &options.name)? {
                 if options.webhook.is_some() {
@@ -101,6 +106,7 @@ impl Engine {
                 Some(webhook) => self.webhook(&known.name, Some(&known.webhook), webhook)?,
                 None => known.webhook,
             };
+            check_redirection(&rights, &known.name, &webhook)?;
             Ok(Some(Command::Task(TaskCommand::AlterIntegration {
                 name: known.name,
                 version: known.version,

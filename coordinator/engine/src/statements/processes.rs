@@ -6,6 +6,7 @@ use stevedore_status::progress::percent;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
+use crate::access::row_values::redacted_statement;
 use crate::columns::statements::PROCESSES;
 use crate::core::Engine;
 use crate::execution::Execution;
@@ -37,7 +38,9 @@ impl Engine {
             ]);
         }
         for query in self.seen_queries(&rights)? {
-            let statement = recorded_text(&query.handle.sql);
+            let by = query.handle.asked_by.as_ref().map(|asked| &asked.by);
+            let statement =
+                redacted_statement(&rights, by, self.replica.now_ms(), recorded_text(&query.handle.sql))?;
             if like.matches(&statement) {
                 rows.push(vec![
                     query.handle.id.to_string().into(),

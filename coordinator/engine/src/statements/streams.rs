@@ -2,9 +2,9 @@
 
 use stevedore_jobs::planner::plan::RelationPlan;
 use stevedore_parser::ast::{CreateStream, ObjectRef, StreamOptions, StreamStart, TimeTravel};
-use stevedore_state::catalog::quoted_name;
 use stevedore_state::command::Command;
 use stevedore_state::streams::{self, NewStream, StreamCommand};
+use stevedore_types::quote::identifier;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
@@ -12,7 +12,7 @@ use crate::core::Engine;
 use crate::execution::Execution;
 use crate::history::snapshots::{AT_TIME, shown};
 use crate::history::streams::between;
-use crate::names::{existing_database, existing_table, mode_flags, qualified, require_stream};
+use crate::names::{existing_database, existing_table, full_name, mode_flags, qualified, require_stream};
 use crate::query::streams::{consumed, consumption};
 use crate::session::handle::StatementHandle;
 
@@ -31,15 +31,9 @@ fn check_hides_nothing(schema: &TableSchema, database: &str, stream: &str, table
     ));
     Err(error.about(&hidden.name).hint(format!(
         "rename it: ALTER TABLE {} RENAME COLUMN {} TO …",
-        display_ref(table),
-        quoted_name(&hidden.name)
+        table.in_sql(),
+        identifier(&hidden.name)
     )))
-}
-
-/// A name as it is written in a statement.
-fn display_ref(object: &ObjectRef) -> String {
-    let database = object.database.as_ref().map(|database| format!("{}.", quoted_name(database)));
-    format!("{}{}", database.unwrap_or_default(), quoted_name(&object.name))
 }
 
 impl Engine {
@@ -67,7 +61,7 @@ impl Engine {
         let offset = match &create.at {
             None => table.snapshot_id,
             Some(StreamStart::Table(at)) => {
-                let full_name = format!("{}.{}", qualified(handle, &create.table).0, table.name);
+                let full_name = full_name(handle, &create.table);
                 if let TimeTravel::Timestamp(time) = at {
                     self.check_not_future(handle, time).await?;
                 }

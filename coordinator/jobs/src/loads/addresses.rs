@@ -8,6 +8,7 @@ use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{StoreLedger, store_identities};
 use stevedore_state::view::ReadView;
 use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
 /// The URL that a store's paths are relative to.
@@ -54,7 +55,7 @@ pub(crate) fn resolve(
                 return Ok(());
             }
             let [one, other] =
-                [&*first, &store].map(|store| format!("'{}' for {store}", unique_url(store, path)));
+                [&*first, &store].map(|store| format!("{} for {store}", literal(&unique_url(store, path))));
             Err(Error::invalid(format!("table '{}' has loaded '{name}' from several endpoints", table.name))
                 .hint(format!("write {one}, or {other}")))
         })?;

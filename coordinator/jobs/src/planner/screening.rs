@@ -19,6 +19,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::signatures;
+use stevedore_types::quote::literal;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
@@ -398,13 +399,14 @@ impl<'a> Screening<'a> {
             }
             let endpoint = &store.endpoint;
             let endpoint = if endpoint.is_empty() { self.source.default_endpoint() } else { endpoint };
+            let endpoint = literal(endpoint);
             let what = format!(
                 "counted as new, although loaded from another endpoint with the same path, size and ETag (if it is the \
-                 same store, add ENDPOINT_ALIASES = '{endpoint}' to the connection)"
+                 same store, add ENDPOINT_ALIASES = {endpoint} to the connection)"
             );
             matches.noted(
                 Diagnostic::from(Code::POSSIBLE_DUPLICATE)
-                    .with_option(format!("ENDPOINT_ALIASES = '{endpoint}'")),
+                    .with_option(format!("ENDPOINT_ALIASES = {endpoint}")),
                 &what,
                 name_of,
             )

@@ -8,10 +8,12 @@ use parking_lot::Mutex;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::Command;
 use stevedore_state::event_sources::{EventSourceCommand, MessageOutcome, SourceStatus};
+use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
 
 use super::parse::Parsed;
 use crate::intake::{Delivery, ObjectEvent, deliver};
+use crate::labels;
 use crate::routes::RouteCache;
 
 /// A coordinator proposes a source's status at most once in this time.
@@ -20,14 +22,15 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Inbox {
     pub replica: Replica,
+    stores: Arc<Stores>,
     routes: Arc<RouteCache>,
     /// By source. Each entry has a task that will propose it.
     unreported: Arc<Mutex<HashMap<String, SourceStatus>>>,
 }
 
 impl Inbox {
-    pub fn new(replica: Replica) -> Self {
-        Self { replica, routes: Arc::default(), unreported: Arc::default() }
+    pub fn new(replica: Replica, stores: Arc<Stores>) -> Self {
+        Self { replica, stores, routes: Arc::default(), unreported: Arc::default() }
     }
 
     /// Returns a result for each message. One with an error must not be acknowledged.
@@ -38,7 +41,8 @@ impl Inbox {
                 objects.extend_from_slice(more);
             }
         }
-        let deliveries = match deliver(&self.replica, self.routes.clone(), source.to_owned(), objects).await {
+        let (stores, routes) = (self.stores.clone(), self.routes.clone());
+        let deliveries = match deliver(&self.replica, stores, routes, source.to_owned(), objects).await {
             Ok(deliveries) => deliveries,
             Err(error) => return vec![Err(error); messages.len()],
         };
@@ -90,7 +94,7 @@ impl Inbox {
 }
 
 pub(super) fn count_messages(source: &str, outcome: MessageOutcome, count: u64) {
-    metrics::counter!("stevedore_pipe_events_total", "integration" => source.to_owned(), "outcome" => outcome.as_str()).increment(count);
+    metrics::counter!("stevedore_pipe_events_total", "integration" => labels::of_name(source), "outcome" => outcome.as_str()).increment(count);
 }
 
 fn outcome_of(deliveries: &[Delivery]) -> Result<MessageOutcome> {

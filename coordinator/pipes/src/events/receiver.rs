@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::health::{Health, Step};
 use super::inbox::{Inbox, count_messages};
 use super::parse::{Parsed, parse};
+use crate::labels;
 
 /// The capacity of each channel, in messages.
 const MAX_BATCH: usize = 1_000;
@@ -61,7 +62,7 @@ impl Receiver {
         MessageOutcome::ALL.into_iter().for_each(|outcome| count_messages(&self.source, outcome, 0));
         loop {
             if let Some(is_up) = self.health.lock().is_up() {
-                metrics::gauge!("stevedore_event_source_up", "integration" => self.source.clone())
+                metrics::gauge!("stevedore_event_source_up", "integration" => labels::of_name(&self.source))
                     .set(u8::from(is_up));
             }
             sleep(GAUGE_INTERVAL).await;

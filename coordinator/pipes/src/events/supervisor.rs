@@ -7,6 +7,7 @@ use std::time::Duration;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::propagate_panic;
 use stevedore_state::Event;
+use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::catalog::{Connection, require_connection};
 use stevedore_state::event_sources::{Channel, QueueKind, event_source};
 use stevedore_state::pipes::pipes;
@@ -30,7 +31,8 @@ struct Subscription {
     version: u64,
     kind: QueueKind,
     url: String,
-    connection: Connection,
+    /// An error while the integration may not use it. The messages then stay in the queue.
+    connection: Result<Connection>,
 }
 
 /// Sends no request.
@@ -55,7 +57,9 @@ fn subscriptions(view: &dyn ReadView) -> Result<Vec<Subscription>> {
         if let Some(source) = event_source(view, &name)?.filter(|source| source.enabled)
             && let Channel::Queue { kind, url, connection } = source.channel
         {
-            let connection = require_connection(view, &connection)?;
+            let access = Access::Connection(connection.clone());
+            let connection = sponsors::require(view, &ReferenceKind::QueueConnection.of(&name), &access)
+                .and_then(|()| require_connection(view, &connection));
             wanted.push(Subscription { source: name, version: source.version, kind, url, connection });
         }
     }
@@ -64,7 +68,7 @@ fn subscriptions(view: &dyn ReadView) -> Result<Vec<Subscription>> {
 
 /// Runs on the leader. Dropping the future stops all receivers.
 pub(crate) async fn receive(replica: Replica, stores: Arc<Stores>) {
-    let (inbox, mut events) = (Inbox::new(replica.clone()), replica.events());
+    let (inbox, mut events) = (Inbox::new(replica.clone(), stores.clone()), replica.events());
     let mut tasks = JoinSet::new();
     let mut running: Vec<(Subscription, AbortHandle)> = Vec::new();
     loop {
@@ -81,7 +85,7 @@ pub(crate) async fn receive(replica: Replica, stores: Arc<Stores>) {
         for subscription in wanted {
             let Subscription { source, kind, url, connection, version: _ } = subscription.clone();
             let stores = stores.clone();
-            let open = move || open_queue(&stores, kind, &url, &connection);
+            let open = move || open_queue(&stores, kind, &url, &connection.clone()?);
             running.push((subscription, tasks.spawn(Receiver::new(source, inbox.clone()).run(open))));
         }
         let changed =

@@ -39,7 +39,7 @@ pub(crate) fn qualifiers(name: &ObjectRef) -> impl Iterator<Item = &str> {
 /// The name in SQL.
 pub(crate) fn quoted(name: &ObjectRef) -> String {
     let parts = qualifiers(name).chain([name.name.as_str()]);
-    parts.map(|part| format!("\"{}\"", part.replace('"', "\"\""))).collect::<Vec<_>>().join(".")
+    parts.map(crate::quote::name).collect::<Vec<_>>().join(".")
 }
 
 #[derive(Default)]
@@ -239,6 +239,7 @@ impl Resolver<'_> {
             | S::ExecuteTask { .. }
             | S::Pipe(_)
             | S::AdoptFiles(_)
+            | S::IntegrationGrant(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }
             | S::CreateEventSource { .. }

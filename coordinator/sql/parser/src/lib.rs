@@ -33,6 +33,8 @@ use std::collections::BTreeSet;
 
 pub use ast::Statement;
 use catalog_names::Resolver;
+#[doc(hidden)]
+pub use mask::mask_row_values;
 pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
 pub use query::ScanFilter;
 use session::Session;

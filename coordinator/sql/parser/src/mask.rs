@@ -58,6 +58,25 @@ pub fn mask_signatures(sql: &str) -> String {
     masked + sql.get(copied..).unwrap_or("")
 }
 
+/// Masks the literals of a statement that writes them to a table, or compares its rows with them.
+pub fn mask_row_values(sql: &str) -> String {
+    let (tokens, readable) =
+        tokenize(sql).map_or_else(|failed| (failed.tokens, failed.offset), |tokens| (tokens, sql.len()));
+    let has = |word: &str| tokens.iter().position(|token| token.is_word(word));
+    let writes = ["INSERT", "UPDATE", "DELETE", "MERGE"].into_iter().filter_map(has).min();
+    let replaces = tokens.windows(2).position(|pair| pair[0].is_word("REPLACE") && pair[1].is_word("INTO"));
+    let creates = has("CREATE").and(has("TABLE")).and(has("AS"));
+    let Some(first) = [writes, replaces, creates].into_iter().flatten().min() else { return sql.to_owned() };
+    let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
+    for token in &tokens[first..] {
+        if let Tok::Str(_) | Tok::Hex(_) | Tok::Number(_) = token.tok {
+            masked.extend([sql.get(copied..token.start).unwrap_or(""), MASK]);
+            copied = token.end;
+        }
+    }
+    masked + sql.get(copied..readable).unwrap_or("")
+}
+
 fn mask(whole: &str, purpose: Purpose) -> String {
     let sql = &whole[..whole.floor_char_boundary(MAX_STATEMENT_BYTES)];
     let (tokens, readable) = match tokenize(sql) {

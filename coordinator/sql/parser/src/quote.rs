@@ -1,20 +1,10 @@
 //! Quotes user input for generated statements.
 
 use sqlparser::keywords::ALL_KEYWORDS;
-
-/// Quotes `text` as a string literal.
-pub fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
-}
-
-/// Quotes `text` as an identifier.
-pub fn name(text: &str) -> String {
-    format!("\"{}\"", text.replace('"', "\"\""))
-}
+pub use stevedore_types::quote::{literal, name};
 
 fn is_plain(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_lowercase())
-        && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+    stevedore_types::quote::is_plain(text) && !text.starts_with('_')
 }
 
 /// Like [`name`], but omits the quotes where no statement needs them.

@@ -19,7 +19,7 @@ const MAX_EXPANDED_BYTES: usize = 4 << 20;
 
 /// Formats a string as a literal of the dialect.
 pub fn text_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+    crate::quote::literal(text)
 }
 
 /// Returns a statement with the values of its variables in their place, or `None` if it uses none.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use stevedore_cluster::supervisor::propagate_panic;
 use stevedore_engine::Engine;
 use stevedore_jobs::webhooks::{self, timestamp};
+use stevedore_state::accounts::sponsors::ReferenceKind;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Notification, Run, TaskCommand};
 use stevedore_tables::stores::Stores;
@@ -73,6 +74,9 @@ async fn one_try(engine: &Engine, stores: &Stores, notification: &Notification) 
         tracing::warn!(integration, "a failure cannot be reported: its run no longer exists");
         return Ok(());
     };
+    if !webhooks::may_notify(engine.replica(), &ReferenceKind::TaskAlerts.of(&run.name), integration)? {
+        return Ok(());
+    }
     webhooks::notify(engine.replica(), stores, integration, *created_on_ms, |cluster| payload(&run, cluster))
         .await
 }

@@ -6,22 +6,22 @@ use std::collections::BTreeSet;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 use uuid::Uuid;
 
 use super::grants::require_role;
 use super::{
     ACCOUNT_ADMIN, BUILT_IN_ROLES, Grantee, Object, PUBLIC, PasswordHash, Role, User, UserChange, grants,
-    has_users, is_administrator, missing_grantee, owners, role, role_exists, roles, tokens, user, users,
-    with_their_roles,
+    has_users, is_administrator, missing_grantee, owners, role, role_exists, roles, sponsors, tokens, user,
+    users, with_their_roles,
 };
-use crate::catalog::objects::check_name;
+use crate::catalog::objects::{DEFAULT_DATABASE, check_name};
 use crate::catalog::views;
 use crate::event::Event;
 use crate::pipes::pipes;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{keys, tasks};
+use crate::{catalog, keys, tasks};
 
 /// Maximum length of a user name in bytes. The name is sent in request headers.
 const MAX_USER_NAME: usize = 96;
@@ -137,7 +137,7 @@ pub(super) fn create_user(
                      else may do anything, and '{name}' could not help"
                 ))
                 .about(name)
-                .hint(format!("CREATE USER {name} IDENTIFIED BY '…' WITH DEFAULT_ROLE = '{ACCOUNT_ADMIN}'")),
+                .hint(format!("CREATE USER {} IDENTIFIED BY '…' WITH DEFAULT_ROLE = '{ACCOUNT_ADMIN}'", writes.sql_name(name)?)),
             );
         }
         // All users may use the default warehouse until an administrator revokes this.
@@ -170,7 +170,9 @@ pub(super) fn alter_user(
                 let has = with_their_roles(writes.view(), user.roles.iter().cloned())?;
                 if role != PUBLIC && !has.contains(role) && !has.contains(ACCOUNT_ADMIN) {
                     let error = Error::invalid(format!("user '{name}' does not have role '{role}'"));
-                    return refuse(error.about(role).hint(format!("GRANT ROLE {role} TO {name} first")));
+                    let hint =
+                        format!("GRANT ROLE {} TO {} first", writes.sql_name(role)?, writes.sql_name(name)?);
+                    return refuse(error.about(role).hint(hint));
                 }
                 user.default_role = Some(role.clone());
             }
@@ -248,18 +250,29 @@ pub(super) fn drop_role(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) 
     Ok(CommandResult::Dropped { existed: true })
 }
 
+fn sql_name_of_view(writes: &WriteSet<'_>, view: &views::View) -> Result<String> {
+    match catalog::databases(writes.view())?.iter().find(|database| database.id == view.database) {
+        Some(database) if writes.level()? >= 3 && database.name != DEFAULT_DATABASE => {
+            Ok(quote::table_name(&database.name, &view.name))
+        }
+        _ => writes.sql_name(&view.name),
+    }
+}
+
 /// Removes a user or role with all its grants. Its objects pass to the administrators. Tasks, pipes and views run with their
 /// owner's privileges, so they must be given another owner first.
 fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
+    sponsors::forget_grantee(writes, grantee)?;
     let live = tasks::tasks(writes.view())?;
     for owned in owners(writes.view())?.into_iter().filter(|owned| owned.by == *grantee) {
         if let Object::View(id) = owned.object
             && let Some(view) = views::by_id(writes.view(), id)?
         {
-            let name = view.name;
+            let name = &view.name;
             let error = Error::conflict(format!(
                 "{grantee} cannot go: view '{name}' is its own, and reads with its rights"
             ));
+            let name = sql_name_of_view(writes, &view)?;
             let hint = format!("GRANT OWNERSHIP ON VIEW {name} TO ROLE … first, or drop the view");
             return refuse(error.about(grantee.name()).hint(hint));
         }
@@ -271,7 +284,10 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
                         task.name
                     ))
                     .about(grantee.name())
-                    .hint(format!("GRANT OWNERSHIP ON TASK {} TO ROLE … first, or drop the task", task.name)),
+                    .hint(format!(
+                        "GRANT OWNERSHIP ON TASK {} TO ROLE … first, or drop the task",
+                        writes.sql_name(&task.name)?
+                    )),
                 );
             }
             // A dropped task may still be running, and must not gain the administrators' privileges.
@@ -282,6 +298,7 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
             let Some(pipe) = pipes(writes.view())?.into_iter().find(|pipe| pipe.id == id) else { continue };
             let name = pipe.name;
             let error = Error::conflict(format!("{grantee} cannot be dropped: it owns pipe '{name}'"));
+            let name = writes.sql_name(&name)?;
             let hint = format!("GRANT OWNERSHIP ON PIPE {name} TO ROLE … first, or drop the pipe");
             return refuse(error.about(grantee.name()).hint(hint));
         }

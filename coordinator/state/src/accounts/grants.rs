@@ -142,3 +142,12 @@ pub(crate) fn own(writes: &mut WriteSet<'_>, object: Object) -> Outcome<()> {
     }
     Ok(())
 }
+
+/// Removes the owner and the grants of an object that is identified by its name.
+pub(crate) fn forget(writes: &mut WriteSet<'_>, object: &Object) -> Outcome<()> {
+    for grant in super::grants(writes.view(), Some(object))? {
+        writes.delete(keys::grant(object, &grant.to));
+    }
+    writes.delete(keys::owner(object));
+    Ok(())
+}

@@ -15,6 +15,8 @@ mod object;
 mod read;
 mod rights;
 mod seen;
+#[doc(hidden)]
+pub mod sponsors;
 mod tokens;
 
 use std::collections::BTreeSet;
@@ -23,7 +25,7 @@ use std::fmt;
 pub(crate) use command::run;
 pub use command::{AccountCommand, UserChange};
 pub(crate) use define::end_all_sessions;
-pub(crate) use grants::own;
+pub(crate) use grants::{forget, own};
 pub use object::{Kind, Object};
 pub use read::*;
 pub use rights::{ActiveRoles, Identity, Principal, Rights};
@@ -113,6 +115,10 @@ pub enum Grantee {
 }
 
 impl Grantee {
+    pub(crate) fn administrators() -> Self {
+        Self::Role(ACCOUNT_ADMIN.to_owned())
+    }
+
     pub fn name(&self) -> &str {
         match self {
             Self::Role(name) | Self::User(name) => name,

@@ -36,6 +36,9 @@ pub enum Object {
     External(ExternalObject),
     /// Feature level 2.
     Pipe(PipeId),
+    /// A webhook, by name. Feature level 3.
+    #[doc(hidden)]
+    Integration(String),
 }
 
 /// The type of an [`Object`].
@@ -55,6 +58,8 @@ pub enum Kind {
     /// An external catalog.
     Catalog,
     Pipe,
+    #[doc(hidden)]
+    Integration,
 }
 
 impl Kind {
@@ -71,6 +76,7 @@ impl Kind {
             Self::Warehouse => "warehouse",
             Self::Task => "task",
             Self::Pipe => "pipe",
+            Self::Integration => "integration",
             Self::View => "view",
             Self::Catalog => "catalog",
         }
@@ -101,7 +107,7 @@ impl Kind {
             Self::Stage => &[P::Read, P::Write],
             Self::FileFormat => &[],
             Self::Connection => &[P::AccessConnection],
-            Self::Warehouse | Self::Task => &[P::Usage],
+            Self::Warehouse | Self::Task | Self::Integration => &[P::Usage],
             Self::Pipe => &[P::Operate, P::Monitor],
         }
     }
@@ -120,6 +126,7 @@ impl Object {
             Self::Warehouse(_) => Kind::Warehouse,
             Self::Task(_) => Kind::Task,
             Self::Pipe(_) => Kind::Pipe,
+            Self::Integration(_) => Kind::Integration,
             Self::View(_) => Kind::View,
             Self::External(ExternalObject { table: Some(_), .. }) => Kind::Table,
             Self::External(ExternalObject { database: Some(_), .. }) => Kind::Database,
@@ -143,6 +150,7 @@ impl Object {
             | Self::Connection(_)
             | Self::Warehouse(_)
             | Self::Task(_)
+            | Self::Integration(_)
             | Self::Pipe(_) => Some(Self::Everything),
         })
     }
@@ -161,6 +169,7 @@ impl Object {
             Self::View(id) => key.u8(b'v').u64(id.0),
             Self::Task(id) => key.u8(b'k').u64(id.0),
             Self::Pipe(id) => key.u8(b'p').u64(id.0),
+            Self::Integration(name) => key.u8(b'i').text(name).end(),
             Self::External(ExternalObject { catalog, database, table }) => {
                 let [database, table] = [database, table].map(|name| name.as_deref().unwrap_or_default());
                 key.u8(b'e').u64(catalog.0).text(database).end().text(table).end()

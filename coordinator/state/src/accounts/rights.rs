@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{DatabaseId, JobId};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use super::{
     ACCOUNT_ADMIN, Grant, Grantee, Object, PUBLIC, Requester, User, has_users, owner, role_exists, user,
@@ -60,7 +60,7 @@ pub struct Identity {
 impl Identity {
     /// The identity of a task or pipe. One without an owner belongs to the administrator role.
     pub fn of_owner(owner: Option<Grantee>) -> Self {
-        let owner = owner.unwrap_or_else(|| Grantee::Role(ACCOUNT_ADMIN.to_owned()));
+        let owner = owner.unwrap_or_else(Grantee::administrators);
         Self { principal: Principal::Owner(owner), ..Self::default() }
     }
 
@@ -129,6 +129,42 @@ impl Holder {
             created_on_ms: 0,
         })
     }
+
+    /// Returns the holder's privileges on an object, from ownership and from grants on the object, its database and the cluster.
+    fn held(&self, view: &dyn ReadView, object: &Object) -> Result<BTreeSet<Privilege>> {
+        let possible = object.kind().privileges();
+        let mut held = BTreeSet::new();
+        let mut place = Some(object.clone());
+        while let Some(at) = place {
+            if owner(view, &at)?.is_some_and(|owner| self.grantees.contains(&owner)) {
+                return Ok(possible.iter().copied().chain([Privilege::Ownership]).collect());
+            }
+            for grantee in &self.grantees {
+                let grant: Option<Grant> = keys::read(view, &keys::grant(&at, grantee))?;
+                held.extend(grant.into_iter().flat_map(|grant| grant.privileges));
+            }
+            place = at.within(view)?;
+        }
+        held.retain(|privilege| possible.contains(privilege));
+        Ok(held)
+    }
+}
+
+/// Whether a user or role exists and has a privilege. A disabled user keeps their privileges.
+pub(super) fn grantee_may(
+    view: &dyn ReadView,
+    grantee: &Grantee,
+    privilege: Privilege,
+    object: &Object,
+) -> Result<bool> {
+    let holder = match grantee {
+        Grantee::User(name) if let Some(user) = user(view, name)? => {
+            Holder::of_user(view, &user, &Identity::default())?
+        }
+        Grantee::Role(role) if role_exists(view, role)? => Holder::of_role(view, role)?,
+        _ => return Ok(false),
+    };
+    Ok(holder.is_administrator || holder.held(view, object)?.contains(&privilege))
 }
 
 impl Requester {
@@ -153,7 +189,10 @@ pub(super) fn active_user(view: &dyn ReadView, name: &str) -> Result<User> {
     match user(view, name)? {
         None => Err(sign_in(&format!("user '{name}' does not exist any more"))),
         Some(user) if user.disabled => Err(Error::unauthenticated(format!("user '{name}' is disabled"))
-            .hint(format!("an administrator can change that: ALTER USER {name} WITH DISABLED = FALSE"))),
+            .hint(format!(
+                "an administrator can change that: ALTER USER {} WITH DISABLED = FALSE",
+                quote::identifier(name)
+            ))),
         Some(user) => Ok(user),
     }
 }
@@ -235,6 +274,15 @@ impl Rights {
             .is_none_or(|holder| holder.granted.contains(role) || holder.granted.contains(ACCOUNT_ADMIN))
     }
 
+    /// Whether the holder is this user, or has this role.
+    #[doc(hidden)]
+    pub fn includes(&self, grantee: &Grantee) -> bool {
+        match grantee {
+            Grantee::Role(role) => self.has_role(role),
+            Grantee::User(user) => !self.is_role() && self.name() == user,
+        }
+    }
+
     /// The requester to store in a job's record, including the owner of new objects.
     pub fn asked_by(&self) -> Option<Requester> {
         let holder = self.holder.as_ref()?;
@@ -244,19 +292,24 @@ impl Rights {
     /// Whether the holder may see and cancel work submitted by `asked_by`. This is allowed for their own work, for the work of
     /// a role that they have, and with SUPER on the cluster.
     pub fn may_see_work(&self, asked_by: Option<&Requester>) -> Result<bool> {
-        let is_own = |holder: &Holder| asked_by.is_some_and(|asked| holder.grantees.contains(&asked.by));
-        Ok(self.holder.as_ref().is_none_or(is_own) || self.may(Privilege::Super, &Object::Everything)?)
+        self.may_see_work_of(asked_by, UnixMillis::MAX)
     }
 
     /// Like [`Rights::may_see_work`], for work that began at `began_ms`. Work of an earlier user of the same name does not
     /// count as their own.
     pub fn may_see_work_of(&self, asked_by: Option<&Requester>, began_ms: UnixMillis) -> Result<bool> {
-        let is_of_namesake = |asked: &&Requester| {
-            self.holder
-                .as_ref()
-                .is_some_and(|holder| holder.itself == asked.by && began_ms < holder.created_on_ms)
-        };
-        self.may_see_work(asked_by.filter(|asked| !is_of_namesake(asked)))
+        Ok(self.is_own_work(asked_by.map(|asked| &asked.by), began_ms)
+            || self.may(Privilege::Super, &Object::Everything)?)
+    }
+
+    /// Whether work that began at `began_ms` is the holder's own, or that of one of their roles.
+    #[doc(hidden)]
+    pub fn is_own_work(&self, by: Option<&Grantee>, began_ms: UnixMillis) -> bool {
+        self.holder.as_ref().is_none_or(|holder| {
+            by.is_some_and(|by| {
+                holder.grantees.contains(by) && (holder.itself != *by || holder.created_on_ms <= began_ms)
+            })
+        })
     }
 
     /// Whether the holder may see and cancel the job with this id. Returns true if the id is not a job's.
@@ -317,24 +370,8 @@ impl Rights {
         Ok(false)
     }
 
-    /// Returns the holder's privileges on an object, from ownership and from grants on the object, its database and the cluster.
     fn held(&self, object: &Object) -> Result<BTreeSet<Privilege>> {
-        let Some(holder) = &self.holder else { return Ok(BTreeSet::new()) };
-        let possible = object.kind().privileges();
-        let mut held = BTreeSet::new();
-        let mut place = Some(object.clone());
-        while let Some(at) = place {
-            if owner(&*self.view, &at)?.is_some_and(|owner| holder.grantees.contains(&owner)) {
-                return Ok(possible.iter().copied().chain([Privilege::Ownership]).collect());
-            }
-            for grantee in &holder.grantees {
-                let grant: Option<Grant> = keys::read(&*self.view, &keys::grant(&at, grantee))?;
-                held.extend(grant.into_iter().flat_map(|grant| grant.privileges));
-            }
-            place = at.within(&*self.view)?;
-        }
-        held.retain(|privilege| possible.contains(privilege));
-        Ok(held)
+        self.holder.as_ref().map_or(Ok(BTreeSet::new()), |holder| holder.held(&*self.view, object))
     }
 }
 

@@ -16,14 +16,13 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_format::{FileFormat, OptionValue};
 use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, TableId};
+use stevedore_types::quote;
 use stevedore_types::secret::Sealed;
 use uuid::Uuid;
 
 /// Formats a name as a SQL identifier, quoting it if necessary.
 pub fn quoted_name(name: &str) -> String {
-    let plain = !name.starts_with(|c: char| c.is_ascii_digit())
-        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    if plain && !name.is_empty() { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+    if quote::is_plain(name) { name.to_owned() } else { quote::name(name) }
 }
 
 /// The cluster record, created by Bootstrap.

@@ -8,6 +8,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
 use stevedore_types::secret::Sealed;
 
+use crate::accounts::sponsors::ReferenceKind;
 use crate::accounts::{self, Object};
 use crate::catalog::{
     self, Cluster, Connection, Database, NamedFileFormat, Stage, StageFormat, StageKind, StageSource, tables,
@@ -201,9 +202,20 @@ pub(crate) fn alter_connection(
     Ok(CommandResult::Done)
 }
 
+/// The stages that name a connection, except those that have no sponsor left.
 fn users_of_connection(writes: &WriteSet<'_>, name: &str) -> Outcome<Vec<String>> {
-    let stages = catalog::stages(writes.view())?;
-    Ok(stages.into_iter().filter(|stage| stage.connection() == Some(name)).map(|stage| stage.name).collect())
+    let mut users = Vec::new();
+    for stage in catalog::stages(writes.view())?.into_iter().filter(|stage| stage.connection() == Some(name))
+    {
+        if ReferenceKind::StageSource
+            .of(&stage.name)
+            .recorded(writes.view())?
+            .is_none_or(|all| !all.is_empty())
+        {
+            users.push(stage.name);
+        }
+    }
+    Ok(users)
 }
 
 fn named_by(stages: &[String]) -> String {

@@ -93,3 +93,11 @@ pub fn table_by_uuid(view: &dyn ReadView, uuid: uuid::Uuid) -> Result<Option<Tab
         .into_iter()
         .find(|table| table.uuid == uuid && table.dropped_on_ms.is_none() && !table.is_external()))
 }
+
+/// Every table that the cluster's own catalog has ever had, oldest first.
+#[doc(hidden)]
+pub fn past_and_present_tables(view: &dyn ReadView) -> Result<Vec<Table>> {
+    let mut tables: Vec<Table> = keys::read_all(view, &keys::tables())?;
+    tables.retain(|table| !table.is_external());
+    Ok(tables)
+}

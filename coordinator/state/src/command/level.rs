@@ -6,7 +6,7 @@ use stevedore_types::diagnostic;
 use stevedore_types::file_format::FileFormat;
 
 use super::Command;
-use crate::accounts::{AccountCommand, NewToken, Object, UserChange};
+use crate::accounts::{AccountCommand, NewToken, Object, UserChange, sponsors};
 use crate::catalog::StageFormat;
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
@@ -162,6 +162,7 @@ impl Command {
                 | StatementCommand::Trim { before_ms: _, limit: _ } => statements::LEVEL,
             },
             Self::Owned { owner: _, command } => command.level().max(NEW_IN_1),
+            Self::Sponsored { changes: _, command } => command.level().max(sponsors::LEVEL),
             Self::Diagnosed { diagnostics: _, command } => command.level().max(diagnostic::LEVEL),
             Self::NoteWorkerGroup { group: _ } | Self::ForgetWorkerGroup { group: _, unseen_since_ms: _ } => {
                 0
@@ -491,6 +492,9 @@ fn of_sealing_command(command: &SealingCommand) -> u32 {
 
 fn of_account_command(command: &AccountCommand) -> u32 {
     match command {
+        AccountCommand::Grant { object: Object::Integration(_), .. }
+        | AccountCommand::Revoke { object: Object::Integration(_), .. }
+        | AccountCommand::GiveOwnership { object: Object::Integration(_), .. } => sponsors::LEVEL,
         AccountCommand::Grant { object: Object::External(_) | Object::Pipe(_), .. }
         | AccountCommand::Revoke { object: Object::External(_) | Object::Pipe(_), .. }
         | AccountCommand::GiveOwnership { object: Object::External(_) | Object::Pipe(_), .. } => NEW_IN_2,

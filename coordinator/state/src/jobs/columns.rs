@@ -15,6 +15,7 @@ use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
+use crate::accounts::has_users;
 use crate::catalog::{self, Table, tables};
 use crate::changes::WantedColumn;
 use crate::jobs::create::{put, require, wrong_phase};
@@ -56,6 +57,9 @@ pub(crate) fn reserve(
     check_names(wanted.iter().map(|column| &column.name)).or_else(refuse)?;
     for column in wanted {
         if let Some(error) = streams::hides_column(writes.view(), table.id, &column.name)? {
+            // The user of the job may not see the stream.
+            let is_anonymous = writes.level()? >= 3 && has_users(writes.view())?;
+            let error = if is_anonymous { streams::hidden_column(&column.name, "a stream") } else { error };
             return refuse(error);
         }
     }

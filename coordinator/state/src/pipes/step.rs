@@ -34,6 +34,8 @@ pub enum PipeStep {
     AllowReload(Box<Scope>),
     /// The store has announced that these files are being written.
     BeginUploads(Vec<String>),
+    /// Events were withheld, so a listing must find their files.
+    RequestListing,
 }
 
 #[doc(hidden)]
@@ -81,6 +83,7 @@ pub(crate) fn run_step(
                 changes.writes.put(keys::empty_file(id, &file.path), &(digest, &file.version))?;
             }
         }
+        PipeStep::RequestListing => changes.progress.listing_requests += 1,
         PipeStep::BeginUploads(paths) => changes.begin_uploads(paths)?,
         PipeStep::Stop { .. } if changes.progress.may_reload => {}
         PipeStep::Stop { reason } => {

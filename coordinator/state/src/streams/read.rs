@@ -5,6 +5,7 @@ use stevedore_types::schema::CHANGE_COLUMNS;
 use stevedore_types::{Error, Result};
 
 use super::{Stream, StreamMove};
+use crate::accounts::whole;
 use crate::view::ReadView;
 use crate::{catalog, keys};
 
@@ -48,13 +49,27 @@ pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<O
     if !is_change_column(name) {
         return Ok(None);
     }
-    Ok(streams_on(view, table)?.first().map(|(database, stream)| {
-        let error = Error::invalid(format!(
-            "the table cannot have a column '{name}': stream '{}.{}' on it has a column of that name",
-            database, stream.name
-        ));
-        error.about(name).hint("give the column another name, or drop the stream")
-    }))
+    let Some((database, stream)) = streams_on(whole(view), table)?.into_iter().next() else {
+        return Ok(None);
+    };
+    Ok(Some(hidden_column(name, &mention(view, &database, &stream)?)))
+}
+
+pub(crate) fn hidden_column(name: &str, stream: &str) -> Error {
+    Error::invalid(format!(
+        "the table cannot have a column '{name}': {stream} on it has a column of that name"
+    ))
+    .about(name)
+    .hint("give the column another name, or drop the stream")
+}
+
+/// Refers to a stream in an error. It is named only if it exists in `seen`, the state as the user sees it.
+#[doc(hidden)]
+pub fn mention(seen: &dyn ReadView, database: &str, found: &Stream) -> Result<String> {
+    Ok(match stream(seen, database, &found.name)? {
+        Some(_) => format!("stream '{database}.{}'", found.name),
+        None => "another user's stream".to_owned(),
+    })
 }
 
 /// Returns the streams that `moves` refer to. The inner error means that one of them was consumed or dropped in the meantime.

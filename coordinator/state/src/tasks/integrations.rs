@@ -4,6 +4,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
 use super::{NotificationIntegration, Webhook, integration, tasks};
+use crate::accounts::{self, Object};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
 use crate::event::Event;
@@ -134,7 +135,7 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
         return refuse(
             Error::conflict(format!("{KIND} '{name}' cannot be dropped: task '{}' names it", user.name))
                 .about(name)
-                .hint(format!("ALTER TASK {} UNSET ERROR_INTEGRATION", user.name)),
+                .hint(format!("ALTER TASK {} UNSET ERROR_INTEGRATION", writes.sql_name(&user.name)?)),
         );
     }
     for pipe in pipes::pipes(writes.view())? {
@@ -154,6 +155,7 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
         Direction::Outgoing => writes.delete(keys::integration(name)),
         Direction::Incoming => event_sources::delete(writes, name),
     }
+    accounts::forget(writes, &Object::Integration(name.to_owned()))?;
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }

@@ -339,3 +339,39 @@ fn a_user_has_none_of_the_files_of_who_had_the_name_before() {
     world.ok(create("ada", None));
     assert!(stage(&world) > second);
 }
+
+#[test]
+fn upgrade_keeps_granted_stages_and_webhooks_working() {
+    let mut world = World::blank();
+    world.ok(Command::Bootstrap { cluster_id: "test".into() });
+    world.ok(Command::RaiseLevel { level: 2, version: "0".into() });
+    world.ok(create("root", Some(ACCOUNT_ADMIN)));
+    world.ok(super::catalog::create_connection("k", false));
+    world.ok(super::tasks::create_webhook());
+    let names = ["given", "granted", "revoked"];
+    for name in names {
+        world.ok(create(name, None));
+        let mut command = super::catalog::create_stage(name, Some("k"));
+        if let ("revoked", Command::CreateStage { creator, .. }) = (name, &mut command) {
+            name.clone_into(creator);
+        }
+        world.ok(Command::Owned { owner: to_user(name), command: Box::new(command) });
+    }
+    let object = Object::Connection(catalog::require_connection(&world.state, "k").unwrap().id);
+    world.ok(grant(P::AccessConnection, object.clone(), to_user("granted")));
+    let usable = |world: &World| {
+        let access = sponsors::Access::Connection("k".into());
+        names.map(|name| {
+            sponsors::is_allowed(&world.state, &sponsors::ReferenceKind::StageSource.of(name), &access)
+                .unwrap()
+        })
+    };
+    assert_eq!(usable(&world), [true, true, false]);
+    world.ok(Command::RaiseLevel { level: sponsors::LEVEL, version: "0".into() });
+    assert_eq!(usable(&world), [true, true, false]);
+    assert!(world.may("given", P::Usage, &Object::Integration("hook".into())));
+
+    let privileges = [P::AccessConnection].into();
+    world.ok(account(AccountCommand::Revoke { object, privileges, from: to_user("granted") }));
+    assert_eq!(usable(&world), [true, false, false]);
+}

@@ -8,7 +8,7 @@ fn create_database(name: &str, if_not_exists: bool, or_replace: bool) -> Command
     Command::CreateDatabase { name: name.into(), if_not_exists, or_replace, comment: String::new() }
 }
 
-fn create_connection(name: &str, or_replace: bool) -> Command {
+pub(super) fn create_connection(name: &str, or_replace: bool) -> Command {
     let sealed = Sealed { key_id: "k".into(), data: "sealed".into() };
     Command::CreateConnection {
         name: name.into(),
@@ -20,7 +20,7 @@ fn create_connection(name: &str, or_replace: bool) -> Command {
     }
 }
 
-fn create_stage(name: &str, connection: Option<&str>) -> Command {
+pub(super) fn create_stage(name: &str, connection: Option<&str>) -> Command {
     let kind = match connection {
         Some(name) => {
             StageKind::External { url: "s3://bucket/".into(), source: StageSource::Named(name.into()) }

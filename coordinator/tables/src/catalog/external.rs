@@ -16,6 +16,7 @@ use stevedore_state::external_catalogs::{self, CatalogCommand, CommitStep, Link,
 use stevedore_state::jobs;
 use stevedore_state::view::ReadView;
 use stevedore_types::ids::TableId;
+use stevedore_types::quote::qualified;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -109,7 +110,7 @@ fn unexpected(link: &Link, found: Option<Marker>) -> Error {
     ))
     .hint(format!(
         "the catalog was restored, or the property was changed: compare the table with copy_history, then run RESOLVE TABLE {}",
-        link.name
+        qualified([&*link.name.catalog, &link.name.database, &link.name.table])
     ))
 }
 

@@ -12,6 +12,7 @@ use iceberg::{TableRequirement, TableUpdate};
 use serde_json::Value;
 use stevedore_parser::catalog_options::{CatalogOptions, DEFAULT_LOCATION, SIGNING_REGION};
 use stevedore_parser::connection::StorageType;
+use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::external_catalogs::{self, CONNECTION_NAME, ExternalName, Link, secret_owner};
 use stevedore_state::jobs::Job;
 use stevedore_state::view::ReadView;
@@ -60,6 +61,13 @@ pub fn connect(
 pub fn client(stores: &Stores, view: &dyn ReadView, name: &str) -> Result<Arc<RestClient>> {
     let view = accounts::whole(view);
     let record = external_catalogs::require_catalog(view, name)?;
+    if let Some(connection) = record.params.get(CONNECTION_NAME) {
+        sponsors::require(
+            view,
+            &ReferenceKind::CatalogConnection.of(name),
+            &Access::Connection(connection.clone()),
+        )?;
+    }
     let versions = (record.version, connection_of(view, &record.params)?.map_or(0, |of| of.version));
     if let Some(known) = stores.catalogs.0.get(&record.id).filter(|known| known.0 == versions) {
         return Ok(known.1.clone());

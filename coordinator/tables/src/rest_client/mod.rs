@@ -33,6 +33,7 @@ use stevedore_storage::egress::EgressPolicy;
 use stevedore_storage::service::Class;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::quote::qualified;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -319,7 +320,7 @@ impl RestClient {
             ErrorKind::NotFound => Error::not_found(format!("table '{name}' does not exist"))
                 .diagnosed(Code::MISSING_TABLE)
                 .about(&name.table)
-                .hint(format!("SHOW TABLES FROM {}.{} lists them", name.catalog, name.database)),
+                .hint(format!("SHOW TABLES FROM {} lists them", qualified([&*name.catalog, &name.database]))),
             _ => error,
         })?;
         let loaded = LoadedTable::parse(body, &self.config().await?.properties, now_ms).await;

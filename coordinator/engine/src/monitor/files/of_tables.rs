@@ -16,7 +16,8 @@ use super::of_pipes::is_attempt_at;
 use super::page::{PageBuilder, Position, Source};
 use super::search::Search;
 use super::{FileStatus, SourceFile};
-use crate::listing::load_history::{WITHHELD_ERROR, may_select};
+use crate::access::row_values::WITHHELD_ERROR;
+use crate::listing::load_history::may_select;
 use crate::monitor::time;
 
 const CHANGED: &str = "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";

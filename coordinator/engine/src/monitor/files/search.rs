@@ -12,6 +12,7 @@ use stevedore_tables::stores::Stores;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::quote::identifier;
 use stevedore_types::{Error, Result};
 
 use super::names::Names;
@@ -53,7 +54,8 @@ impl<'a> Search<'a> {
             } else if let Some(name) = &filter.pipe {
                 return Err(Error::denied(format!("{} has no MONITOR on pipe '{name}'", rights.shown()))
                     .hint(format!(
-                        "its owner or an administrator can run GRANT MONITOR ON PIPE {name} TO ROLE …"
+                        "its owner or an administrator can run GRANT MONITOR ON PIPE {} TO ROLE …",
+                        identifier(name)
                     )));
             }
         }

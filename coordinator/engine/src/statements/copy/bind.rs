@@ -106,7 +106,10 @@ impl Engine {
                         "the transform has {count} expressions, but the target has {} columns",
                         columns.len()
                     ))
-                    .hint(format!("list the target columns: COPY INTO {} (…) FROM (…)", copy.table)));
+                    .hint(format!(
+                        "list the target columns: COPY INTO {} (…) FROM (…)",
+                        copy.table.in_sql()
+                    )));
                 }
                 Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
             }
@@ -131,7 +134,12 @@ impl Engine {
     }
 
     /// The columns that a COPY of these files would add to its table, with field ids that the table does not use.
-    pub(crate) async fn new_columns(&self, bound: &BoundCopy, files: &[FileEntry]) -> Result<Vec<Column>> {
+    pub(crate) async fn new_columns(
+        &self,
+        handle: &StatementHandle,
+        bound: &BoundCopy,
+        files: &[FileEntry],
+    ) -> Result<Vec<Column>> {
         let Some(evolution) = &bound.plan.evolution else { return Ok(Vec::new()) };
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
@@ -139,7 +147,12 @@ impl Engine {
         let metadata = self.tables.metadata_of(&bound.table).await?;
         let mut columns = found.new_to(&TableSchema::from_metadata(&metadata)?)?;
         for column in &columns {
-            if let Some(error) = streams::hides_column(&*self.replica.local(), bound.table.id, &column.name)?
+            if streams::is_change_column(&column.name)
+                && let Some(error) = streams::hides_column(
+                    &*self.access.seen(&handle.who).await?,
+                    bound.table.id,
+                    &column.name,
+                )?
             {
                 return Err(error);
             }

@@ -214,7 +214,7 @@ impl Engine {
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
         let for_load = |fleet| slots::for_table(fleet, &metadata);
         self.files_section(&mut report, &found, &group, for_load).await;
-        self.columns_section(&mut report, &bound, copy, schema, &columns, &found.first).await;
+        self.columns_section(handle, &mut report, &bound, copy, (schema, &columns), &found.first).await;
         report.finish()
     }
 
@@ -338,11 +338,11 @@ impl Engine {
 
     async fn columns_section(
         &self,
+        handle: &StatementHandle,
         report: &mut Report,
         bound: &BoundCopy,
         copy: &CopyInto,
-        schema: &TableSchema,
-        targets: &[&Column],
+        (schema, targets): (&TableSchema, &[&Column]),
         files: &[FileEntry],
     ) {
         if let CopySource::Transform(transform) = &copy.source {
@@ -365,7 +365,7 @@ impl Engine {
             CopySource::Transform(_) => CopyQuestion::Rows(Some(1)),
             CopySource::Location(_) => CopyQuestion::Columns,
         };
-        let new = report.check("columns", self.new_columns(bound, files).await).unwrap_or_default();
+        let new = report.check("columns", self.new_columns(handle, bound, files).await).unwrap_or_default();
         let files = files.get(..SAMPLED_FILES).unwrap_or(files);
         let asked = async {
             let spec = self.check_of(bound, files, &new, question).await?;

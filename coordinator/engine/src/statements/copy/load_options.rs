@@ -4,13 +4,16 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     CopyInto, CopyOptions, CreateMode, CreateTable, LocationRef, ObjectRef, OnError,
 };
+use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
+use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{LoadOptions, RejectsTable};
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::{Error, Result, rejects};
+use stevedore_types::{Error, Result, quote, rejects};
 use uuid::Uuid;
 
 use crate::access::{Needs, On};
@@ -107,7 +110,11 @@ impl Engine {
             }
             Some(name) => match external_name(&*self.replica.local(), handle, name)? {
                 Some(name) => Err(Error::not_supported(format!("the external table '{name}' as REJECTS"))),
-                None => Ok(()),
+                None => check_rejects_of_stage(
+                    &Rights::of(self.replica.local(), &handle.who)?,
+                    copy,
+                    qualified(handle, name),
+                ),
             },
         }
     }
@@ -170,6 +177,31 @@ impl Engine {
             limit: options.rejects_limit(),
         }))
     }
+}
+
+/// A stage's option creates a table only where the user who set the option could create it.
+fn check_rejects_of_stage(
+    rights: &Rights,
+    copy: &CopyInto,
+    (database, table): (String, String),
+) -> Result<()> {
+    let view = &**rights.view();
+    let (None, LocationRef::Stage { name, .. }) = (&copy.options.rejects, copy.location()) else {
+        return Ok(());
+    };
+    let Some(found) = catalog::database(&*Seen::by(rights), &database)? else { return Ok(()) };
+    let reference = ReferenceKind::StageRejects.of(name);
+    if catalog::table(view, &database, &table)?.is_some()
+        || reference.sponsors(view)?.iter().any(|sponsor| rights.is_own_work(Some(sponsor), UnixMillis::MAX))
+        || sponsors::is_allowed(view, &reference, &Access::NewTable(found.id))?
+    {
+        return Ok(());
+    }
+    let message =
+        format!("the option REJECTS of stage '{name}' may not create a table in database '{database}'");
+    Err(Error::denied(message)
+        .about(name)
+        .hint(format!("to create it, add REJECTS = {} to the COPY", quote::table_name(&database, &table))))
 }
 
 fn in_rejects(error: Error) -> Error {

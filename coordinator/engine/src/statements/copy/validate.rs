@@ -41,7 +41,7 @@ impl Engine {
         // The rows also include the columns that the COPY would add.
         let columns = match mode {
             ValidationMode::ReturnRows(_) if bound.plan.evolution.is_some() => {
-                self.new_columns(&bound, &self.validated_files(&bound, false).await?).await?
+                self.new_columns(handle, &bound, &self.validated_files(&bound, false).await?).await?
             }
             _ => Vec::new(),
         };
@@ -53,7 +53,7 @@ impl Engine {
         let bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
         let files = self.validated_files(&bound, mode == ValidationMode::ReturnAllErrors).await?;
-        let columns = self.new_columns(&bound, &files).await?;
+        let columns = self.new_columns(handle, &bound, &files).await?;
         self.relay(handle, &self.check_of(&bound, &files, &columns, question_of(mode)).await?).await
     }
 

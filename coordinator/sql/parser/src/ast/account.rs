@@ -92,6 +92,21 @@ pub struct Grant {
     pub grantee: Grantee,
 }
 
+/// GRANT and REVOKE on a notification integration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IntegrationGrant {
+    pub name: String,
+    pub access: IntegrationAccess,
+    pub grantee: Grantee,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IntegrationAccess {
+    GrantUsage,
+    RevokeUsage,
+    GrantOwnership,
+}
+
 /// Which grants SHOW GRANTS lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrantsFilter {

@@ -231,7 +231,7 @@ impl CopyOptions {
         push("MATCH_BY_COLUMN_NAME", self.match_by_column_name.map(|v| v.to_string()));
         push("MANIFEST", self.manifest.map(|v| v.to_string()));
         push("SETTLE_TIME", self.settle_time_ms.map(duration_text));
-        push("MARKER_FILE", self.marker_file.as_ref().map(|name| format!("'{}'", name.replace('\'', "''"))));
+        push("MARKER_FILE", self.marker_file.as_deref().map(crate::quote::literal));
         pairs
     }
 }

@@ -24,6 +24,8 @@ use std::fmt;
 pub use account::{
     AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
 };
+#[doc(hidden)]
+pub use account::{IntegrationAccess, IntegrationGrant};
 pub use catalog::CatalogStatement;
 pub(crate) use copy::DURATION_UNITS;
 pub use copy::{
@@ -83,6 +85,14 @@ impl ObjectRef {
         let Some(name) = parts.pop() else { return Err(Error::internal("a name has no parts")) };
         let database = parts.pop().map(|database| crate::catalog_names::marked(parts.pop(), database));
         Ok(Self { database, name })
+    }
+}
+
+impl ObjectRef {
+    /// The name as a statement must spell it.
+    #[doc(hidden)]
+    pub fn in_sql(&self) -> String {
+        stevedore_types::quote::qualified(self.database.as_deref().into_iter().chain([self.name.as_str()]))
     }
 }
 
@@ -492,6 +502,8 @@ pub enum Statement {
     },
     Grant(Box<Grant>),
     Revoke(Box<Grant>),
+    #[doc(hidden)]
+    IntegrationGrant(IntegrationGrant),
     ShowGrants {
         shown: Box<GrantsFilter>,
         like: Option<String>,
@@ -623,7 +635,8 @@ impl Statement {
             Self::ShowRoles { .. } => "SHOW ROLES",
             Self::SetRole { .. } => "SET ROLE",
             Self::SetSecondaryRoles { .. } => "SET SECONDARY ROLES",
-            Self::Grant(_) => "GRANT",
+            Self::IntegrationGrant(grant) if grant.access == IntegrationAccess::RevokeUsage => "REVOKE",
+            Self::Grant(_) | Self::IntegrationGrant(_) => "GRANT",
             Self::Revoke(_) => "REVOKE",
             Self::ShowGrants { .. } => "SHOW GRANTS",
             Self::ShowJobs { .. } => "SHOW JOBS",

@@ -6,7 +6,7 @@ use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
-    ObjectRef, Statement,
+    IntegrationAccess, IntegrationGrant, ObjectRef, Statement,
 };
 use crate::catalog_names::marked;
 use crate::lexer::Tok;
@@ -202,6 +202,15 @@ impl Parser<'_> {
     pub(super) fn grant(&mut self) -> Result<Statement> {
         let revokes = self.is_kw("REVOKE");
         self.pos += 1;
+        if let Some(access) = self.integration_access(revokes) {
+            let name = self.object_name("the name of a notification integration")?;
+            self.expect_kw(if revokes { "FROM" } else { "TO" })?;
+            return Ok(Statement::IntegrationGrant(IntegrationGrant {
+                name,
+                access,
+                grantee: self.grantee()?,
+            }));
+        }
         let what_token = self.peek();
         let what = self.granted()?;
         self.expect_kw(if revokes { "FROM" } else { "TO" })?;
@@ -215,6 +224,26 @@ impl Parser<'_> {
             return Err(self.at_token(error, what_token));
         }
         Ok(Statement::Revoke(grant))
+    }
+
+    /// Consumes `privilege ON [NOTIFICATION] INTEGRATION`, if it comes next.
+    fn integration_access(&mut self, revokes: bool) -> Option<IntegrationAccess> {
+        let start = self.pos;
+        let access = if self.eat_kw("USAGE") || self.eat_kws(&["ALL", "PRIVILEGES"]) || self.eat_kw("ALL") {
+            Some(if revokes { IntegrationAccess::RevokeUsage } else { IntegrationAccess::GrantUsage })
+        } else {
+            (!revokes && self.eat_kw("OWNERSHIP")).then_some(IntegrationAccess::GrantOwnership)
+        };
+        let has_kind =
+            self.eat_kws(&["ON", "INTEGRATION"]) || self.eat_kws(&["ON", "NOTIFICATION", "INTEGRATION"]);
+        // A table or database may be named `integration`.
+        let has_name =
+            self.peek().is_some_and(|next| !next.is_sym(".") && !next.is_word("TO") && !next.is_word("FROM"));
+        let access = access.filter(|_| has_kind && has_name);
+        if access.is_none() {
+            self.pos = start;
+        }
+        access
     }
 
     fn granted(&mut self) -> Result<Granted> {

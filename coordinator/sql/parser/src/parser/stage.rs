@@ -35,7 +35,7 @@ impl<'a> Parser<'a> {
         if storage_type != StorageType::Https && !url.ends_with('/') {
             return wrong(
                 Error::invalid(format!("the stage URL '{url}' must refer to a directory"))
-                    .hint(format!("write '{url}/'")),
+                    .hint(format!("write {}", crate::quote::literal(&format!("{url}/")))),
             );
         }
         self.pos += 1;

@@ -228,7 +228,7 @@ fn check_task_history(arguments: &Arguments) -> Result<()> {
 fn in_quotes(part: &str) -> String {
     match part.starts_with('"') && part.ends_with('"') {
         true => part.to_owned(),
-        false => format!("\"{}\"", part.replace('"', "\"\"")),
+        false => crate::quote::name(part),
     }
 }
 
@@ -260,8 +260,8 @@ fn check_value(
                 let parts: Vec<String> = text.splitn(2, '.').map(in_quotes).collect();
                 Error::invalid(format!("{name} of {function} is not a valid {what} name: {}", e.message()))
                     .hint(format!(
-                        "put names with special characters in double quotes, as in '{}'",
-                        parts.join(".")
+                        "put names with special characters in double quotes, as in {}",
+                        crate::quote::literal(&parts.join("."))
                     ))
             })
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use stevedore_state::accounts;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::quote::literal;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use self::claims::{Claims, TokenError};
@@ -112,16 +113,14 @@ impl SignIn {
             ))
             .hint("sign in with the user name in the token"));
         }
-        let quoted = shown.replace('\'', "''");
+        let quoted = literal(&shown);
         match accounts::user(&*self.replica.local(), &name)? {
             None => Err(Error::unauthenticated(format!("user '{shown}' of the issuer does not exist here"))
-                .hint(format!(
-                    "an administrator can change that: CREATE USER '{quoted}' IDENTIFIED WITH jwt"
-                ))),
+                .hint(format!("an administrator can change that: CREATE USER {quoted} IDENTIFIED WITH jwt"))),
             Some(user) if !user.password.is_none() => Err(Error::unauthenticated(format!(
                 "user '{shown}' signs in with a password, not with a token"
             ))
-            .hint(format!("an administrator can change that: ALTER USER '{quoted}' IDENTIFIED WITH jwt"))),
+            .hint(format!("an administrator can change that: ALTER USER {quoted} IDENTIFIED WITH jwt"))),
             Some(user) => Ok(Caller::User {
                 name: enabled(&user)?.name,
                 session: None,

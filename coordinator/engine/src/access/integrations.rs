@@ -1,0 +1,60 @@
+//! Who may use a notification integration, and who may change where a webhook's messages go.
+
+use stevedore_parser::ast::GivenName;
+use stevedore_state::accounts::sponsors::Access;
+use stevedore_state::accounts::{Object, Rights};
+use stevedore_state::event_sources::event_source;
+use stevedore_state::tasks::{self, Webhook};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use super::dependents::users_of;
+use super::{FoundObject, denied};
+
+pub(super) fn check_events(rights: &Rights, integration: &GivenName) -> Result<()> {
+    let name =
+        integration.resolve(|name| event_source(&**rights.view(), name).map(|source| source.is_some()))?;
+    if Access::Events(name.clone()).is_held_by(rights)? {
+        return Ok(());
+    }
+    let who = rights.shown();
+    Err(Error::denied(format!("{who} may not receive the events of notification integration '{name}'"))
+        .about(name)
+        .hint("this requires ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"))
+}
+
+/// The statement itself reports a webhook that does not exist.
+pub(super) fn check_alerts(rights: &Rights, integration: &GivenName) -> Result<()> {
+    let exists = |name: &str| tasks::integration(&**rights.view(), name).map(|webhook| webhook.is_some());
+    let name = integration.resolve(exists)?;
+    if !exists(&name)? || Access::Webhook(name.clone()).is_held_by(rights)? {
+        return Ok(());
+    }
+    Err(denied(rights, Privilege::Usage, &found(&name)))
+}
+
+/// A new URL receives errors that can quote rows, and a new host receives the header unless that is replaced too.
+pub(crate) fn check_redirection(rights: &Rights, name: &str, new: &Webhook) -> Result<()> {
+    let (view, found) = (&**rights.view(), found(name));
+    let Some(old) = tasks::integration(view, name)?.map(|known| known.webhook) else { return Ok(()) };
+    if old.url == new.url || rights.may(Privilege::Ownership, &found.object)? {
+        return Ok(());
+    }
+    let refused = |why: &str| Err(denied(rights, Privilege::Ownership, &found).context(why));
+    let keeps_header =
+        new.authorization_header.is_some() && new.authorization_header == old.authorization_header;
+    if keeps_header && old.shown_url != new.shown_url {
+        return refused("the stored authorization_header would be sent to another host");
+    }
+    for sender in users_of(view, &Access::Webhook(name.to_owned()), &[])?.into_iter().flatten() {
+        let shows_errors = if let Object::Pipe(_) = sender { Privilege::Monitor } else { Privilege::Usage };
+        if !rights.may(shows_errors, &sender)? {
+            return refused("the errors of other users' tasks or pipes would be sent to another URL");
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn found(name: &str) -> FoundObject {
+    FoundObject::new(Object::Integration(name.to_owned()), &[name])
+}

@@ -1,0 +1,22 @@
+//! The labels of metrics, which are served without sign-in.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use stevedore_state::pipes::Pipe;
+
+/// Like the recorder of metrics, it belongs to the process.
+static HIDES_PIPE_NAMES: AtomicBool = AtomicBool::new(false);
+
+/// Labels pipes with their ids from now on.
+pub fn hide_pipe_names_in_metrics() {
+    HIDES_PIPE_NAMES.store(true, Ordering::Relaxed);
+}
+
+pub(crate) fn of_pipe(pipe: &Pipe) -> String {
+    if HIDES_PIPE_NAMES.load(Ordering::Relaxed) { pipe.id.0.to_string() } else { of_name(&pipe.name) }
+}
+
+/// The exporter assumes that backslashes may be escapes already, which would give different names the same series.
+pub(crate) fn of_name(name: &str) -> String {
+    name.replace('\\', r"\\")
+}
