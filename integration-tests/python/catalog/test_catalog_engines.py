@@ -368,6 +368,18 @@ def test_row_sources_are_invisible_and_lost_only_in_rewritten_rows(db, kind, eng
     assert db.rows("SELECT id, source$file FROM t WHERE source$foreign") == [[2, None]]
 
 
+@sql_engines
+def test_splits_skip_the_row_sources_between_row_groups(db, engine):
+    create_table(db)
+    ids = range(210_000)
+    pq.write_table(frame(*ids), db.files / "groups.parquet", row_group_size=70_000, compression="zstd")
+    db.copy()
+    with db.table().transaction() as change:
+        change.set_properties({"read.split.target-size": "1000"})
+    assert max(len(task.file.split_offsets) for task in db.table().scan().plan_files()) > 1
+    assert engine.rows("SELECT sum(id), max(city) FROM t") == [[sum(ids), "c99999"]]
+
+
 @engines("spark", "trino")
 def test_compaction_and_expiry_keep_streams_and_the_load_history(db, kind, engine):
     if kind == "spark":

@@ -68,9 +68,10 @@ def test_manifests_have_only_the_allowed_metrics(db, modes, counted, bounded):
     ids=["short", "long", "full", "never-truncated"],
 )
 def test_the_length_of_bounds(db, mode, length, bounds):
-    db.rows("CREATE TABLE t (flat VARCHAR, nested TUPLE(text VARCHAR))")
+    db.rows("CREATE TABLE t (flat VARCHAR, nested TUPLE(text VARCHAR, n INT))")
     set_modes(db, {"column.flat": mode, "column.nested.text": mode})
-    db.rows(f"INSERT INTO t SELECT repeat('ä', {length}), tuple(repeat('ä', {length}))")
+    text = "ä" * length
+    db.rows(f"INSERT INTO t VALUES ('{text}', ('{text}', 1))")
     file = only_file(db)
     for id in (1, 3):
         assert [of[id].decode() for of in (file.lower_bounds, file.upper_bounds) if of and id in of] == bounds
