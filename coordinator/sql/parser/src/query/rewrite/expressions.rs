@@ -1,7 +1,7 @@
 //! Rewrites expressions into the form that workers understand: columns by name and by position, VARIANT fields, casts and
 //! functions.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
@@ -32,10 +32,9 @@ impl Rewriter {
                 found = true;
                 if let Some(RelationRef { target: RelationTarget::Stage(source), .. }) =
                     self.relations.get_mut(*index)
+                    && let Err(place) = source.positions.binary_search(&number)
                 {
-                    let mut positions: BTreeSet<u32> = source.positions.iter().copied().collect();
-                    positions.insert(number);
-                    source.positions = positions.into_iter().collect();
+                    source.positions.insert(place, number);
                 }
             }
             if !found {
