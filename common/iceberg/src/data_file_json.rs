@@ -90,31 +90,28 @@ pub fn with_widened_partition(
     spec_id: i32,
     partition_type: &StructType,
 ) -> Result<DataFile> {
-    let mut is_widened = false;
-    let values: Vec<Option<Literal>> = file
-        .partition()
-        .iter()
-        .zip(partition_type.fields())
-        .map(|(value, field)| {
-            let widened = match (value, field.field_type.as_ref()) {
-                (
-                    Some(Literal::Primitive(PrimitiveLiteral::Int(value))),
-                    Type::Primitive(PrimitiveType::Long),
-                ) => Literal::long(*value),
-                (
-                    Some(Literal::Primitive(PrimitiveLiteral::Float(value))),
-                    Type::Primitive(PrimitiveType::Double),
-                ) => Literal::double(value.0),
-                _ => return value.cloned(),
-            };
-            is_widened = true;
-            Some(widened)
+    convert_partition(file.clone(), spec_id, partition_type)
+}
+
+/// Converts partition values to wider types, and UUIDs to bytes. Missing values become NULL.
+pub(crate) fn convert_partition(
+    file: DataFile,
+    spec_id: i32,
+    partition_type: &StructType,
+) -> Result<DataFile> {
+    let values = file.partition().iter().chain(std::iter::repeat(None));
+    let converted = values.zip(partition_type.fields()).map(|(value, field)| {
+        Some(match (value?.as_primitive_literal()?, field.field_type.as_primitive_type()?) {
+            (PrimitiveLiteral::Int(value), PrimitiveType::Long) => Literal::long(value),
+            (PrimitiveLiteral::Float(value), PrimitiveType::Double) => Literal::double(value.0),
+            (PrimitiveLiteral::UInt128(value), PrimitiveType::Fixed(_)) => {
+                Literal::fixed(value.to_be_bytes())
+            }
+            (value, _) => Literal::Primitive(value),
         })
-        .collect();
-    match is_widened {
-        true => with_partition(file, spec_id, Struct::from_iter(values)),
-        false => Ok(file.clone()),
-    }
+    });
+    let partition: Struct = converted.collect();
+    if partition == *file.partition() { Ok(file) } else { with_partition(&file, spec_id, partition) }
 }
 
 fn with_partition(file: &DataFile, spec_id: i32, partition: Struct) -> Result<DataFile> {

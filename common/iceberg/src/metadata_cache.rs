@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::io::FileIO;
-use iceberg::spec::{Manifest, ManifestFile, ManifestList, Snapshot, TableMetadata};
+use iceberg::spec::{Manifest, ManifestFile, Snapshot, TableMetadata};
 use moka::future::Cache;
 use moka::policy::EvictionPolicy;
 
-use crate::manifest;
 use crate::table_metadata::{self, History, off_the_runtime};
+use crate::{manifest, manifest_list};
 
 /// Estimated sizes of the parsed forms, in bytes: any file, a snapshot, a schema column, a list or manifest entry, and the
 /// statistics of one column of a data file.
@@ -114,14 +114,13 @@ impl MetadataCache {
     pub fn list<'a>(
         &'a self,
         io: &'a FileIO,
-        table: &TableMetadata,
+        _table: &TableMetadata,
         snapshot: &'a Snapshot,
     ) -> Reading<'a, Vec<ManifestFile>> {
-        let (location, version) = (snapshot.manifest_list(), table.format_version());
+        let location = snapshot.manifest_list();
         let read = move || async move {
             let bytes = io.new_input(location)?.read().await?;
-            let list = off_the_runtime(move || ManifestList::parse_with_version(&bytes, version)).await?;
-            Ok(list.consume_entries().into_iter().collect())
+            off_the_runtime(move || manifest_list::parse(&bytes)).await
         };
         self.lists.get_or_read(location, move || read().boxed()).boxed()
     }
@@ -129,6 +128,17 @@ impl MetadataCache {
     /// Returns a manifest. It is the same for every snapshot, because the values that its entries inherit never change.
     pub fn manifest<'a>(&'a self, io: &'a FileIO, file: &'a ManifestFile) -> Reading<'a, Manifest> {
         self.manifests.get_or_read(&file.manifest_path, || manifest::load(io, file).boxed()).boxed()
+    }
+
+    /// Like [`Self::manifest`], with the schema and partition spec in the table's metadata instead of the manifest's header.
+    #[doc(hidden)]
+    pub fn manifest_of<'a>(
+        &'a self,
+        io: &'a FileIO,
+        table: &'a TableMetadata,
+        file: &'a ManifestFile,
+    ) -> Reading<'a, Manifest> {
+        self.manifests.get_or_read(&file.manifest_path, || manifest::load_of(io, table, file).boxed()).boxed()
     }
 
     /// Caches a table version that was just written.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use iceberg::metadata_columns::RESERVED_FIELD_ID_DELETE_FILE_PATH;
 use iceberg::spec::{
     DataContentType, DataFile, Datum, Literal, Manifest, ManifestEntryRef, ManifestFile, PrimitiveLiteral,
-    Struct, TableMetadata,
+    TableMetadata,
 };
 
 /// A data or delete file.
@@ -36,10 +36,7 @@ impl TableFile {
     /// Whether this delete file may delete rows of a data file.
     pub fn applies_to(&self, data: &Self, metadata: &TableMetadata) -> bool {
         let file = self.entry.data_file();
-        let same_partition = || {
-            self.spec_id == data.spec_id
-                && is_same_partition(file.partition(), data.entry.data_file().partition())
-        };
+        let same_partition = || self.spec_id == data.spec_id && self.has_partition_of(data, metadata);
         match file.content_type() {
             DataContentType::PositionDeletes => {
                 self.sequence >= data.sequence && same_partition() && may_name(file, data.entry.file_path())
@@ -52,6 +49,23 @@ impl TableFile {
             }
             DataContentType::Data => false,
         }
+    }
+
+    /// Once a source column is dropped, Iceberg's Java library can write NULL for its partition values. That matches any value
+    /// for position deletes, which name their data files anyway.
+    fn has_partition_of(&self, data: &Self, metadata: &TableMetadata) -> bool {
+        let [own, other] = [self, data].map(|file| file.entry.data_file().partition().fields());
+        let may_be_lost = |index: usize| {
+            let field = metadata.partition_spec_by_id(self.spec_id).and_then(|spec| spec.fields().get(index));
+            self.entry.content_type() == DataContentType::PositionDeletes
+                && field.is_some_and(|field| metadata.current_schema().field_by_id(field.source_id).is_none())
+        };
+        own.len() == other.len()
+            && own.iter().zip(other).enumerate().all(|(index, values)| match values {
+                (Some(a), Some(b)) => is_same_value(a, b),
+                (None, None) => true,
+                _ => may_be_lost(index),
+            })
     }
 }
 
@@ -66,15 +80,14 @@ fn may_name(deletes: &DataFile, path: &str) -> bool {
 }
 
 /// Manifests keep the column type from the time they were written, and the type may have been widened since.
-fn is_same_partition(a: &Struct, b: &Struct) -> bool {
+fn is_same_value(a: &Literal, b: &Literal) -> bool {
     use PrimitiveLiteral::{Double, Float, Int, Long};
-    let is_same = |a: &Option<Literal>, b: &Option<Literal>| match (a, b) {
-        (Some(Literal::Primitive(a)), Some(Literal::Primitive(b))) => match (a, b) {
-            (Int(narrow), Long(wide)) | (Long(wide), Int(narrow)) => i64::from(*narrow) == *wide,
-            (Float(narrow), Double(wide)) | (Double(wide), Float(narrow)) => f64::from(narrow.0) == wide.0,
-            _ => a == b,
-        },
+    let (Literal::Primitive(a), Literal::Primitive(b)) = (a, b) else { return a == b };
+    match (a, b) {
+        (Int(narrow), Long(wide)) | (Long(wide), Int(narrow)) => i64::from(*narrow) == *wide,
+        (Float(narrow), Double(wide)) | (Double(wide), Float(narrow)) => {
+            *wide == f64::from(narrow.0) || (narrow.is_nan() && wide.is_nan())
+        }
         _ => a == b,
-    };
-    a.fields().len() == b.fields().len() && a.fields().iter().zip(b.fields()).all(|(a, b)| is_same(a, b))
+    }
 }

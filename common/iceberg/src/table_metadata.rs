@@ -2,15 +2,17 @@
 //!
 //! Readers reject a metadata file whose snapshot log or metadata log goes back in time. But writers' clocks do go back: a
 //! virtual machine resumes, NTP corrects the clock, or another coordinator becomes the leader. So timestamps are put in order
-//! and the result is parsed again before it is written, and files written out of order are corrected on read. Only timestamps
-//! are ever changed.
+//! and the result is parsed again before it is written, and files written out of order are corrected on read.
 
 use std::collections::BTreeMap;
 
+use flate2::bufread::{GzEncoder, MultiGzDecoder};
 use iceberg::io::FileIO;
 use iceberg::spec::TableMetadata;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
+
+use crate::{compression, metadata_forms, partitioning};
 
 const GZIP: [u8; 2] = [0x1F, 0x8B];
 
@@ -29,14 +31,16 @@ pub enum History {
 /// Storage errors, or data that is not valid table metadata.
 pub async fn read(file_io: &FileIO, location: &str, history: History) -> iceberg::Result<TableMetadata> {
     let bytes = file_io.new_input(location)?.read().await?;
-    if bytes.starts_with(&GZIP) {
-        // Compressed files were never written out of order.
-        return TableMetadata::read_from(file_io, location).await;
-    }
     let location = location.to_owned();
-    off_the_runtime(move || match history {
-        History::Current => parse_current(&bytes).map_or_else(|| parse(&bytes, &location), Ok),
-        History::Whole => parse(&bytes, &location),
+    off_the_runtime(move || {
+        let bytes = match bytes.starts_with(&GZIP) {
+            true => compression::read_bounded(MultiGzDecoder::new(&*bytes), compression::MAX_BYTES)?.into(),
+            false => bytes,
+        };
+        match history {
+            History::Current => parse_current(&bytes).map_or_else(|| parse(&bytes, &location), Ok),
+            History::Whole => parse(&bytes, &location),
+        }
     })
     .await
 }
@@ -54,15 +58,14 @@ pub(crate) async fn off_the_runtime<T: Send + 'static>(
 /// # Errors
 /// Data that is not valid table metadata.
 pub fn parse(bytes: &[u8], location: &str) -> iceberg::Result<TableMetadata> {
-    let error = match serde_json::from_slice(bytes) {
-        Ok(metadata) => return Ok(metadata),
-        Err(error) => error,
-    };
-    let mut json = serde_json::from_slice::<Value>(bytes)?;
-    if !put_in_order(&mut json) {
-        return Err(error.into());
+    if let Ok(metadata) = serde_json::from_slice(bytes) {
+        return Ok(metadata);
     }
-    tracing::warn!(location, "table metadata has out-of-order timestamps; correcting them on read");
+    let mut json = serde_json::from_slice::<Value>(bytes)?;
+    metadata_forms::normalize(&mut json);
+    if put_in_order(&mut json) {
+        tracing::warn!(location, "table metadata has out-of-order timestamps; correcting them on read");
+    }
     Ok(serde_json::from_value(json)?)
 }
 
@@ -86,18 +89,36 @@ fn parse_current(bytes: &[u8]) -> Option<TableMetadata> {
 pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u8>)> {
     let last = metadata.history().last().map(|entry| entry.timestamp_ms);
     let last = last.max(metadata.metadata_log().last().map(|entry| entry.timestamp_ms));
-    let bytes = if last.is_some_and(|last| metadata.last_updated_ms() < last) {
-        let mut json = serde_json::to_value(metadata)?;
+    let is_out_of_order = last.is_some_and(|last| metadata.last_updated_ms() < last);
+    let bytes = if is_out_of_order || partitioning::has_substitute(metadata) {
+        let mut json = to_json(metadata)?;
         put_in_order(&mut json);
         serde_json::to_vec(&json)?
     } else {
         serde_json::to_vec(metadata)?
     };
-    Ok((serde_json::from_slice(&bytes)?, bytes))
+    Ok((parse(&bytes, metadata.location())?, bytes))
+}
+
+/// The metadata for other engines. Serializing it directly could expose the substitute spec of [`partitioning`].
+#[doc(hidden)]
+pub fn to_json(metadata: &TableMetadata) -> serde_json::Result<Value> {
+    let mut json = serde_json::to_value(metadata)?;
+    json["partition-specs"] = serde_json::to_value(partitioning::stored_specs(metadata))?;
+    Ok(json)
+}
+
+/// Compresses the result of [`encode`].
+#[doc(hidden)]
+pub async fn gzip(bytes: Vec<u8>) -> iceberg::Result<Vec<u8>> {
+    off_the_runtime(move || {
+        compression::read_bounded(GzEncoder::new(&*bytes, Default::default()), usize::MAX)
+    })
+    .await
 }
 
 /// Makes the timestamps in the file's logs non-decreasing. Returns whether any was changed.
-fn put_in_order(json: &mut Value) -> bool {
+pub(crate) fn put_in_order(json: &mut Value) -> bool {
     const TIME: &str = "timestamp-ms";
     let mut changed = false;
     let mut newest = i64::MIN;

@@ -96,7 +96,7 @@ impl EncodedMetadata {
 }
 
 fn encode(metadata: &TableMetadata, last_field_id: i32, only_refs: bool) -> serde_json::Result<Vec<u8>> {
-    let mut json = serde_json::to_value(metadata)?;
+    let mut json = stevedore_iceberg::table_metadata::to_json(metadata)?;
     json["last-column-id"] = last_field_id.into();
     let refs = json.get("refs").and_then(Value::as_object).into_iter().flat_map(|refs| refs.values());
     let named: HashSet<Option<i64>> = refs.map(|reference| reference["snapshot-id"].as_i64()).collect();
@@ -104,12 +104,9 @@ fn encode(metadata: &TableMetadata, last_field_id: i32, only_refs: bool) -> serd
         snapshots.retain(|snapshot| !only_refs || named.contains(&snapshot["snapshot-id"].as_i64()));
     }
     // The library writes these lists in any order, but clients show them as they are, and some take the last entry.
-    for (list, order) in [
-        ("snapshots", "sequence-number"),
-        ("schemas", "schema-id"),
-        ("partition-specs", "spec-id"),
-        ("sort-orders", "order-id"),
-    ] {
+    for (list, order) in
+        [("snapshots", "sequence-number"), ("schemas", "schema-id"), ("sort-orders", "order-id")]
+    {
         if let Some(entries) = json.get_mut(list).and_then(Value::as_array_mut) {
             entries.sort_by_key(|entry| entry[order].as_i64());
         }

@@ -12,10 +12,10 @@ use iceberg::spec::{
     DataContentType, DataFile, ManifestContentType, ManifestFile, Schema, SchemaRef, StructType,
     TableMetadata,
 };
-use stevedore_iceberg::{data_file_json, source_bounds};
+use stevedore_iceberg::{data_file_json, partitioning, source_bounds};
 use stevedore_types::{Error, Result};
 
-use super::manifests::{files_per_manifest, spec_of, write_manifest};
+use super::manifests::{files_per_manifest, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
@@ -55,9 +55,9 @@ impl AddedFiles {
         schema: SchemaRef,
         spec_id: i32,
     ) -> Result<Self> {
-        let partition_type = spec_of(metadata, spec_id)?
-            .partition_type(&schema)
-            .map_err(|e| failed("binding the partition spec", e))?;
+        let (schema, spec) = partitioning::bind(metadata, &schema, spec_id)?;
+        let partition_type =
+            spec.partition_type(&schema).map_err(|e| failed("binding the partition spec", e))?;
         let bounded = source_bounds::with_bound_fields(&schema)?;
         let layout = Arc::new(Layout { schema, bounded, spec_id, partition_type });
         off_the_runtime(move || {
@@ -102,18 +102,20 @@ impl Committer {
         snapshot: &NewSnapshot,
         files: &AddedFiles,
     ) -> Result<Vec<ManifestFile>> {
-        let (schema, spec) = (&files.layout.schema, spec_of(metadata, files.layout.spec_id)?);
+        let (schema, spec_id) = (&files.layout.schema, files.layout.spec_id);
         let write = |chunk: &[Arc<str>]| {
             let (chunk, layout) = (chunk.to_vec(), files.layout.clone());
             async move {
-                let mut writer =
-                    self.manifest_writer(metadata, Some(snapshot), schema, spec, ManifestContentType::Data)?;
+                let mut writer = self.manifest_writer(
+                    metadata,
+                    Some(snapshot),
+                    schema,
+                    spec_id,
+                    ManifestContentType::Data,
+                )?;
                 let filled = off_the_runtime(move || {
                     for json in &chunk {
-                        // A negative sequence number means that it is inherited from the snapshot.
-                        writer
-                            .add_file(layout.parse(json)?, -1)
-                            .map_err(|e| failed("adding a data file", e))?;
+                        writer.add_new(layout.parse(json)?).map_err(|e| failed("adding a data file", e))?;
                     }
                     Ok(writer)
                 });

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
-use iceberg::spec::{TableMetadata, TableMetadataBuilder, TableProperties};
+use iceberg::spec::{TableMetadata, TableProperties};
 use iceberg::{MetadataLocation, TableCreation, TableUpdate};
 use stevedore_iceberg::table_metadata::{self, History};
+use stevedore_iceberg::table_updates;
 use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -41,10 +42,8 @@ impl Committer {
     ) -> Result<(TableMetadata, String)> {
         check_properties(&HashMap::new(), &table.properties, true)?;
         table.properties = log_properties().into_iter().chain(table.properties).collect();
-        let built = TableMetadataBuilder::from_table_creation(table).and_then(TableMetadataBuilder::build);
-        let metadata = built
-            .map_err(|e| Error::invalid(format!("the table cannot be created: {}", e.message())))?
-            .metadata;
+        let metadata = table_updates::create(table)
+            .map_err(|e| Error::invalid(format!("the table cannot be created: {}", e.message())))?;
         check_supported(&metadata)?;
         let (metadata, bytes) =
             table_metadata::encode(&metadata).map_err(|e| failed("checking new table metadata", e))?;

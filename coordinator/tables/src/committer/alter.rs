@@ -3,16 +3,19 @@
 use std::collections::HashMap;
 
 use iceberg::TableUpdate;
-use iceberg::spec::{NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
+use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
 use stevedore_iceberg::metrics_modes;
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
+use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widened_field,
-    widens_to,
+    Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widens_to,
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::column_uses::{
+    check_not_identifier, check_unused, contains, is_partitioned_by, moved_properties, with_type,
+};
 use super::pending::schema_updates;
 use super::{Committer, PendingCommit, check_writable};
 
@@ -34,20 +37,18 @@ pub fn check_column_name(name: &str) -> Result<()> {
     .hint("give the column another name"))
 }
 
-/// Rejects a name for a column (a new one, or the column `id`) that a partition field already has. The Iceberg specification
-/// gives each name only one meaning.
+/// Rejects a name for a column (a new one, or the column `id`) that a partition field already has. Iceberg's Java library
+/// could not load such a table, even if the partition spec is no longer in use.
 ///
 /// # Errors
 /// Invalid input that names the partition field.
 pub(super) fn check_partition_names(metadata: &TableMetadata, id: Option<i32>, name: &str) -> Result<()> {
-    let is_free = |field: &PartitionField| {
-        field.name != name || (field.transform == Transform::Identity && Some(field.source_id) == id)
+    let is_own = |field: &PartitionField| {
+        Some(field.source_id) == id && matches!(field.transform, Transform::Identity | Transform::Void)
     };
-    let default = metadata.default_partition_spec().fields().iter();
-    // A former column name may be reused even if a partition spec that is no longer in use has that name.
-    let was_there = metadata.schemas_iter().any(|schema| schema.field_by_name(name).is_some());
-    let former = metadata.partition_specs_iter().flat_map(|spec| spec.fields()).filter(|_| !was_there);
-    let Some(field) = default.chain(former).find(|field| !is_free(field)) else { return Ok(()) };
+    let specs = stored_specs(metadata);
+    let mut fields = specs.iter().flat_map(|spec| spec.fields());
+    let Some(field) = fields.find(|field| field.name == name && !is_own(field)) else { return Ok(()) };
     let of =
         metadata.current_schema().name_by_field_id(field.source_id).unwrap_or("a column that was dropped");
     Err(Error::invalid(format!(
@@ -99,14 +100,12 @@ fn plan_new_columns(
     Ok((rebuilt(current, fields)?, properties))
 }
 
-/// A schema with the same id and different fields. Identifier fields are kept if they still exist.
+/// A schema with the same id and identifier fields, and different columns.
 pub(super) fn rebuilt(current: &Schema, fields: Vec<NestedFieldRef>) -> Result<Schema> {
-    let identifiers: Vec<i32> =
-        current.identifier_field_ids().filter(|id| fields.iter().any(|field| field.id == *id)).collect();
     Schema::builder()
         .with_schema_id(current.schema_id())
         .with_fields(fields)
-        .with_identifier_field_ids(identifiers)
+        .with_identifier_field_ids(current.identifier_field_ids())
         .build()
         .map_err(|e| Error::invalid(format!("the columns do not form a valid table: {}", e.message())))
 }
@@ -130,7 +129,7 @@ impl Committer {
     /// ALTER TABLE DROP COLUMN.
     ///
     /// # Errors
-    /// Not found; invalid input for the last column and for one that the table is partitioned by.
+    /// Not found; invalid input for the last column and for one that the table's definition or its delete files need.
     #[doc(hidden)]
     pub async fn plan_drop_column(&self, metadata: &TableMetadata, name: &str) -> Result<PendingCommit> {
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
@@ -139,17 +138,26 @@ impl Committer {
         if fields.is_empty() {
             return Err(Error::invalid(format!("column '{name}' is the only column of the table")));
         }
-        if metadata.default_partition_spec().fields().iter().any(|p| p.source_id == field.id) {
-            return Err(Error::invalid(format!("the table is partitioned by column '{name}'")));
-        }
-        if metadata.default_sort_order().fields.iter().any(|sorted| sorted.source_id == field.id) {
-            return Err(Error::invalid(format!("the table is sorted by column '{name}'"))
-                .hint("change its sort order in the engine that set it"));
-        }
+        check_unused(metadata, &field, "it cannot be dropped")?;
+        self.check_no_equality_deletes(metadata, &field).await?;
         let schema = rebuilt(metadata.current_schema(), fields)?;
+        let (_, mut removed) = moved_properties(metadata, &field, None);
         // Keep the property with its exact type, because snapshots that have the column can still be read.
-        let removed = [default_property(field.id)];
+        removed.push(default_property(field.id));
         self.change_schema(metadata, schema, HashMap::new(), &removed).await
+    }
+
+    async fn check_no_equality_deletes(&self, metadata: &TableMetadata, column: &NestedField) -> Result<()> {
+        let deletes = self.delete_files(metadata, &self.live_manifests(metadata).await?).await?;
+        let mut keys = deletes.iter().filter_map(|file| file.entry.data_file().equality_ids()).flatten();
+        if !keys.any(|id| contains(column, id)) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "equality delete files refer to column '{}', so it cannot be dropped",
+            column.name
+        ))
+        .hint("compact the table first, which applies them"))
     }
 
     /// ALTER TABLE RENAME COLUMN.
@@ -170,11 +178,12 @@ impl Committer {
         }
         let mut field = fields[index].as_ref().clone();
         check_partition_names(metadata, Some(field.id), to)?;
+        let (mut set, remove) = moved_properties(metadata, &field, Some(to));
         field.name = to.to_owned();
         fields[index] = field.into();
-        let names = after_rename(metadata.properties(), &fields[index])?;
+        set.extend(after_rename(metadata.properties(), &fields[index])?);
         let schema = rebuilt(metadata.current_schema(), fields)?;
-        self.change_schema(metadata, schema, names.into_iter().collect(), &[]).await
+        self.change_schema(metadata, schema, set, &remove).await
     }
 
     /// ALTER TABLE MODIFY COLUMN.
@@ -248,8 +257,8 @@ pub(super) fn with_changes(
         let column = &columns[index];
         let mut field = fields[index].as_ref().clone();
         if let Some(ty) = change.ty.as_ref().filter(|ty| **ty != column.ty) {
-            check_widening(metadata, column, ty)?;
-            field = widened_field(&field, ty);
+            check_widening(metadata, &field, column, ty)?;
+            field = with_type(&field, ty)?;
             properties.insert(type_property(column.id), ty.to_string());
         }
         if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
@@ -257,6 +266,9 @@ pub(super) fn with_changes(
                 "column '{}' cannot be changed to NOT NULL: existing rows may contain NULL",
                 column.name
             )));
+        }
+        if change.nullable == Some(true) {
+            check_not_identifier(metadata, &field, "it must be NOT NULL")?;
         }
         if let Some(nullable) = change.nullable {
             field.required = !nullable;
@@ -272,7 +284,12 @@ pub(super) fn with_changes(
     Ok((rebuilt(metadata.current_schema(), fields)?, properties))
 }
 
-fn check_widening(metadata: &TableMetadata, column: &Column, ty: &SqlType) -> Result<()> {
+fn check_widening(
+    metadata: &TableMetadata,
+    field: &NestedField,
+    column: &Column,
+    ty: &SqlType,
+) -> Result<()> {
     let Column { name, ty: known, .. } = column;
     if !widens_to(known, ty) {
         return Err(Error::invalid(format!("column '{name}' ({known}) cannot be changed to {ty}")).hint(
@@ -280,7 +297,7 @@ fn check_widening(metadata: &TableMetadata, column: &Column, ty: &SqlType) -> Re
              for other types, add a column and fill it",
         ));
     }
-    if metadata.default_partition_spec().fields().iter().any(|field| field.source_id == column.id) {
+    if is_partitioned_by(metadata, field) {
         return Err(Error::invalid(format!(
             "the table is partitioned by column '{name}', so its type cannot be changed"
         )));

@@ -34,7 +34,7 @@ impl Committer {
             return Ok(false);
         }
         let mut files = Vec::new();
-        let mut loaded = self.load_manifests(&manifests);
+        let mut loaded = self.load_manifests(&metadata, &manifests);
         while let Some((_, manifest)) = loaded.try_next().await? {
             let added = manifest.entries().iter().filter(|entry| entry.status() == ManifestStatus::Added);
             files.extend(added.map(|entry| entry.file_path().to_owned()));

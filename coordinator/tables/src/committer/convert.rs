@@ -6,14 +6,16 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use iceberg::spec::{MAIN_BRANCH, Schema, TableMetadata, TableMetadataRef};
+use iceberg::spec::{MAIN_BRANCH, NestedField, Schema, TableMetadata, TableMetadataRef};
 use stevedore_iceberg::converted_fields::{Predecessor, predecessors};
+use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, converts_to, default_property, type_property, widened_field,
+    Column, ColumnChange, TableSchema, converts_to, default_property, type_property,
 };
 use stevedore_types::{Error, Result};
 
 use super::alter::{rebuilt, with_changes};
+use super::column_uses::{check_unused, with_type};
 use super::pending::{apply_updates, schema_updates};
 use super::refs::refs_of;
 use super::{Append, Committer, PendingCommit, RewrittenRows, check_rewritable};
@@ -59,7 +61,7 @@ impl Conversion {
         let mut fields = schema.as_struct().fields().to_vec();
         for field in &mut fields {
             let Some(column) = self.columns.iter().find(|column| column.name == field.name) else { continue };
-            check_unreferenced(metadata, field.id, &field.name)?;
+            check_unreferenced(metadata, field)?;
             let default = default_property(field.id);
             let default =
                 properties.remove(&default).or_else(|| metadata.properties().get(&default).cloned());
@@ -68,7 +70,7 @@ impl Conversion {
                 (type_property(column.id), column.ty.to_string()),
                 Predecessor { id: field.id, timezone: &self.timezone }.property(column.id),
             ]);
-            let mut new = widened_field(field, &column.ty);
+            let mut new = with_type(field, &column.ty)?;
             new.id = column.id;
             *field = new.into();
         }
@@ -77,18 +79,17 @@ impl Conversion {
 }
 
 /// Rejects a column whose field id the table's definition refers to.
-fn check_unreferenced(metadata: &TableMetadata, id: i32, name: &str) -> Result<()> {
-    let mut partitions = metadata.partition_specs_iter().flat_map(|spec| spec.fields());
-    let reason = if partitions.any(|field| field.source_id == id) {
-        "the table is partitioned by"
-    } else if metadata.default_sort_order().fields.iter().any(|field| field.source_id == id) {
-        "the table is sorted by"
-    } else if metadata.current_schema().identifier_field_ids().any(|identifier| identifier == id) {
-        "rows are identified by"
-    } else {
-        return Ok(());
-    };
-    Err(Error::invalid(format!("{reason} column '{name}', so its type cannot be changed")))
+fn check_unreferenced(metadata: &TableMetadata, column: &NestedField) -> Result<()> {
+    let consequence = "its type cannot be changed";
+    check_unused(metadata, column, consequence)?;
+    if stored_specs(metadata).iter().flat_map(|spec| spec.fields()).any(|field| field.source_id == column.id)
+    {
+        return Err(Error::invalid(format!(
+            "the table was partitioned by column '{}', so {consequence}",
+            column.name
+        )));
+    }
+    Ok(())
 }
 
 /// Branches are read with the current schema, so the converted columns would be NULL in their files.

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
-use iceberg::MetadataLocation;
-use iceberg::spec::{
-    FormatVersion, SortOrder, TableMetadata, TableMetadataBuilder, Transform, UnboundPartitionSpec,
-};
+use iceberg::spec::{TableMetadata, Transform};
+use iceberg::{MetadataLocation, TableCreation, TableUpdate};
+use serde_json::json;
+use stevedore_iceberg::table_updates;
 use stevedore_types::schema::{TableSchema, default_property, type_property};
 use stevedore_types::{Error, Result};
 
+use super::pending::build;
 use super::{Committer, failed};
 
 /// One field of PARTITION BY.
@@ -75,7 +76,7 @@ pub(super) fn missing_log_properties(metadata: &TableMetadata) -> HashMap<String
 pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
     let invalid = |e: iceberg::Error| Error::invalid(format!("the table cannot be created: {}", e.message()));
     let (schema, _) = new.schema.to_new_iceberg()?;
-    let mut spec = UnboundPartitionSpec::builder();
+    let mut fields = Vec::new();
     let mut names: Vec<String> = Vec::new();
     for field in &new.partition_by {
         let index = new
@@ -102,19 +103,14 @@ pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
             name.push('_');
         }
         names.push(name.clone());
-        spec = spec.add_partition_field(source.id, name, field.transform).map_err(invalid)?;
+        fields.push(json!({"source-id": source.id, "name": name, "transform": field.transform}));
     }
-    // The builder reassigns field ids, so the properties that are keyed by field id are set afterwards.
-    let builder = TableMetadataBuilder::new(
-        schema,
-        spec.build(),
-        SortOrder::unsorted_order(),
-        new.location.clone(),
-        FormatVersion::V2,
-        HashMap::new(),
-    )
-    .map_err(invalid)?;
-    let ids = builder.clone().build().map_err(invalid)?.metadata;
+    let spec = serde_json::from_value(json!({"fields": fields})).map_err(|e| invalid(e.into()))?;
+    let table =
+        TableCreation::builder().name(String::new()).location(new.location.clone()).schema(schema).build();
+    // Field ids are reassigned, so the properties that are keyed by field id are set afterwards.
+    let ids =
+        table_updates::create(TableCreation { partition_spec: Some(spec), ..table }).map_err(invalid)?;
     let mut properties = log_properties();
     properties.extend(new.properties.clone());
     for column in &new.schema.columns {
@@ -128,12 +124,7 @@ pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
             properties.insert(default_property(id), default.clone());
         }
     }
-    let built = builder
-        .set_properties(properties)
-        .map_err(invalid)?
-        .build()
-        .map_err(|e| failed("building table metadata", e))?;
-    Ok(built.metadata)
+    Ok(build(&ids, None, &[TableUpdate::SetProperties { updates: properties }]).map_err(invalid)?.metadata)
 }
 
 fn partition_name(column: &str, transform: Transform) -> String {

@@ -8,12 +8,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use iceberg::spec::{
-    FormatVersion, MAIN_BRANCH, NestedFieldRef, PrimitiveType, Snapshot, TableMetadata,
-    TableMetadataBuildResult, TableMetadataRef,
+    FormatVersion, MAIN_BRANCH, Snapshot, TableMetadata, TableMetadataBuildResult, TableMetadataRef,
 };
 use iceberg::{TableRequirement, TableUpdate};
 use stevedore_iceberg::ancestry::Ancestry;
-use stevedore_iceberg::{encryption, row_lineage};
+use stevedore_iceberg::{encryption, partitioning, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::schema::TableSchema;
@@ -317,13 +316,7 @@ pub(crate) fn check_supported(metadata: &TableMetadata) -> Result<()> {
     {
         return Err(Error::not_supported(format!("two columns named '{name}' that differ only in case")));
     }
-    // The library cannot read or write such partition values in manifests.
-    let is_uuid =
-        |field: &&NestedFieldRef| field.field_type.as_primitive_type() == Some(&PrimitiveType::Uuid);
-    if let Some(field) = metadata.default_partition_type().fields().iter().find(is_uuid) {
-        return Err(Error::not_supported(format!("partitioning by the uuid values of '{}'", field.name))
-            .hint("use a bucket transform"));
-    }
+    partitioning::check_transforms(metadata)?;
     TableSchema::from_metadata(metadata)?
         .columns
         .iter()

@@ -42,7 +42,7 @@ impl NewFiles<'_> {
         manifests.retain(|manifest| !known.contains(manifest.manifest_path.as_str()));
         manifests.iter().try_for_each(|manifest| self.check_within(&manifest.manifest_path))?;
         let mut outside = HashSet::new();
-        let mut loaded = self.reader.load_manifests(&manifests);
+        let mut loaded = self.reader.load_manifests(metadata, &manifests);
         for file in &manifests {
             let Some((_, manifest)) = self.readable(&file.manifest_path, loaded.try_next().await).await?
             else {
@@ -59,7 +59,7 @@ impl NewFiles<'_> {
     /// A registered table may have had files elsewhere from the start.
     async fn check_inherited(&self, mut outside: HashSet<String>, inherited: &[ManifestFile]) -> Result<()> {
         if !outside.is_empty() {
-            self.committer.each_file(inherited, |file| _ = outside.remove(&file)).await?;
+            self.committer.each_file(self.base, inherited, |file| _ = outside.remove(&file)).await?;
         }
         outside.iter().min().map_or(Ok(()), |file| self.check_within(file))
     }

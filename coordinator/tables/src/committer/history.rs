@@ -185,12 +185,12 @@ impl Committer {
         let mut left = self.manifests_by_path(metadata, &going).await?;
         left.retain(|path, _| !staying.contains_key(path));
         let mut data = HashSet::new();
-        self.each_file(left.values(), |file| {
+        self.each_file(metadata, left.values(), |file| {
             data.insert(file);
         })
         .await?;
         if !data.is_empty() {
-            self.each_file(staying.values(), |file| {
+            self.each_file(metadata, staying.values(), |file| {
                 data.remove(&file);
             })
             .await?;
@@ -217,7 +217,7 @@ impl Committer {
         metadata.partition_statistics_iter().for_each(|file| name(&file.statistics_path));
         snapshots.iter().for_each(|snapshot| name(snapshot.manifest_list()));
         manifests.keys().for_each(|path| name(path));
-        self.each_file(manifests.values(), |file| name(&file)).await?;
+        self.each_file(&metadata, manifests.values(), |file| name(&file)).await?;
         Ok(names)
     }
 
@@ -244,10 +244,11 @@ impl Committer {
     /// Visits the location of every live file in the manifests.
     pub(super) async fn each_file<'a>(
         &'a self,
+        metadata: &'a TableMetadata,
         manifests: impl IntoIterator<Item = &'a ManifestFile>,
         mut take: impl FnMut(String),
     ) -> Result<()> {
-        let mut loaded = self.load_manifests(manifests);
+        let mut loaded = self.load_manifests(metadata, manifests);
         while let Some((_, manifest)) = loaded.try_next().await? {
             for entry in manifest.entries().iter().filter(|entry| entry.is_alive()) {
                 take(entry.file_path().to_owned());

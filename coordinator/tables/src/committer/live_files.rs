@@ -52,8 +52,8 @@ impl Committer {
         max: usize,
     ) -> Result<Vec<LiveFile>> {
         let manifests = self.live_manifests(metadata).await?;
-        let deletes = Arc::new(self.delete_files(&manifests).await?);
-        let mut loaded = self.load_manifests(with_content(&manifests, ManifestContentType::Data));
+        let deletes = Arc::new(self.delete_files(metadata, &manifests).await?);
+        let mut loaded = self.load_manifests(metadata, with_content(&manifests, ManifestContentType::Data));
         let mut candidates = Vec::new();
         while candidates.len() < max
             && let Some((file, manifest)) = loaded.try_next().await?

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{
-    FormatVersion, Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter,
-    ManifestWriterBuilder, PartitionSpec, Schema, SchemaRef, SnapshotRef, TableMetadata,
-    UNASSIGNED_SEQUENCE_NUMBER,
+    Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestMetadata, Schema, SchemaRef,
+    SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
 };
-use stevedore_iceberg::manifest;
+use stevedore_iceberg::manifest::ManifestWriter;
+use stevedore_iceberg::partitioning;
 use stevedore_iceberg::table_file::{TableFile, has_live_files};
-use stevedore_types::{Error, Result};
+use stevedore_types::Result;
 use uuid::Uuid;
 
 use super::snapshot::NewSnapshot;
@@ -51,8 +51,12 @@ impl Committer {
     }
 
     /// The live delete files in the manifests.
-    pub(super) async fn delete_files(&self, manifests: &[ManifestFile]) -> Result<Vec<TableFile>> {
-        let mut loaded = self.load_manifests(with_content(manifests, ManifestContentType::Deletes));
+    pub(super) async fn delete_files(
+        &self,
+        metadata: &TableMetadata,
+        manifests: &[ManifestFile],
+    ) -> Result<Vec<TableFile>> {
+        let mut loaded = self.load_manifests(metadata, with_content(manifests, ManifestContentType::Deletes));
         let mut deletes = Vec::new();
         while let Some((file, manifest)) = loaded.try_next().await? {
             deletes.extend(TableFile::live(file, &manifest));
@@ -60,9 +64,13 @@ impl Committer {
         Ok(deletes)
     }
 
-    pub(super) async fn load_manifest(&self, manifest: &ManifestFile) -> Result<Arc<Manifest>> {
+    pub(super) async fn load_manifest(
+        &self,
+        metadata: &TableMetadata,
+        manifest: &ManifestFile,
+    ) -> Result<Arc<Manifest>> {
         self.cache
-            .manifest(&self.file_io, manifest)
+            .manifest_of(&self.file_io, metadata, manifest)
             .await
             .map_err(|e| failed(&format!("reading manifest {}", manifest.manifest_path), e))
     }
@@ -70,9 +78,10 @@ impl Committer {
     /// Reads manifests concurrently, and returns them in order.
     pub(super) fn load_manifests<'a>(
         &'a self,
+        metadata: &'a TableMetadata,
         files: impl IntoIterator<Item = &'a ManifestFile>,
     ) -> BoxStream<'a, Result<(&'a ManifestFile, Arc<Manifest>)>> {
-        let load = |file| async move { Ok((file, self.load_manifest(file).await?)) };
+        let load = |file| async move { Ok((file, self.load_manifest(metadata, file).await?)) };
         let loads: Vec<_> = files.into_iter().map(load).collect();
         stream::iter(loads).buffered(CONCURRENCY).boxed()
     }
@@ -83,21 +92,17 @@ impl Committer {
         metadata: &TableMetadata,
         snapshot: Option<&NewSnapshot>,
         schema: &SchemaRef,
-        spec: &PartitionSpec,
+        spec_id: i32,
         content: ManifestContentType,
     ) -> Result<ManifestWriter> {
         let location = format!("{}/{}-m0.avro", self.manifest_directory(metadata), Uuid::new_v4());
         let output =
             self.file_io.new_output(&location).map_err(|e| failed(&format!("writing {location}"), e))?;
-        let spec = manifest::spec_with_avro_names(spec)?;
-        let snapshot = snapshot.map(|snapshot| snapshot.id);
-        let builder = ManifestWriterBuilder::new(output, snapshot, schema.clone(), spec);
-        Ok(match (metadata.format_version(), content) {
-            (FormatVersion::V3, ManifestContentType::Data) => builder.build_v3_data(),
-            (FormatVersion::V3, ManifestContentType::Deletes) => builder.build_v3_deletes(),
-            (_, ManifestContentType::Data) => builder.build_v2_data(),
-            (_, ManifestContentType::Deletes) => builder.build_v2_deletes(),
-        })
+        let (schema, partition_spec) = partitioning::bind(metadata, schema, spec_id)?;
+        let (schema_id, format_version) = (schema.schema_id(), metadata.format_version());
+        let header = ManifestMetadata { schema, schema_id, partition_spec, format_version, content };
+        ManifestWriter::new(output, snapshot.map(|snapshot| snapshot.id), header)
+            .map_err(|e| failed("binding the partition spec", e))
     }
 
     pub(super) async fn write_manifest_list(
@@ -136,20 +141,6 @@ pub(super) fn with_content(manifests: &[ManifestFile], content: ManifestContentT
     manifests.iter().filter(|manifest| manifest.content == content).collect()
 }
 
-/// Runs off the runtime's core threads, because the library encodes all entries before it first yields.
 pub(super) async fn write_manifest(writer: ManifestWriter) -> Result<ManifestFile> {
-    let mut writing = Box::pin(writer.write_manifest_file());
-    let encoding = tokio::task::spawn_blocking(move || (writing.as_mut().now_or_never(), writing));
-    let written = match encoding.await.map_err(|e| Error::internal(format!("encoding a manifest: {e}")))? {
-        (Some(written), _) => written,
-        (None, writing) => writing.await,
-    };
-    written.map_err(|e| failed("writing a manifest", e))
-}
-
-pub(super) fn spec_of(metadata: &TableMetadata, spec_id: i32) -> Result<&PartitionSpec> {
-    metadata
-        .partition_spec_by_id(spec_id)
-        .map(Arc::as_ref)
-        .ok_or_else(|| Error::conflict(format!("the table has no partition spec {spec_id}")))
+    writer.write().await.map_err(|e| failed("writing a manifest", e))
 }

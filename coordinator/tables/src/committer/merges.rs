@@ -9,13 +9,13 @@ use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, TryStreamExt};
-use iceberg::spec::{ManifestContentType, ManifestFile, PartitionSpec, TableMetadata};
+use iceberg::spec::{ManifestContentType, ManifestFile, TableMetadata};
 use parking_lot::Mutex;
-use stevedore_iceberg::data_file_json;
+use stevedore_iceberg::partitioning;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::manifests::{spec_of, write_manifest};
+use super::manifests::write_manifest;
 use super::snapshot::NewSnapshot;
 use super::{Committer, failed};
 
@@ -115,9 +115,7 @@ impl Committer {
             return;
         }
         let mut due = groups(manifests);
-        // A partition spec that uses a dropped column cannot be bound to the current schema.
-        let is_bound = |spec: &PartitionSpec| spec.partition_type(metadata.current_schema()).is_ok();
-        due.retain(|spec, _| spec_of(metadata, *spec).is_ok_and(is_bound));
+        due.retain(|spec_id, _| partitioning::bind(metadata, metadata.current_schema(), *spec_id).is_ok());
         if due.is_empty() {
             return;
         }
@@ -157,10 +155,9 @@ impl Committer {
     ) -> Result<Vec<Merged>> {
         let mut done = Vec::new();
         for (spec_id, group) in due {
-            let spec = spec_of(metadata, spec_id)?;
             for bin in bins(group).into_iter().filter(|bin| bin.len() > 1) {
                 let began = Instant::now();
-                let manifest = self.write_merged(metadata, spec, &bin).await?;
+                let manifest = self.write_merged(metadata, spec_id, &bin).await?;
                 let replaced = bin.into_iter().map(|manifest| manifest.manifest_path).collect();
                 done.push(Merged { replaced, manifest, began, is_used: false });
             }
@@ -171,29 +168,15 @@ impl Committer {
     async fn write_merged(
         &self,
         metadata: &TableMetadata,
-        spec: &PartitionSpec,
+        spec_id: i32,
         bin: &[ManifestFile],
     ) -> Result<ManifestFile> {
         let schema = metadata.current_schema();
-        let mut writer = self.manifest_writer(metadata, None, schema, spec, ManifestContentType::Data)?;
-        // Another engine may have widened a column since a manifest was written.
-        let partition_type =
-            spec.partition_type(schema).map_err(|e| failed("binding the partition spec", e))?;
-        let mut loaded = self.load_manifests(bin);
+        let mut writer = self.manifest_writer(metadata, None, schema, spec_id, ManifestContentType::Data)?;
+        let mut loaded = self.load_manifests(metadata, bin);
         while let Some((_, manifest)) = loaded.try_next().await? {
             for entry in manifest.entries().iter().filter(|entry| entry.is_alive()) {
-                let (Some(added_by), Some(sequence)) = (entry.snapshot_id(), entry.sequence_number()) else {
-                    return Err(Error::internal(format!("{} has no sequence number", entry.file_path())));
-                };
-                let file_sequence = entry.file_sequence_number.unwrap_or(sequence);
-                let file = data_file_json::with_widened_partition(
-                    &entry.data_file,
-                    spec.spec_id(),
-                    &partition_type,
-                )?;
-                writer
-                    .add_existing_file(file, added_by, sequence, Some(file_sequence))
-                    .map_err(|e| failed("merging manifests", e))?;
+                writer.carry_over(entry, false).map_err(|e| failed("merging manifests", e))?;
             }
         }
         write_manifest(writer).await

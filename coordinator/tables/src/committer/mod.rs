@@ -11,6 +11,7 @@ mod added;
 mod adopt;
 mod alter;
 mod append;
+mod column_uses;
 mod completeness;
 mod convert;
 mod create;
@@ -322,14 +323,15 @@ impl Committer {
             .await
             .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;
         let (metadata, bytes) = encoded.map_err(|e| failed("checking new table metadata", e))?;
-        let written = match location.compression_codec() {
-            CompressionCodec::None => {
-                async { self.file_io.new_output(location.to_string())?.write(bytes.into()).await }.await
-            }
-            // A table property requests compression.
-            _ => metadata.write_to(&self.file_io, location).await,
+        let write = async {
+            let bytes = match location.compression_codec() {
+                CompressionCodec::None => bytes,
+                // A table property requests compression.
+                _ => table_metadata::gzip(bytes).await?,
+            };
+            self.file_io.new_output(location.to_string())?.write(bytes.into()).await
         };
-        written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
+        write.await.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
         Ok((metadata, location.to_string()))
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use iceberg::spec::{MAIN_BRANCH, Schema, TableMetadata, TableMetadataBuildResult, TableMetadataBuilder};
 use iceberg::{TableRequirement, TableUpdate};
+use stevedore_iceberg::table_updates;
 use stevedore_types::{Error, Result};
 
 use super::failed;
@@ -67,7 +68,7 @@ pub(super) fn build(
         true => base.clone().into_builder(location.map(str::to_owned)),
         false => next_version(base, location)?,
     };
-    updates.iter().cloned().try_fold(builder, |builder, update| update.apply(builder))?.build()
+    table_updates::apply(base, builder, updates)
 }
 
 /// The updates that make `schema` the current one and set `properties`.

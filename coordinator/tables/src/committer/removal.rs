@@ -3,12 +3,11 @@
 //! Other commits wait during this, so few manifests are written, however many lose files. The entries of deleted files go
 //! into separate manifests, which readers and the next snapshot skip without reading.
 
-use iceberg::spec::{
-    Manifest, ManifestContentType, ManifestEntry, ManifestFile, ManifestWriter, SchemaRef, TableMetadata,
-};
-use stevedore_types::{Error, Result};
+use iceberg::spec::{Manifest, ManifestContentType, ManifestEntry, ManifestFile, SchemaRef, TableMetadata};
+use stevedore_iceberg::manifest::ManifestWriter;
+use stevedore_types::Result;
 
-use super::manifests::{files_per_manifest, spec_of, write_manifest};
+use super::manifests::{files_per_manifest, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
@@ -78,12 +77,11 @@ impl<'a> Removal<'a> {
         let mut open = match self.open.iter().position(|open| open.kind == kind) {
             Some(place) => self.open.remove(place),
             None => {
-                let spec = spec_of(self.metadata, kind.spec_id)?;
                 let writer = self.committer.manifest_writer(
                     self.metadata,
                     Some(self.snapshot),
                     &kind.schema,
-                    spec,
+                    kind.spec_id,
                     kind.content,
                 )?;
                 OpenManifest { kind, writer, files: 0 }
@@ -91,16 +89,9 @@ impl<'a> Removal<'a> {
         };
         open.files += entries.len();
         for entry in entries {
-            let (Some(added_by), Some(sequence)) = (entry.snapshot_id(), entry.sequence_number()) else {
-                return Err(Error::internal(format!("{} has no sequence number", entry.file_path())));
-            };
-            let (file, file_sequence) =
-                (entry.data_file.clone(), entry.file_sequence_number.or(Some(sequence)));
-            let added = match open.kind.is_deleted {
-                true => open.writer.add_delete_file(file, sequence, file_sequence),
-                false => open.writer.add_existing_file(file, added_by, sequence, file_sequence),
-            };
-            added.map_err(|e| failed("recording a replaced file", e))?;
+            open.writer
+                .carry_over(entry, open.kind.is_deleted)
+                .map_err(|e| failed("recording a replaced file", e))?;
         }
         if open.files < files_per_manifest(&open.kind.schema) {
             self.open.push(open);

@@ -80,13 +80,13 @@ impl Committer {
         if removed.is_empty() {
             return Ok((Vec::new(), live));
         }
-        let mut spent = self.delete_files(&live).await?;
+        let mut spent = self.delete_files(metadata, &live).await?;
         if spent.iter().any(|delete| delete.entry.file_sequence_number.unwrap_or(delete.sequence) > seen) {
             return Err(moved());
         }
         let mut missing: HashSet<&str> = removed.iter().map(String::as_str).collect();
         let mut kept = Vec::new();
-        let mut loaded = self.load_manifests(with_content(&live, ManifestContentType::Data));
+        let mut loaded = self.load_manifests(metadata, with_content(&live, ManifestContentType::Data));
         while let Some((file, manifest)) = loaded.try_next().await? {
             for data in
                 TableFile::live(file, &manifest).filter(|data| !missing.contains(data.entry.file_path()))
@@ -98,7 +98,7 @@ impl Committer {
             }
         }
         let spent: HashSet<&str> = spent.iter().map(|delete| delete.entry.file_path()).collect();
-        let mut loaded = self.load_manifests(with_content(&live, ManifestContentType::Deletes));
+        let mut loaded = self.load_manifests(metadata, with_content(&live, ManifestContentType::Deletes));
         while let Some((file, manifest)) = loaded.try_next().await? {
             if !removal.replaces(file, &manifest, |path| spent.contains(path)).await? {
                 kept.push(file.clone());

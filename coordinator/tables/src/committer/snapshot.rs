@@ -4,10 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use iceberg::TableUpdate;
 use iceberg::spec::{
-    DataContentType, DataFile, FormatVersion, MAIN_BRANCH, ManifestContentType, ManifestFile, Operation,
-    Snapshot, Struct, Summary, TableMetadata, TableMetadataBuilder,
+    DataContentType, DataFile, FormatVersion, ManifestContentType, ManifestFile, Operation, Snapshot, Struct,
+    Summary, TableMetadata, TableMetadataBuilder,
 };
 use stevedore_iceberg::row_lineage::ROW_LINEAGE;
+use stevedore_iceberg::table_updates;
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use uuid::Uuid;
@@ -70,7 +71,8 @@ impl Change {
     }
 
     pub(super) fn apply(&self, before: Totals) -> Totals {
-        let next = |before: u64, added: u64, removed: u64| (before + added).saturating_sub(removed);
+        let next =
+            |before: u64, added: u64, removed: u64| before.saturating_add(added).saturating_sub(removed);
         let (added, removed) = (&self.added, &self.removed);
         Totals {
             data_files: next(before.data_files, added.data_files, removed.data_files),
@@ -212,9 +214,11 @@ impl NewSnapshot {
             Some((first, count)) => snapshot.with_row_range(first, count).build(),
             None => snapshot.build(),
         };
-        // Only the builder can read the retention of the branch, which its update must repeat.
-        let builder = metadata.clone().into_builder(None).set_branch_snapshot(snapshot, MAIN_BRANCH)?;
-        Ok(builder.set_properties(properties)?.build()?.changes)
+        let mut updates = table_updates::for_snapshot(metadata, snapshot)?;
+        if !properties.is_empty() {
+            updates.push(TableUpdate::SetProperties { updates: properties });
+        }
+        Ok(updates)
     }
 }
 
@@ -239,7 +243,8 @@ pub(super) fn at_clock_time(metadata: TableMetadata, now_ms: UnixMillis) -> iceb
     if is_later && metadata.current_snapshot().is_some_and(|snapshot| snapshot.timestamp_ms() == updated_ms) {
         return Ok(metadata);
     }
-    Ok(dated(metadata.clone().into_builder(None), &metadata, now_ms)?.build()?.metadata)
+    let builder = dated(metadata.clone().into_builder(None), &metadata, now_ms)?;
+    Ok(table_updates::apply(&metadata, builder, &[])?.metadata)
 }
 
 /// Only a new snapshot can set the timestamp of a version, so one is added and removed again.
@@ -274,7 +279,7 @@ impl Committer {
         }
         let mut totals = Totals::default();
         for manifest in self.live_manifests(metadata).await? {
-            let manifest = self.load_manifest(&manifest).await?;
+            let manifest = self.load_manifest(metadata, &manifest).await?;
             for entry in manifest.entries().iter().filter(|entry| entry.is_alive()) {
                 count(&mut totals, &entry.data_file);
             }

@@ -310,7 +310,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     assert_eq!(manifests.len(), 3);
     let mut entries = Vec::new();
     for manifest in &manifests {
-        let manifest = committer.load_manifest(manifest).await.unwrap();
+        let manifest = committer.load_manifest(&read, manifest).await.unwrap();
         entries.extend(manifest.entries().iter().filter(|entry| entry.is_alive()).cloned());
     }
     let c = entries.iter().find(|entry| entry.file_path() == at("c")).unwrap();
@@ -549,7 +549,7 @@ async fn small_manifests_are_merged_and_their_files_keep_their_history() {
         assert!(commits < 20 * SMALL_MANIFESTS_MAX, "nothing is merged");
     };
     assert!(commits > SMALL_MANIFESTS_MAX);
-    let merged = committer.load_manifest(manifests.last().unwrap()).await.unwrap();
+    let merged = committer.load_manifest(&metadata, manifests.last().unwrap()).await.unwrap();
     let sequences: HashSet<Option<i64>> = merged.entries().iter().map(|e| e.sequence_number()).collect();
     assert_eq!(sequences.len(), commits - (manifests.len() - 1));
     assert!(sequences.len() > SMALL_MANIFESTS_MAX);
@@ -627,7 +627,7 @@ async fn partition_values_survive_the_commit() {
     let summary = &read.current_snapshot().unwrap().summary().additional_properties;
     assert_eq!(summary["changed-partition-count"], "2");
     let manifests = committer.live_manifests(&read).await.unwrap();
-    let manifest = committer.load_manifest(&manifests[0]).await.unwrap();
+    let manifest = committer.load_manifest(&read, &manifests[0]).await.unwrap();
     assert_eq!(
         manifest.entries()[0].data_file().partition(),
         &Struct::from_iter([Some(Literal::string("x"))])

@@ -23,6 +23,7 @@ use iceberg::spec::{
     Transform, Type,
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
+use stevedore_iceberg::partitioning::check_transform;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -109,14 +110,19 @@ impl TransformedField {
     /// Unsupported, for a transform that this version does not know.
     pub fn new(schema: &Schema, source_id: i32, transform: Transform) -> Result<Self> {
         let mut path = Vec::new();
+        // The source of a `void` field may have been dropped. Any column gives the number of rows.
+        let any_column = schema.as_struct().fields().first().filter(|_| transform == Transform::Void);
+        let source_id = any_column.map_or(source_id, |column| column.id);
         let source = find(schema.as_struct(), source_id, &mut path).ok_or_else(|| {
             Error::internal(format!(
                 "the table is partitioned or sorted by field {source_id}, which is not in its schema"
             ))
         })?;
+        let name = schema.name_by_field_id(source.id).unwrap_or(&source.name).to_owned();
+        check_transform(transform, &name)?;
         Ok(Self {
             path,
-            name: schema.name_by_field_id(source.id).unwrap_or(&source.name).to_owned(),
+            name,
             transform,
             is_uuid: *source.field_type == Type::Primitive(PrimitiveType::Uuid),
             function: create_transform_function(&transform)?,
@@ -144,6 +150,7 @@ impl TransformedField {
     fn values(&self, column: &ArrayRef) -> Result<ArrayRef> {
         Ok(match (self.transform, column.data_type()) {
             (Transform::Identity, _) => column.clone(),
+            (Transform::Void, _) => Arc::new(Int32Array::new_null(column.len())),
             (Transform::Day, DataType::Timestamp(TimeUnit::Microsecond, _)) => {
                 let times = column.as_primitive::<TimestampMicrosecondType>();
                 let days: Date32Array = times.unary(|time| time.div_euclid(MICROS_PER_DAY) as i32);

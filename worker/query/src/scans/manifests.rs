@@ -47,8 +47,13 @@ impl MetadataReader {
         }
     }
 
-    async fn manifest(&self, file_io: &FileIO, file: &ManifestFile) -> Result<Arc<Manifest>> {
-        let manifest = self.0.manifest(file_io, file).await.map_err(from_iceberg);
+    async fn manifest(
+        &self,
+        file_io: &FileIO,
+        metadata: &TableMetadata,
+        file: &ManifestFile,
+    ) -> Result<Arc<Manifest>> {
+        let manifest = self.0.manifest_of(file_io, metadata, file).await.map_err(from_iceberg);
         manifest.context(|| format!("reading the manifest '{}'", file.manifest_path))
     }
 
@@ -65,10 +70,15 @@ impl MetadataReader {
     }
 
     /// The live files of manifests.
-    async fn live(&self, file_io: &FileIO, manifests: Vec<ManifestFile>) -> Result<SnapshotFiles> {
+    async fn live(
+        &self,
+        file_io: &FileIO,
+        metadata: &TableMetadata,
+        manifests: Vec<ManifestFile>,
+    ) -> Result<SnapshotFiles> {
         let manifests: Vec<(ManifestFile, Arc<Manifest>)> = futures::stream::iter(manifests)
             .map(|file| async move {
-                let manifest = self.manifest(file_io, &file).await?;
+                let manifest = self.manifest(file_io, metadata, &file).await?;
                 Ok::<_, Error>((file, manifest))
             })
             .buffered(CONCURRENCY)
@@ -93,7 +103,7 @@ impl MetadataReader {
         snapshot: &SnapshotRef,
     ) -> Result<SnapshotFiles> {
         let manifests = self.list(file_io, metadata, snapshot).await?;
-        self.live(file_io, manifests).await
+        self.live(file_io, metadata, manifests).await
     }
 
     /// Returns the data files that are in only one of two snapshots, each side with the delete files of its snapshot. If `from`
@@ -120,8 +130,8 @@ impl MetadataReader {
             };
             manifests.into_iter().filter(is_unlike).collect()
         };
-        let mut added = self.live(file_io, unlike(new, &in_old)).await?;
-        let mut removed = self.live(file_io, unlike(old, &in_new)).await?;
+        let mut added = self.live(file_io, metadata, unlike(new, &in_old)).await?;
+        let mut removed = self.live(file_io, metadata, unlike(old, &in_new)).await?;
         let paths = |files: &SnapshotFiles| -> HashSet<String> {
             files.data.iter().map(|file| file.entry.file_path().to_owned()).collect()
         };
