@@ -5,6 +5,7 @@ Iceberg uses its vectorized reader, which knows fewer encodings, only if no nest
 
 import datetime
 import decimal
+import os
 import random
 
 import duckdb
@@ -13,10 +14,14 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from catalog import test_table_layouts
 from stevedore_server import Server, arrow, run
 from support.data.encoded_rows import ROWS, SELECT
 from support.programs.spark_session import Spark
+from support.spark_history import History
 from warehouse.test_other_engines import OtherEngine, add_columns, change_schema
+
+peer = test_table_layouts.peer
 
 
 @pytest.fixture(scope="module")
@@ -280,3 +285,45 @@ def test_types_that_only_other_engines_create(spark, tmp_path):
     found = spark.query(f"SELECT DISTINCT u, f, at FROM {spark.register(engine.path.as_uri())} WHERE id >= 0")
     expected = {"u": "8f14e45f-ceea-467f-9d1e-0123456789ab", "f": b"abcd", "at": datetime.datetime(2024, 1, 1, 10)}
     assert found.to_pylist() == [expected]
+
+
+@pytest.fixture(scope="module")
+def catalogs(spark, server):
+    """Spark has the server's catalog as `own`. Its catalog `direct` writes tables that the server can register."""
+    own = {"type": "rest", "uri": f"http://127.0.0.1:{server.http_port}/iceberg"}
+    direct = {"type": "hadoop", "warehouse": (server.data_dir / "warehouse").as_uri()}
+    for name, settings in {"own": own, "direct": direct}.items():
+        spark.set(f"spark.sql.catalog.{name}", "org.apache.iceberg.spark.SparkCatalog")
+        for key, value in (settings | {"cache-enabled": "false"}).items():
+            spark.set(f"spark.sql.catalog.{name}.{key}", value)
+
+
+@pytest.mark.parametrize("case", range(int(os.environ.get("STEVEDORE_SPARK_CASES", "2"))))
+def test_random_history(spark, catalogs, connection, peer, files, case):
+    seed, name = f"{os.environ.get('STEVEDORE_SPARK_SEED', 'spark')}-{case}", f"history_{case}"
+    print("seed:", seed)
+    table = History(seed, spark, files)
+    table.use(connection, name)
+    if case % 2:
+        # In format version 1, a dropped partition field becomes a `void` field.
+        table.create(f"direct.old.{name}", version=1)
+        table.drop_field()
+        table.change_in_spark(1, merge_on_read=False)
+        table.in_spark("ALTER TABLE $t SET TBLPROPERTIES ('format-version' = '2')")
+        *_, [location] = table.in_spark("SELECT file FROM $t.metadata_log_entries")
+        table.in_stevedore(f"CREATE TABLE $t FROM ICEBERG '{location}'")
+        table.spark_name = f"own.default.{name}"
+    else:
+        table.create(f"own.default.{name}", version=2)
+    table.change_in_spark(3)
+    for route, prefix in [(peer, "peer.default."), (connection, "")]:
+        table.use(route, prefix + name)
+        table.random.choice([table.add_column, table.drop_column, table.rename])(table.in_stevedore)
+        table.load()
+        if route is connection:
+            table.delete(table.in_stevedore)
+            table.update(table.in_stevedore)
+        table.check()
+    table.change_in_spark(1)
+    table.in_stevedore("OPTIMIZE TABLE $t")
+    table.check()
