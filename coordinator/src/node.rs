@@ -225,7 +225,7 @@ impl Coordinator {
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
         sealing::take_over(&replica, &keys)?;
-        let committer = Committer::for_cluster(stores.warehouse().file_io(), replica.clone());
+        let committer = Committer::for_cluster(stores.warehouse().store(), replica.clone());
 
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());

@@ -13,15 +13,12 @@ use moka::future::Cache;
 use moka::policy::EvictionPolicy;
 
 use crate::table_metadata::{self, History, off_the_runtime};
-use crate::{manifest, manifest_list};
+use crate::{manifest, manifest_list, metadata_size};
 
-/// Estimated sizes of the parsed forms, in bytes: any file, a snapshot, a schema column, a list or manifest entry, and the
-/// statistics of one column of a data file.
+/// The estimated size of an empty file, when parsed.
 const FILE_BYTES: usize = 4096;
-const SNAPSHOT_BYTES: usize = 3072;
-const COLUMN_BYTES: usize = 768;
-const ENTRY_BYTES: usize = 1024;
-const STATISTICS_BYTES: usize = 384;
+/// Eviction is normally deferred, but not after an entry of this size.
+const LARGE_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub struct MetadataCache {
@@ -31,53 +28,72 @@ pub struct MetadataCache {
     manifests: Files<Manifest>,
 }
 
-struct Files<T>(Cache<String, Arc<T>>);
+struct Files<T> {
+    /// Each file with its size in memory.
+    cache: Cache<String, (Arc<T>, usize)>,
+    size: fn(&T) -> usize,
+}
 
 impl<T> std::fmt::Debug for Files<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} files", self.0.entry_count())
+        write!(f, "{} files", self.cache.entry_count())
     }
 }
 
 impl<T: Send + Sync + 'static> Files<T> {
-    fn new(limit: u64, bytes: fn(&T) -> usize) -> Self {
+    fn new(limit: u64, size: fn(&T) -> usize) -> Self {
         // A file larger than the limit is cached too; otherwise each statement would parse it several times.
-        let weight = move |_: &String, file: &Arc<T>| {
-            u32::try_from(((FILE_BYTES + bytes(file)) as u64).min(limit / 2)).unwrap_or(u32::MAX)
+        let weight = move |_: &String, (_, bytes): &(Arc<T>, usize)| {
+            u32::try_from(((FILE_BYTES + bytes) as u64).min(limit / 2)).unwrap_or(u32::MAX)
         };
-        Self(
-            Cache::builder()
-                .eviction_policy(EvictionPolicy::lru())
-                .max_capacity(limit)
-                .weigher(weight)
-                .build(),
-        )
+        let cache =
+            Cache::builder().eviction_policy(EvictionPolicy::lru()).max_capacity(limit).weigher(weight);
+        Self { cache: cache.build(), size }
     }
 
     /// A failed read is reported only to the caller that started it. Callers that waited for it read the file themselves.
     async fn get_or_read<'a>(
         &self,
-        location: &str,
+        key: String,
         read: impl Fn() -> BoxFuture<'a, iceberg::Result<T>>,
     ) -> iceberg::Result<Arc<T>> {
+        let measured = async {
+            let (file, size) = (Arc::new(read().await?), self.size);
+            off_the_runtime(move || Ok((Arc::clone(&file), size(&file)))).await
+        };
         let mut failure = None;
-        let first = async { read().await.map(Arc::new).map_err(|error| failure = Some(error)).ok() };
-        match (self.0.optionally_get_with_by_ref(location, first).await, failure) {
-            (Some(file), _) => Ok(file),
+        let first = async { measured.await.map_err(|error| failure = Some(error)).ok() };
+        match (self.cache.optionally_get_with(key, first).await, failure) {
+            (Some((file, bytes)), _) => {
+                self.make_room(bytes).await;
+                Ok(file)
+            }
             (None, Some(error)) => Err(error),
             (None, None) => read().await.map(Arc::new),
+        }
+    }
+
+    async fn insert(&self, key: String, file: T, bytes: usize) {
+        self.cache.insert(key, (Arc::new(file), bytes)).await;
+        self.make_room(bytes).await;
+    }
+
+    async fn make_room(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES {
+            self.cache.run_pending_tasks().await;
         }
     }
 }
 
 fn table_bytes(table: &TableMetadata) -> usize {
-    let columns: usize = table.schemas_iter().map(|schema| schema.field_id_to_name_map().len()).sum();
-    table.snapshots().len() * SNAPSHOT_BYTES + columns * COLUMN_BYTES
+    metadata_size::of_table(table, metadata_size::of_json(table))
 }
 
-fn manifest_bytes(manifest: &Manifest) -> usize {
-    let columns = manifest.metadata().schema().field_id_to_name_map().len();
-    columns * COLUMN_BYTES + manifest.entries().len() * (ENTRY_BYTES + columns * STATISTICS_BYTES)
+/// The key of a file that untrusted metadata names. The configuration of a `FileIO` identifies the table that it is confined
+/// to, so one table can neither get nor replace the entries of another.
+fn key(io: &FileIO, location: &str) -> String {
+    let config = io.config().props().values();
+    config.flat_map(|value| [value.as_str(), " "]).chain([location]).collect()
 }
 
 /// Boxed, so that the cache's code is compiled only in this crate.
@@ -89,8 +105,8 @@ impl MetadataCache {
         Self {
             tables: Files::new(limit / 4, table_bytes),
             heads: Files::new(limit / 16, table_bytes),
-            lists: Files::new(limit / 16, |list| list.len() * ENTRY_BYTES),
-            manifests: Files::new(limit / 8 * 5, manifest_bytes),
+            lists: Files::new(limit / 16, |list| metadata_size::of_list(list)),
+            manifests: Files::new(limit / 8 * 5, metadata_size::of_manifest),
         }
     }
 
@@ -102,11 +118,13 @@ impl MetadataCache {
         history: History,
     ) -> Reading<'a, TableMetadata> {
         Box::pin(async move {
-            if let Some(whole) = self.tables.0.get(location).await {
+            if let Some((whole, _)) = self.tables.cache.get(location).await {
                 return Ok(whole);
             }
             let files = if history == History::Whole { &self.tables } else { &self.heads };
-            files.get_or_read(location, || table_metadata::read(io, location, history).boxed()).await
+            files
+                .get_or_read(location.to_owned(), || table_metadata::read(io, location, history).boxed())
+                .await
         })
     }
 
@@ -122,12 +140,12 @@ impl MetadataCache {
             let bytes = io.new_input(location)?.read().await?;
             off_the_runtime(move || manifest_list::parse(&bytes)).await
         };
-        self.lists.get_or_read(location, move || read().boxed()).boxed()
+        self.lists.get_or_read(key(io, location), move || read().boxed()).boxed()
     }
 
     /// Returns a manifest. It is the same for every snapshot, because the values that its entries inherit never change.
     pub fn manifest<'a>(&'a self, io: &'a FileIO, file: &'a ManifestFile) -> Reading<'a, Manifest> {
-        self.manifests.get_or_read(&file.manifest_path, || manifest::load(io, file).boxed()).boxed()
+        self.manifests.get_or_read(key(io, &file.manifest_path), || manifest::load(io, file).boxed()).boxed()
     }
 
     /// Like [`Self::manifest`], with the schema and partition spec in the table's metadata instead of the manifest's header.
@@ -138,22 +156,44 @@ impl MetadataCache {
         table: &'a TableMetadata,
         file: &'a ManifestFile,
     ) -> Reading<'a, Manifest> {
-        self.manifests.get_or_read(&file.manifest_path, || manifest::load_of(io, table, file).boxed()).boxed()
+        self.manifests
+            .get_or_read(key(io, &file.manifest_path), || manifest::load_of(io, table, file).boxed())
+            .boxed()
     }
 
     /// Caches a table version that was just written.
     pub fn keep_table(&self, location: String, table: TableMetadata) -> BoxFuture<'_, ()> {
-        self.tables.0.insert(location, Arc::new(table)).boxed()
+        let bytes = table_bytes(&table);
+        self.tables.insert(location, table, bytes).boxed()
+    }
+
+    /// Like [`Self::keep_table`], for a caller that knows the size of the JSON.
+    #[doc(hidden)]
+    pub fn keep_encoded_table(
+        &self,
+        location: String,
+        table: TableMetadata,
+        json_bytes: usize,
+    ) -> BoxFuture<'_, ()> {
+        let bytes = metadata_size::of_table(&table, json_bytes);
+        self.tables.insert(location, table, bytes).boxed()
     }
 
     /// Caches a manifest list that was just written.
     pub fn keep_list(&self, location: String, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
-        self.lists.0.insert(location, Arc::new(list)).boxed()
+        let bytes = metadata_size::of_list(&list);
+        self.lists.insert(location, list, bytes).boxed()
+    }
+
+    /// Like [`Self::keep_list`], for a `FileIO` that is confined to a table.
+    #[doc(hidden)]
+    pub fn keep_list_of(&self, io: &FileIO, location: &str, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
+        self.keep_list(key(io, location), list)
     }
 
     /// Evicts a cached version that was never committed.
     pub fn forget_table<'a>(&'a self, location: &'a str) -> BoxFuture<'a, ()> {
-        self.tables.0.invalidate(location).boxed()
+        self.tables.cache.invalidate(location).boxed()
     }
 }
 
@@ -167,13 +207,29 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn long_properties_count_against_the_limit() {
+        let properties = [("note".to_owned(), "x".repeat(LARGE_BYTES))];
+        let table = iceberg::TableCreation::builder().name("t".to_owned()).location("/t".to_owned());
+        let table = table.schema(iceberg::spec::Schema::builder().build().unwrap()).properties(properties);
+        let table = crate::table_updates::create(table.build()).unwrap();
+        let cache = MetadataCache::new(16 * LARGE_BYTES as u64);
+        for version in 0..6 {
+            cache.keep_table(version.to_string(), table.clone()).await;
+        }
+        assert_eq!(cache.tables.cache.entry_count(), 3);
+    }
+
+    #[tokio::test]
     async fn the_cache_stays_within_its_bytes_and_drops_what_was_used_longest_ago() {
         let files = Files::<()>::new(3 * FILE_BYTES as u64, |()| 0);
         for name in ["a", "b", "c", "a", "d"] {
-            files.get_or_read(name, || async { Ok(()) }.boxed()).await.unwrap();
-            files.0.run_pending_tasks().await;
+            files.get_or_read(name.into(), || async { Ok(()) }.boxed()).await.unwrap();
+            files.cache.run_pending_tasks().await;
         }
-        assert_eq!(["a", "b", "c", "d"].map(|name| files.0.contains_key(name)), [true, false, true, true]);
+        assert_eq!(
+            ["a", "b", "c", "d"].map(|name| files.cache.contains_key(name)),
+            [true, false, true, true]
+        );
     }
 
     #[tokio::test]
@@ -190,8 +246,8 @@ mod tests {
             }
             .boxed()
         };
-        assert_eq!(files.get_or_read("a", read).await.unwrap_err().message(), "away");
-        let all = join_all((0..8).map(|_| files.get_or_read("a", read))).await;
+        assert_eq!(files.get_or_read("a".into(), read).await.unwrap_err().message(), "away");
+        let all = join_all((0..8).map(|_| files.get_or_read("a".into(), read))).await;
         assert_eq!(all.into_iter().map(|file| *file.unwrap()).collect::<Vec<_>>(), [1; 8]);
     }
 }

@@ -15,12 +15,27 @@ use stevedore_types::secret::Secret;
 
 use super::CachedRange;
 use super::directory::{DirectoryPage, PageRequest, page_of_listing};
+use super::table_scope::TableScope;
 
 #[async_trait]
 pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
     /// Checks that the operator allows this path, as far as that can be determined without network access.
     fn check_allowed(&self, _path: &str) -> Result<()> {
         Ok(())
+    }
+
+    /// A backend that also applies a scope to the targets of links. `None` if the store has no links.
+    fn confined(&self, _scope: &Arc<TableScope>) -> Option<Arc<dyn Backend>> {
+        None
+    }
+
+    /// Checks that no link leads this path out of the writable part of the scope.
+    fn check_writable(&self, _path: &str) -> Result<()> {
+        Ok(())
+    }
+
+    async fn follow_links(&self, path: &str) -> Result<String> {
+        Ok(path.to_owned())
     }
 
     /// Lists all files whose path starts with `prefix`, page by page, in the store's order.

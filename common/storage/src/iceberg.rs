@@ -15,15 +15,39 @@ use iceberg::io::{
     StorageFactory,
 };
 use serde::{Deserialize, Serialize};
-use stevedore_types::error::ErrorKind;
+use stevedore_types::error::{Error, ErrorKind};
 
 use super::{PinnedFile, Store, StoreWriter};
 
 type Result<T> = std::result::Result<T, iceberg::Error>;
 
+/// The maximum stored size of a table's metadata file, manifest list, manifest or load record.
+pub const MAX_METADATA_BYTES: u64 = 256 << 20;
+/// Smaller files are not worth a request for their first bytes.
+const UNCHECKED_BYTES: u64 = 16 << 20;
+/// JSON, Avro, gzip, Zstandard and Iceberg's encryption.
+const METADATA_MAGIC: [&[u8]; 5] = [b"{", b"Obj\x01", b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"AGS1"];
+
 /// Returns a `FileIO` for a store. Paths are absolute URIs under the store's root, as returned by [`Store::uri`].
 pub fn file_io(store: &Store) -> FileIO {
-    FileIOBuilder::new(Arc::new(StoreFactory { store: Some(store.clone()) })).build()
+    // Caches keep the files of differently configured `FileIO`s apart.
+    let scope = store.scope.as_ref().map(|scope| ("scope", scope.digest()));
+    FileIOBuilder::new(Arc::new(StoreFactory { store: Some(store.clone()) })).with_props(scope).build()
+}
+
+/// Refuses a table's file that is too large to be read whole. Only metadata is read that way.
+async fn check_size(file: &PinnedFile, uri: &str) -> stevedore_types::Result<()> {
+    let refuse = |reason: &str| Err(Error::bad_data(format!("'{uri}' has {} bytes, {reason}", file.size())));
+    if file.size() > MAX_METADATA_BYTES {
+        return refuse(&format!("but the limit for metadata is {} MiB", MAX_METADATA_BYTES >> 20));
+    }
+    if file.size() > UNCHECKED_BYTES {
+        let start = file.read_range(0..64).await?;
+        if !METADATA_MAGIC.iter().any(|magic| start.trim_ascii_start().starts_with(magic)) {
+            return refuse("and is not a metadata file");
+        }
+    }
+    Ok(())
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -45,7 +69,7 @@ struct StoreStorage {
     store: Option<Store>,
 }
 
-fn explain(e: stevedore_types::Error) -> iceberg::Error {
+fn explain(e: Error) -> iceberg::Error {
     let kind = match e.kind() {
         ErrorKind::InvalidInput | ErrorKind::NotFound | ErrorKind::BadData => iceberg::ErrorKind::DataInvalid,
         ErrorKind::Unsupported => iceberg::ErrorKind::FeatureUnsupported,
@@ -89,7 +113,10 @@ impl Storage for StoreStorage {
     async fn read(&self, path: &str) -> Result<Bytes> {
         let (store, path) = self.locate(path)?;
         let file = store.open_current(&path).await.map_err(explain)?;
-        file.read_all(u64::MAX).await.map_err(explain)
+        if store.scope.is_some() {
+            check_size(&file, &store.uri(&path)).await.map_err(explain)?;
+        }
+        file.read_all(file.size()).await.map_err(explain)
     }
 
     async fn reader(&self, path: &str) -> Result<Box<dyn FileRead>> {

@@ -29,6 +29,8 @@ mod retry;
 #[doc(hidden)]
 pub mod service;
 mod source_reads;
+#[doc(hidden)]
+pub mod table_scope;
 mod table_uri;
 #[cfg(test)]
 mod tests;
@@ -54,9 +56,11 @@ pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERT
 use fs::FsBackend;
 pub use fs::protected::protect_local_path;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::HttpBackend;
 use hub::HubBackend;
+#[doc(hidden)]
+pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
@@ -79,6 +83,9 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::{Location, check_store_path};
 use stevedore_types::secret::Secret;
 use stevedore_types::storage_type::StorageType;
+use table_scope::{Access, TableScope};
+#[doc(hidden)]
+pub use table_uri::canonical as canonical_uri;
 pub use warehouse::Warehouse;
 
 /// The operator's restrictions on what a store may access.
@@ -152,8 +159,8 @@ impl StorageSpec {
     pub fn of_table_uri(uri: &str, policy: StoragePolicy) -> Result<Self> {
         let mut params = BTreeMap::new();
         let root = match table_uri::AzureUri::has_scheme(uri) {
-            true => warehouse::azure_location(uri, &mut params)?,
-            false => Location::parse_root(&table_uri::canonical(uri))?,
+            true => warehouse::azure_location(table_uri::top(uri), &mut params)?,
+            false => Location::parse_root(table_uri::top(&table_uri::canonical(uri)))?,
         };
         match root.storage_type() {
             StorageType::S3 | StorageType::Gcs | StorageType::Azblob | StorageType::Fs => {
@@ -268,6 +275,9 @@ impl Stores {
     /// # Errors
     /// Same as [`Store::build`].
     pub fn get(&self, spec: &StorageSpec) -> Result<Store> {
+        if let Some((spec, scope)) = spec.split_scope()? {
+            return Ok(self.get(&spec)?.confined(scope));
+        }
         let key = spec.digest();
         let mut stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(store) = stores.get(&key) {
@@ -290,6 +300,7 @@ pub struct Store {
     root: Arc<Location>,
     /// The top of the bucket or file system, as written in Iceberg metadata.
     top_uri: Arc<str>,
+    scope: Option<Arc<TableScope>>,
 }
 
 impl fmt::Debug for Store {
@@ -304,6 +315,9 @@ impl Store {
     /// # Errors
     /// Invalid parameters; a location that the policy blocks; an unsupported feature.
     pub fn build(spec: &StorageSpec) -> Result<Self> {
+        if let Some((spec, scope)) = spec.split_scope()? {
+            return Ok(Self::build(&spec)?.confined(scope));
+        }
         if !spec.root.is_folder() {
             return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
         }
@@ -348,6 +362,7 @@ impl Store {
             object: None,
             root: Arc::new(spec.root.clone()),
             top_uri: table_uri::of_store(spec).into(),
+            scope: None,
         }
     }
 
@@ -396,8 +411,13 @@ impl Store {
     /// Invalid input if the path is not a file path under the root.
     pub fn object_path(&self, path: &str) -> Result<object_store::path::Path> {
         let full = self.full_path(path)?;
-        object_store::path::Path::parse(&full)
-            .map_err(|e| Error::invalid(format!("invalid path '{path}': {e}")))
+        if let Some(scope) = &self.scope {
+            // Table writers create files below this path without asking the store again.
+            let directory = format!("{full}/");
+            scope.check(&directory, Access::Write)?;
+            self.backend.check_writable(&directory)?;
+        }
+        object::listing::path(&full).ok_or_else(|| Error::invalid(format!("invalid path '{path}'")))
     }
 
     /// Returns the absolute URI of the root as written in Iceberg metadata, without a trailing slash: `s3://bucket/wh`,
@@ -433,11 +453,27 @@ impl Store {
         Ok(full)
     }
 
+    async fn path_to_read(&self, path: &str) -> Result<String> {
+        let full = self.full_path(path)?;
+        self.check_scope(&full, Access::ReadUnowned)?;
+        if self.scope.is_some() {
+            self.check_unowned(&full).boxed().await?;
+        }
+        Ok(full)
+    }
+
+    fn path_to_write(&self, path: &str) -> Result<String> {
+        let full = self.full_path(path)?;
+        self.check_scope(&full, Access::Write)?;
+        Ok(full)
+    }
+
     fn full_prefix(&self, prefix: &str) -> Result<String> {
         let full = format!("{}{prefix}", self.root.path());
         if !full.is_empty() {
             check_store_path(self.root.storage_type(), full.trim_end_matches('/'))?;
         }
+        self.check_scope(&full, Access::Write)?;
         Ok(full)
     }
 
@@ -472,7 +508,7 @@ impl Store {
     /// # Errors
     /// Not found, naming the file; other store errors.
     pub async fn head(&self, path: &str) -> Result<FileEntry> {
-        let entry = self.backend.head(&self.full_path(path)?).await?;
+        let entry = self.backend.head(&self.path_to_read(path).await?).await?;
         Ok(self.below_root(entry))
     }
 
@@ -481,14 +517,15 @@ impl Store {
     /// # Errors
     /// Conflict if the file has already changed. Some stores detect this only on the first read.
     pub async fn open(&self, path: &str, version: &FileVersion) -> Result<PinnedFile> {
-        let file = self.backend.open(&self.full_path(path)?, version).await?;
+        let file = self.backend.open(&self.path_to_read(path).await?, version).await?;
         Ok(PinnedFile::new(file, path, version.clone()))
     }
 
     /// Reads small files whole, each pinned to the version that was listed. Returns one result per file, in order.
     pub async fn read_small(&self, files: Vec<(String, FileVersion)>) -> Vec<Result<Bytes>> {
         let full = files.iter().map(|(path, version)| Ok((self.full_path(path)?, version.clone())));
-        if let Ok(full) = full.collect::<Result<Vec<_>>>()
+        if self.scope.is_none()
+            && let Ok(full) = full.collect::<Result<Vec<_>>>()
             && let Some(read) = self.backend.read_at_once(full).await
         {
             return read;
@@ -508,7 +545,7 @@ impl Store {
 
     /// Writes a whole file, replacing any existing one.
     pub async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
-        self.backend.put(&self.full_path(path)?, bytes, false).await
+        self.backend.put(&self.path_to_write(path)?, bytes, false).await
     }
 
     /// Writes a whole file that must not exist yet.
@@ -516,12 +553,12 @@ impl Store {
     /// # Errors
     /// Already exists; other store errors.
     pub async fn put_new(&self, path: &str, bytes: Bytes) -> Result<()> {
-        self.backend.put(&self.full_path(path)?, bytes, true).await
+        self.backend.put(&self.path_to_write(path)?, bytes, true).await
     }
 
     /// Writes a file in chunks. It is visible and durable when [`StoreWriter::finish`] returns.
     pub async fn writer(&self, path: &str) -> Result<StoreWriter> {
-        Ok(StoreWriter(self.backend.writer(&self.full_path(path)?).await?))
+        Ok(StoreWriter(self.backend.writer(&self.path_to_write(path)?).await?))
     }
 
     /// Renames a file within the root, replacing any existing file with the new name. On object stores this is a server-side
@@ -530,12 +567,12 @@ impl Store {
     /// # Errors
     /// Not found, naming the file; other store errors.
     pub async fn rename(&self, from: &str, to: &str) -> Result<()> {
-        self.backend.rename(&self.full_path(from)?, &self.full_path(to)?).await
+        self.backend.rename(&self.path_to_write(from)?, &self.path_to_write(to)?).await
     }
 
     /// Deletes a file. A missing file is not an error.
     pub async fn delete(&self, path: &str) -> Result<()> {
-        self.backend.delete(&self.full_path(path)?).await
+        self.backend.delete(&self.path_to_write(path)?).await
     }
 
     /// Deletes a file if it still has the given version. Returns whether it was deleted or was already missing.
@@ -543,7 +580,7 @@ impl Store {
     /// A version that arrives during the call is kept, unless the store lacks conditional deletes. On an object store, it counts
     /// as having arrived after the deletion. Repeat a call that a crash has interrupted.
     pub async fn delete_if_unchanged(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        let full = self.full_path(path)?;
+        let full = self.path_to_write(path)?;
         self.backend.resume_deletion(&full, version).await?;
         match self.backend.head(&full).await {
             Ok(entry) if entry.version.same_content(version) => {
@@ -595,7 +632,7 @@ impl Store {
     /// # Errors
     /// Not supported if the store cannot sign URLs or has no signing key.
     pub async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {
-        self.backend.presign(upload, &self.full_path(path)?, expires).await
+        self.backend.presign(upload, &self.path_to_write(path)?, expires).await
     }
 }
 

@@ -17,17 +17,33 @@ pub(crate) fn of_store(spec: &StorageSpec) -> String {
     AzureUri { container: spec.root.authority(), account: &account, cloud, path: "" }.uri()
 }
 
-/// Rewrites a URI that another engine wrote to the form that [`of_store`] uses.
-pub(crate) fn canonical(uri: &str) -> String {
+/// Rewrites a URI that another engine wrote to the form that Stevedore writes.
+pub fn canonical(uri: &str) -> String {
     if let Some(azure) = AzureUri::parse(uri) {
         return azure.uri();
     }
-    let aliases = [("s3a://", "s3://"), ("gcs://", "gs://"), ("fs://", "file://")];
+    let aliases = [("s3a://", "s3://"), ("s3n://", "s3://"), ("gcs://", "gs://"), ("fs://", "file://")];
     let replaced =
         aliases.iter().find_map(|(alias, scheme)| Some(format!("{scheme}{}", uri.strip_prefix(alias)?)));
     let local =
         || uri.strip_prefix("file:").unwrap_or(uri).strip_prefix('/').filter(|path| !path.starts_with('/'));
-    replaced.or_else(|| local().map(|path| format!("file:///{path}"))).unwrap_or_else(|| uri.to_owned())
+    let uri =
+        replaced.or_else(|| local().map(|path| format!("file:///{path}"))).unwrap_or_else(|| uri.to_owned());
+    // In a bucket, every slash is part of the name.
+    match uri.strip_prefix("file://") {
+        Some(path) if path.contains("//") => format!("file://{}", single_slashes(path)),
+        _ => uri,
+    }
+}
+
+pub(crate) fn single_slashes(path: &str) -> String {
+    let parts = path.split_inclusive('/').enumerate();
+    parts.filter(|(index, part)| *index == 0 || *part != "/").map(|(_, part)| part).collect()
+}
+
+/// A URI without its path.
+pub(crate) fn top(uri: &str) -> &str {
+    uri.match_indices('/').nth(2).map_or(uri, |(slash, _)| &uri[..=slash])
 }
 
 #[cfg(test)]
@@ -43,6 +59,8 @@ mod tests {
             ("s3a://b/t", "s3://b/t"),
             ("file:/t", "file:///t"),
             ("/t", "file:///t"),
+            ("file:/a//t/", "file:///a/t/"),
+            ("s3n://b/a//t", "s3://b/a//t"),
             ("file:///t", "file:///t"),
         ] {
             assert_eq!(canonical(other), ours);

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+use iceberg::spec::TableMetadata;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::Rights;
 use stevedore_state::catalog;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
+use stevedore_state::catalog::imports::{self, ImportCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_tables::committer::Committer;
+use stevedore_tables::scope::{self, RESERVED_DIRECTORIES};
 use stevedore_tables::stores::Stores;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
@@ -20,9 +23,6 @@ use crate::execution::Execution;
 use crate::names::{existing_database, qualified};
 use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
-
-/// The directories of the warehouse that hold the cluster's own files and internal stages.
-const RESERVED_DIRECTORIES: [&str; 2] = ["_stevedore", "stages"];
 
 /// Adds existing Iceberg tables to the catalog.
 pub(crate) struct TableRegistrar {
@@ -51,7 +51,8 @@ impl TableRegistrar {
         // A database may have such a name too. Its tables' directories end with a UUID.
         let has_uuid =
             rest.get(rest.len().saturating_sub(36)..).is_some_and(|end| Uuid::try_parse(end).is_ok());
-        let is_reserved = RESERVED_DIRECTORIES.contains(&first) && (rest.contains('/') || !has_uuid);
+        let is_reserved =
+            RESERVED_DIRECTORIES.contains(&format!("{first}/").as_str()) && (rest.contains('/') || !has_uuid);
         if !path.split('/').all(is_plain) || is_reserved {
             return Err(Error::invalid(format!(
                 "'{}' cannot be the directory of a table",
@@ -59,6 +60,24 @@ impl TableRegistrar {
             )));
         }
         Ok(path)
+    }
+
+    /// Authorizes a table's files outside its directory, and returns the paths to record for them.
+    async fn imports(
+        &self,
+        files: &WarehouseFiles,
+        table: &TableMetadata,
+        uuid: Uuid,
+    ) -> Result<Vec<String>> {
+        let store = self.stores.warehouse().store();
+        let outside = self.committer.outside_files(store, table).await?;
+        files.require_readable(&outside)?;
+        if outside.is_empty() || self.replica.level()? < imports::LEVEL {
+            return Ok(Vec::new());
+        }
+        let paths = scope::imports_of(&outside);
+        scope::save_imports(store, uuid, &paths).await?;
+        Ok(paths)
     }
 
     pub(crate) async fn register_table(
@@ -95,7 +114,8 @@ impl TableRegistrar {
         let is_known = external::has_uuid(&*view, existing.uuid())?;
         drop(view);
         let uuid = if is_known { Uuid::now_v7() } else { existing.uuid() };
-        let adopted = self.committer.adopt_table(&existing, location, (&directory, uuid)).await?;
+        let paths = self.imports(&files, &existing, uuid).await?;
+        let adopted = self.committer.adopt_table(store, &existing, location, (&directory, uuid)).await?;
         let metadata = &adopted.metadata;
         let table = NewTable {
             database,
@@ -115,10 +135,11 @@ impl TableRegistrar {
                 data_size: adopted.totals.bytes,
             },
         };
-        let proposal = self
-            .proposer
-            .submit_command(handle, 1, Command::External(ExternalCommand::Register(table)))
-            .await;
+        let command = match paths.is_empty() {
+            true => Command::External(ExternalCommand::Register(table)),
+            false => Command::Imports(ImportCommand::Register { table, paths }),
+        };
+        let proposal = self.proposer.submit_command(handle, 1, command).await;
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[adopted.metadata_location]).await;
         }

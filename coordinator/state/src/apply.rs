@@ -140,6 +140,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::RemoveLoads { job, round, step } => jobs::removal::run(writes, *job, *round, step),
         Command::Pipe(command) => pipes::run(writes, command),
         Command::EventSource(command) => event_sources::run(writes, command),
+        Command::Imports(command) => catalog::imports::run(writes, command),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),
         Command::Catalog(command) => external_catalogs::run(writes, command),

@@ -40,6 +40,7 @@ use stevedore_types::{Error, Result};
 use crate::accounts::sponsors::AccessChange;
 use crate::accounts::{AccountCommand, Grantee};
 use crate::catalog::external::ExternalCommand;
+use crate::catalog::imports::ImportCommand;
 use crate::catalog::views::{ViewChange, ViewCommand};
 use crate::catalog::{StageFormat, StageKind};
 pub use crate::changes::{
@@ -412,6 +413,8 @@ pub enum Command {
         step: RemovalStep,
     },
     View(ViewCommand),
+    #[doc(hidden)]
+    Imports(ImportCommand),
     /// Changes by other engines, through the Iceberg REST catalog.
     External(ExternalCommand),
     /// External catalogs, and commits to their tables.
@@ -517,6 +520,8 @@ impl Command {
             Self::RemoveLoads { .. } => "remove_loads",
             Self::Pipe(command) => command.name(),
             Self::EventSource(command) => command.name(),
+            Self::Imports(ImportCommand::Register { .. }) => "register_table",
+            Self::Imports(ImportCommand::Record { .. }) => "record_imports",
             Self::View(command) => command.change.name(),
             Self::External(command) => command.name(),
             Self::Catalog(command) => command.name(),
@@ -549,6 +554,7 @@ impl Command {
                 | Self::CreateConnection { .. }
                 | Self::CreateStage { .. }
                 | Self::CreateFileFormat { .. }
+                | Self::Imports(ImportCommand::Register { .. })
                 | Self::View(ViewCommand { change: ViewChange::Create { .. }, .. })
                 | Self::Stream(StreamCommand::Create { .. })
                 | Self::Task(TaskCommand::Create { .. })

@@ -172,6 +172,9 @@ pub(crate) fn table(id: TableId) -> Key {
 pub(crate) fn database_properties(database: DatabaseId) -> Key {
     Key::new(b"Cp").u64(database.0)
 }
+pub(crate) fn imports(directory: &str) -> Key {
+    Key::new(b"Co").text(directory)
+}
 pub(crate) fn all_table_names() -> Key {
     Key::new(b"Cn")
 }

@@ -9,6 +9,7 @@ use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::{Error, Result};
 
 use crate::accounts::sponsors;
+use crate::catalog::imports;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -54,6 +55,9 @@ pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Out
     }
     if feature_level(writes.view())? < sponsors::LEVEL && sponsors::LEVEL <= level {
         sponsors::upgrade(writes)?;
+    }
+    if level >= imports::LEVEL && writes.level()? < imports::LEVEL {
+        imports::mark_unrecorded(writes)?;
     }
     if level > feature_level(writes.view())? {
         writes.put(keys::feature_level(), &Raised { level, version: version.to_owned() })?;

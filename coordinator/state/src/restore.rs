@@ -195,6 +195,17 @@ pub fn add_table(view: &dyn ReadView, now_ms: UnixMillis, new: &NewTable) -> Res
     })
 }
 
+/// Sets the imported paths of a table that was registered after the backup.
+#[doc(hidden)]
+pub fn set_imports(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: &catalog::Table,
+    paths: Vec<String>,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| Ok(catalog::imports::put(writes, table, Some(paths))?))
+}
+
 /// Renames a table that was renamed after the backup.
 ///
 /// # Errors

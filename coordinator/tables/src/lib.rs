@@ -16,6 +16,7 @@ pub mod loaded_files;
 pub mod locks;
 pub mod new_table;
 pub mod rest_client;
+pub mod scope;
 pub mod stores;
 pub mod table_queues;
 pub mod unpurged;

@@ -32,6 +32,7 @@ use super::failure::changed;
 use super::list::UNFINISHED;
 use crate::buffers::BufferPool;
 use crate::directory::{DirectoryPage, PageRequest};
+use crate::table_scope::{Access, TableScope};
 
 const STREAM_CHUNK: u64 = 1 << 20;
 /// Text files are read in 1 MiB chunks, row groups in larger ones. All stores share the pool, so that retained memory is
@@ -41,6 +42,7 @@ static READ_BUFFERS: LazyLock<BufferPool> = LazyLock::new(|| BufferPool::of_size
 #[derive(Debug, Clone)]
 pub(crate) struct FsBackend {
     roots: Arc<[PathBuf]>,
+    scope: Option<Arc<TableScope>>,
 }
 
 impl FsBackend {
@@ -59,10 +61,29 @@ impl FsBackend {
             ))
             .hint(hint));
         }
-        Ok(Self { roots: roots.into() })
+        Ok(Self { roots: roots.into(), scope: None })
     }
 
     fn allowed(&self, resolved: &Path) -> bool {
+        self.is_under_root(resolved)
+            && self.scope.as_ref().is_none_or(|scope| scope.allows_resolved(resolved, Access::ReadUnowned))
+    }
+
+    /// Checks the scope for a file that need not exist. The file itself may be a link, which writes and deletes do not follow.
+    fn check_scope(&self, path: &str, needed: Access) -> Result<()> {
+        let Some(scope) = &self.scope else { return Ok(()) };
+        let named = Path::new("/").join(path);
+        let resolve =
+            |folder: &Path| Some(folder.canonicalize().ok()?.join(named.strip_prefix(folder).ok()?));
+        let real = named.ancestors().skip(usize::from(!path.ends_with('/'))).find_map(resolve);
+        if real.is_some_and(|real| scope.allows_resolved(&real, needed)) {
+            Ok(())
+        } else {
+            Err(scope.refusal(path))
+        }
+    }
+
+    fn is_under_root(&self, resolved: &Path) -> bool {
         self.roots.iter().any(|root| protected::reaches(root, resolved))
     }
 
@@ -78,7 +99,10 @@ impl FsBackend {
         let named = Path::new("/").join(path);
         match named.canonicalize() {
             Ok(real) if self.allowed(&real) => Ok(real),
-            Ok(_) => Err(self.refused(path)),
+            Ok(real) => match &self.scope {
+                Some(scope) if self.is_under_root(&real) => Err(scope.refusal(path)),
+                _ => Err(self.refused(path)),
+            },
             Err(e) => {
                 // Do not reveal whether a file outside the roots exists.
                 self.resolve_ancestor(path)?;
@@ -91,12 +115,14 @@ impl FsBackend {
     fn resolve_ancestor(&self, path: &str) -> Result<PathBuf> {
         let named = Path::new("/").join(path);
         let real = named.ancestors().skip(1).find_map(|folder| folder.canonicalize().ok());
-        real.filter(|real| self.allowed(real)).ok_or_else(|| self.refused(path))
+        self.check_scope(path, Access::ReadUnowned)?;
+        real.filter(|real| self.is_under_root(real)).ok_or_else(|| self.refused(path))
     }
 
     /// Creates the parent directories of a new file and returns its resolved path.
     fn prepare(&self, path: &str) -> Result<PathBuf> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+        self.check_writable(path)?;
         self.resolve_ancestor(path)?;
         let named = Path::new("/").join(folder);
         std::fs::create_dir_all(&named).map_err(|e| explain(e, folder))?;
@@ -110,7 +136,10 @@ impl FsBackend {
     /// Resolves only the directory, so that a link itself is deleted, never its target. `None` if the directory is missing.
     fn to_delete(&self, path: &str) -> Result<Option<PathBuf>> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
-        match self.resolve(folder) {
+        self.check_writable(path)?;
+        // A scope may have a file without its directory.
+        let resolved = Self { scope: None, ..self.clone() }.resolve(folder);
+        match resolved {
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => Ok(None),
             folder => Ok(Some(folder?.join(name))),
         }
@@ -231,6 +260,19 @@ impl Backend for FsBackend {
             // The path does not exist (yet), so check its nearest ancestor.
             Err(_) => self.resolve_ancestor(path).map(|_| ()),
         }
+    }
+
+    fn confined(&self, scope: &Arc<TableScope>) -> Option<Arc<dyn Backend>> {
+        Some(Arc::new(Self { scope: Some(Arc::clone(scope)), ..self.clone() }))
+    }
+
+    fn check_writable(&self, path: &str) -> Result<()> {
+        self.check_scope(path, Access::Write)
+    }
+
+    async fn follow_links(&self, path: &str) -> Result<String> {
+        let (this, path) = (self.clone(), path.to_owned());
+        blocking(move || Ok(this.resolve(&path)?.to_string_lossy().trim_start_matches('/').to_owned())).await
     }
 
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {

@@ -135,7 +135,7 @@ fn percent_decoded(text: &str) -> String {
 }
 
 /// Converts an object name to a library path. Returns `None` for names that cannot be used in a request: `/a`, `a/../b`.
-pub(super) fn path(name: &str) -> Option<Path> {
+pub(crate) fn path(name: &str) -> Option<Path> {
     if let Ok(path) = Path::parse(name)
         && !name.is_empty()
         && path.as_ref() == name

@@ -10,7 +10,7 @@ use stevedore_state::jobs::{self, PurgeOutcome};
 use stevedore_state::ledger::LoadId;
 use stevedore_state::restore::{self, RestoredFile, RestoredLoad};
 use stevedore_state::streams::StreamMove;
-use stevedore_storage::{ListOptions, Store};
+use stevedore_storage::{ListOptions, MAX_METADATA_BYTES, Store};
 use stevedore_tables::committer::load_record;
 use stevedore_tables::committer::load_record::{Line, newest, written_ms, written_ms_of_path};
 use stevedore_tables::committer::sweep::file_name;
@@ -52,26 +52,25 @@ impl Records {
 }
 
 pub(super) struct RecordReader<'a> {
-    warehouse: &'a Store,
     backup_ms: UnixMillis,
     progress: &'a Progress,
     requests: Semaphore,
 }
 
 impl<'a> RecordReader<'a> {
-    pub(super) fn new(warehouse: &'a Store, backup_ms: UnixMillis, progress: &'a Progress) -> Self {
-        Self { warehouse, backup_ms, progress, requests: Semaphore::new(CONCURRENCY) }
+    pub(super) fn new(backup_ms: UnixMillis, progress: &'a Progress) -> Self {
+        Self { backup_ms, progress, requests: Semaphore::new(CONCURRENCY) }
     }
 
     /// Follows the chain of records from a version back to the backup. Records of failed commits are not part of it.
-    pub(super) async fn read(&self, metadata: &TableMetadata) -> Result<Records> {
+    pub(super) async fn read(&self, table: &Store, metadata: &TableMetadata) -> Result<Records> {
         let mut records = Records::default();
         let mut next = newest(metadata).map(str::to_owned);
         if next.is_none() {
             return Ok(records);
         }
         let since_ms = self.backup_ms - MAX_CLOCK_SKEW_MS;
-        let mut stored = self.read_since(metadata, since_ms).await?;
+        let mut stored = self.read_since(table, metadata, since_ms).await?;
         while let Some(name) = next.take() {
             let on_ms = written_ms(&name)
                 .ok_or_else(|| Error::bad_data(format!("'{name}' is not a valid name of a load record")))?;
@@ -91,19 +90,19 @@ impl<'a> RecordReader<'a> {
     /// Lists the directory and reads in parallel, since following the chain would take one round trip per record.
     async fn read_since(
         &self,
+        table: &Store,
         metadata: &TableMetadata,
         since_ms: UnixMillis,
     ) -> Result<HashMap<String, Bytes>> {
-        let folder = self.warehouse.path_of_uri(&load_record::folder(metadata))?;
-        let files = self.warehouse.list(&format!("{folder}/"), ListOptions::default());
+        let folder = table.path_of_uri(&load_record::folder(metadata))?;
+        let files = table.list(&format!("{folder}/"), ListOptions::default());
         let is_recent = |path: &str| written_ms_of_path(path).is_some_and(|on_ms| on_ms >= since_ms);
         let files: Vec<_> =
             files.try_filter(|file| std::future::ready(is_recent(&file.path))).try_collect().await?;
         self.progress.commits.add_total(files.len());
         let reads = files.into_iter().map(|file| async move {
             let _permit = self.requests.acquire().await;
-            let bytes =
-                self.warehouse.open(&file.path, &file.version).await?.read_all(file.version.size).await?;
+            let bytes = table.open(&file.path, &file.version).await?.read_all(MAX_METADATA_BYTES).await?;
             self.progress.commits.advance();
             // A copy, because a response can keep a much larger network buffer alive.
             Ok((file_name(&file.path).to_owned(), Bytes::copy_from_slice(&bytes)))

@@ -2,17 +2,21 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use stevedore_jobs::maintenance::descriptions::Description;
 use stevedore_raft::seed::Seed;
-use stevedore_state::catalog::{self, Table};
+use stevedore_state::catalog::external::table_directory;
+use stevedore_state::catalog::{self, Table, imports};
 use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::ledger::LoadId;
+use stevedore_state::level::feature_level;
 use stevedore_state::restore::{self, TableVersion};
 use stevedore_state::streams::StreamMove;
+use stevedore_storage::Store;
+use stevedore_tables::scope;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::loads::{self, RecordReader, Records, Replayed};
@@ -50,6 +54,21 @@ pub(super) struct Restored {
     pub(super) gaps: Vec<String>,
 }
 
+impl Restored {
+    fn add_damaged(&mut self, target: TableToRestore, error: &Error) {
+        let (name, effect) = match target {
+            TableToRestore::Known(table, name, note) => {
+                self.ids.insert(table.uuid, table.id);
+                let (outcome, loads) = (Outcome::Unchanged, Replayed::default());
+                self.tables.push(RestoredTable { name: name.clone(), outcome, loads, note });
+                (name, "uses its version in the backup")
+            }
+            TableToRestore::New(table) => (format!("{}.{}", table.database, table.name), "skips it"),
+        };
+        self.gaps.push(format!("table '{name}' is damaged, so the restore {effect}: {error}"));
+    }
+}
+
 /// A table whose newest version is to be found.
 enum TableToRestore {
     /// In the backup, under this name and with this note in the report.
@@ -63,6 +82,7 @@ struct Stored {
     found: FoundVersion,
     version: TableVersion,
     records: Records,
+    imports: Vec<String>,
 }
 
 /// A table of the backup, with its database and the warehouse's description of it.
@@ -99,14 +119,20 @@ impl Tables<'_> {
         let checkpoint = self.versions.checkpoint.tables.iter();
         let locations: HashMap<Uuid, &str> =
             checkpoint.map(|table| (table.description.uuid, table.metadata_location.as_str())).collect();
-        let reader = RecordReader::new(self.versions.warehouse, self.backup_ms, self.progress);
+        let reader = RecordReader::new(self.backup_ms, self.progress);
         let (locations, reader) = (&locations, &reader);
         let reads = targets.into_iter().map(|target| async move {
-            self.read(&target, locations, reader).await.map(|stored| (target, stored))
+            let stored = self.read(&target, locations, reader).await;
+            (target, stored)
         });
         let mut reads = stream::iter(reads).buffered(CONCURRENCY);
-        while let Some((target, stored)) = reads.try_next().await? {
-            self.write(target, stored, &mut restored)?;
+        while let Some((target, stored)) = reads.next().await {
+            match stored {
+                Err(error) if matches!(error.kind(), ErrorKind::BadData | ErrorKind::Internal) => {
+                    restored.add_damaged(target, &error)
+                }
+                stored => self.write(target, stored?, &mut restored)?,
+            }
             self.progress.tables.advance();
         }
         restored.tables.sort_by(|a, b| a.name.cmp(&b.name));
@@ -211,6 +237,22 @@ impl Tables<'_> {
         self.seed.write(&restore::rename_table(&self.seed.view(), self.now_ms, from, to)?)
     }
 
+    /// The warehouse as a table may access it, and the imports that the backup lacks.
+    async fn confine(&self, target: &TableToRestore, directory: &str) -> Result<(Store, Vec<String>)> {
+        let warehouse = self.versions.warehouse;
+        let has_imports = feature_level(&self.seed.view())? >= imports::LEVEL;
+        match target {
+            TableToRestore::New(table) if has_imports => {
+                let imports = scope::saved_imports(warehouse, table.uuid).await?;
+                Ok((warehouse.confined(scope::with_imports(warehouse, directory, &imports)), imports))
+            }
+            _ => Ok((
+                warehouse.confined(scope::of_table(&self.seed.view(), warehouse, directory)?),
+                Vec::new(),
+            )),
+        }
+    }
+
     /// Returns `None` if the table is no longer in the warehouse.
     async fn read(
         &self,
@@ -226,7 +268,10 @@ impl Tables<'_> {
             TableToRestore::New(table) => (table.uuid, table.metadata_folder.as_str(), None),
         };
         let known = locations.get(&uuid).copied();
-        let Some(found) = self.versions.find(folder, known).await? else { return Ok(None) };
+        let (warehouse, imports) = self.confine(target, table_directory(&format!("{folder}/"))).await?;
+        let committer = self.versions.committer.for_store(&warehouse);
+        let versions = Versions { committer: &committer, warehouse: &warehouse, ..self.versions };
+        let Some(found) = versions.find(folder, known).await? else { return Ok(None) };
         let (metadata, checkpoint) = (&*found.metadata, self.versions.checkpoint);
         let is_older = metadata.last_updated_ms() < checkpoint.taken_on_ms
             && !versions::jobs_of(metadata).iter().any(|job| checkpoint.live_jobs.contains(job));
@@ -234,7 +279,7 @@ impl Tables<'_> {
             // It was dropped, and its description is outdated.
             return Ok(None);
         }
-        let totals = self.versions.committer.totals(metadata).await?;
+        let totals = committer.totals(metadata).await?;
         let version = TableVersion {
             metadata_location: found.location.clone(),
             schema_id: metadata.current_schema_id(),
@@ -247,12 +292,13 @@ impl Tables<'_> {
             },
         };
         let is_unchanged = in_backup == Some(found.location.as_str());
-        let records = if is_unchanged { Records::default() } else { reader.read(metadata).await? };
-        Ok(Some(Stored { found, version, records }))
+        let records =
+            if is_unchanged { Records::default() } else { reader.read(&warehouse, metadata).await? };
+        Ok(Some(Stored { found, version, records, imports }))
     }
 
     fn write(&self, target: TableToRestore, stored: Option<Stored>, restored: &mut Restored) -> Result<()> {
-        let Some(Stored { found, version, records }) = stored else {
+        let Some(Stored { found, version, records, imports }) = stored else {
             if let TableToRestore::Known(table, name, note) = target {
                 self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, table.id)?)?;
                 restored.tables.push(RestoredTable {
@@ -274,6 +320,9 @@ impl Tables<'_> {
             }
             TableToRestore::New(description) => (Outcome::Added, self.add(description, version)?),
         };
+        if !imports.is_empty() {
+            self.seed.write(&restore::set_imports(&self.seed.view(), self.now_ms, &table, imports)?)?;
+        }
         let loads = loads::replay(
             self.seed,
             table.id,

@@ -25,6 +25,7 @@ use crate::backup::checkpoint::Checkpoint;
 const MAX_DDL_COMMIT_MS: i64 = 300_000;
 /// Metadata files read concurrently.
 const CONCURRENCY: usize = 8;
+const MAX_HINT_BYTES: u64 = 1024;
 
 /// What decides whether a version was committed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -122,7 +123,9 @@ impl Versions<'_> {
             None => {
                 let metadata = self.committer.load(&location(highest)).await?;
                 let is_listed = |parent: &&str| names.iter().any(|name| name == file_name(parent));
-                parent_of(&metadata).filter(is_listed).map_or_else(|| location(highest), str::to_owned)
+                parent_of(&metadata)
+                    .filter(is_listed)
+                    .map_or_else(|| location(highest), |parent| location(file_name(parent)))
             }
         };
         let first_number = number_of(file_name(&first));
@@ -170,6 +173,9 @@ impl Versions<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             file => file?,
         };
+        if file.size() > MAX_HINT_BYTES {
+            return Ok(None);
+        }
         let hint = file.read_all(file.size()).await?;
         Ok(Some(format!("{}{METADATA_SUFFIX}", String::from_utf8_lossy(&hint).trim())))
     }

@@ -9,6 +9,7 @@ use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_storage::ListOptions;
+use stevedore_tables::committer::gc;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
@@ -226,13 +227,10 @@ impl RestCatalog {
             };
             self.proposer.propose_once(&change.handle, command).await?;
             if purge {
-                let (store, directory) = (
-                    self.context.stores.warehouse().store(),
-                    external::table_directory(&table.metadata_location),
-                );
-                if let Err(error) = async { store.delete_folder(&store.path_of_uri(directory)?).await }.await
-                {
-                    tracing::warn!(directory, %error, "files of a purged table were not deleted");
+                let location = &table.metadata_location;
+                let store = self.context.stores.table_store(location);
+                if let Err(error) = gc::purge(&self.context.committer, &store, location).await {
+                    tracing::warn!(location, %error, "files of a purged table were not deleted");
                 }
             }
             Ok(())

@@ -7,6 +7,7 @@ use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode};
 use stevedore_jobs::maintenance::{compaction, history};
 use stevedore_parser::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
+use stevedore_tables::committer::gc;
 use stevedore_tables::context::Context;
 use stevedore_types::{ErrorKind, Result};
 
@@ -53,6 +54,9 @@ impl Engine {
         }
         if what != OptimizeWhat::Compact {
             let table = existing_table(&*self.replica.read().await?, handle, table)?;
+            if what == OptimizeWhat::Purge {
+                gc::require_enabled(&*context.committer.head(&table.metadata_location).await?, &name)?;
+            }
             rows.extend(purge(&context, &table, dry_run).await?);
         }
         self.proposer.save(handle, &rows).await?;

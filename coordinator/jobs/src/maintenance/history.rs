@@ -10,7 +10,8 @@ use stevedore_state::{jobs, streams, transactions};
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{
-    ExpiredFiles, Moment, Retention, last_expiry_ms, load_record, options, record_gaps, sweep, tag_if_thinned,
+    ExpiredFiles, Moment, Retention, gc, last_expiry_ms, load_record, options, record_gaps, sweep,
+    tag_if_thinned,
 };
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
@@ -73,6 +74,9 @@ fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
 /// The snapshots of a table that are past retention.
 pub async fn expired(context: &Context, table: &Table, mut moment: Moment) -> Result<Vec<i64>> {
     let metadata = context.committer.load(&table.metadata_location).await?;
+    if !gc::is_enabled(&metadata) {
+        return Ok(Vec::new());
+    }
     let offsets = offsets(&*context.replica.local(), table)?;
     let retention = options::retention(&table.options);
     let can_thin = context.replica.level()? >= THINNING_LEVEL
@@ -91,7 +95,7 @@ pub async fn expired(context: &Context, table: &Table, mut moment: Moment) -> Re
 pub(super) async fn has_excess(context: &Context, table: &Table, now_ms: i64) -> Result<bool> {
     let metadata = context.committer.load(&table.metadata_location).await?;
     let retention = options::retention(&table.options);
-    blocking(move || retention.has_excess(&metadata, now_ms)).await
+    blocking(move || gc::is_enabled(&metadata) && retention.has_excess(&metadata, now_ms)).await
 }
 
 /// Removes snapshots from a table's history. Returns the files that only they used, which are now unreferenced.
@@ -136,7 +140,7 @@ impl Operation for Expiry<'_> {
             (record_gaps(&metadata, &expired), tag_if_thinned(&metadata, &expired), expired)
         })
         .await?;
-        if expired.is_empty() {
+        if expired.is_empty() || !gc::is_enabled(&base.metadata) {
             return Ok(None);
         }
         let mut pending = committer.plan_expire(&base.metadata, &expired, replica.now_ms()).await?;
@@ -171,7 +175,7 @@ pub async fn delete_orphans(context: &Context, table: &Table, paths: &[String]) 
         return Ok(());
     };
     let metadata = context.committer.load(&current.metadata_location).await?;
-    let store = context.stores.warehouse().store();
+    let store = &context.stores.table_store(&table.metadata_location);
     if let Some(expired_ms) = last_expiry_ms(&metadata) {
         let Moment { now_ms, unread_ms } = moment(context).await?;
         if expired_ms >= unread_ms || expired_ms + context.scheduling.keep_unused_ms > now_ms {
@@ -196,7 +200,7 @@ pub(super) async fn old_files(context: &Context, table: &Table) -> Result<(Vec<S
     let records_before_ms = context.replica.now_ms() - context.scheduling.keep_load_records_ms;
     // Only their age protects the metadata files of a running commit, so it is measured in real time.
     let older_than_ms = context.replica.real_now_ms() - context.scheduling.orphans_after_ms;
-    let store = context.stores.warehouse().store();
+    let store = &context.stores.table_store(&table.metadata_location);
     // The metadata file may have been deleted by now, if the table changes often.
     let folder = store.path_of_uri(table_directory(&table.metadata_location).trim_end_matches('/'))?;
     let is_old =
@@ -219,9 +223,12 @@ pub(super) async fn orphans_among(context: &Context, table: &Table, old: Vec<Str
     // Read the table after the listing, so that everything it refers to now is kept, whatever it referred to before.
     let Some(current) = catalog::table_by_id(&*view, table.id)? else { return Ok(Vec::new()) };
     drop(view);
+    if !gc::is_enabled(&*context.committer.load(&current.metadata_location).await?) {
+        return Ok(Vec::new());
+    }
     let named = context.committer.named_files(&current.metadata_location).await?;
     let scheduled = context.committer.scheduled_for_deletion(table_directory(&current.metadata_location));
-    let store = context.stores.warehouse().store();
+    let store = &context.stores.table_store(&table.metadata_location);
     let is_kept = |path: &String| {
         let name = sweep::file_name(path);
         named.contains(name) || live.iter().any(|job| name.starts_with(job.as_str()))

@@ -8,6 +8,7 @@
 pub mod compaction;
 pub mod descriptions;
 pub mod history;
+mod imports;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -117,6 +118,7 @@ impl TableMaintenance {
 
     /// Runs until the term ends.
     pub(crate) async fn run(self, term: CancellationToken) {
+        let _imports = AbortOnDropHandle::new(tokio::spawn(imports::record_all(self.context.clone())));
         let mut events = self.context.replica.events();
         let mut rounds = self.context.replica.timer().interval(EVERY);
         let mut changed = BTreeSet::new();
@@ -249,7 +251,7 @@ impl TableMaintenance {
             seen.listing = Some(AbortOnDropHandle::new(tokio::spawn(async move {
                 let _permit = listings.acquire().await;
                 let (records, others) = history::old_files(&context, &table).await?;
-                sweep::delete_files(context.stores.warehouse().store(), &records).await?;
+                sweep::delete_files(&context.stores.table_store(&table.metadata_location), &records).await?;
                 Ok(others)
             })));
         }

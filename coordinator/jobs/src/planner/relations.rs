@@ -60,7 +60,7 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
         RelationTarget::Table { metadata_location, empty, snapshot_id, .. } => {
             v1::relation::Relation::Table(v1::TableScan {
                 metadata_location: metadata_location.clone(),
-                warehouse: Some(access_of(stores.warehouse().spec())),
+                warehouse: Some(stores.table_access(view, metadata_location)?),
                 snapshot_id: snapshot_id.unwrap_or(0),
                 empty: *empty,
                 ..v1::TableScan::default()
@@ -79,7 +79,7 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
         RelationTarget::Stream { metadata_location, from, to, append_only, .. } => {
             v1::relation::Relation::Stream(v1::StreamScan {
                 metadata_location: metadata_location.clone(),
-                warehouse: Some(access_of(stores.warehouse().spec())),
+                warehouse: Some(stores.table_access(view, metadata_location)?),
                 from_snapshot: from.unwrap_or(0),
                 to_snapshot: to.unwrap_or(0),
                 append_only: *append_only,

@@ -4,7 +4,7 @@ use stevedore_proto::v1;
 use stevedore_state::jobs::{self, RewrittenTable};
 use stevedore_state::ledger::LoadId;
 use stevedore_state::view::ReadView;
-use stevedore_tables::stores::{Stores, access_of};
+use stevedore_tables::stores::Stores;
 use stevedore_types::ids::JobId;
 use stevedore_types::row_action::RowAction;
 use stevedore_types::{Error, Result};
@@ -37,7 +37,7 @@ pub(super) fn source(
     }
     let scan = v1::TableScan {
         metadata_location: table.metadata_location.clone(),
-        warehouse: Some(access_of(stores.warehouse().spec())),
+        warehouse: Some(stores.table_access(view, &table.metadata_location)?),
         numbered: true,
         part,
         parts: table.slices,

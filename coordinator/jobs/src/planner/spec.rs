@@ -81,7 +81,8 @@ async fn slice_of_plan(
         && let Some((_, rewritten, part)) = removal.slices().find(|(index, ..)| *index == attempt.slice.slice)
     {
         let table = written_table(view, rewritten.table)?;
-        let destination = Destination::own(context, &rewritten.metadata_location, table.options).await?;
+        let destination =
+            Destination::own(view, context, &rewritten.metadata_location, table.options).await?;
         let layout =
             (destination.metadata.current_schema_id(), destination.metadata.default_partition_spec_id());
         let target = destination.target(&table.name, layout, &[], &[])?;
@@ -144,7 +145,7 @@ async fn column_rewrite_slice(
     rewrite: &ColumnRewritePlan,
 ) -> Result<v1::SliceSpec> {
     let table = written_table(view, rewrite.table)?;
-    let destination = Destination::own(context, &table.metadata_location, table.options).await?;
+    let destination = Destination::own(view, context, &table.metadata_location, table.options).await?;
     let conversion = rewrite.reserved(view, attempt.slice.job)?;
     let (schema, properties) = conversion.apply(&destination.metadata)?;
     let (mut target, options) =
@@ -306,7 +307,7 @@ async fn rejects(
     rejects: &RejectsTable,
 ) -> Result<v1::Rejects> {
     let table = written_table(view, rejects.table)?;
-    let destination = Destination::own(context, &table.metadata_location, table.options).await?;
+    let destination = Destination::own(view, context, &table.metadata_location, table.options).await?;
     let (target, _) =
         destination.target(&table.name, (rejects.schema_id, rejects.spec_id), &[], &rejects.field_ids)?;
     Ok(v1::Rejects {
@@ -347,6 +348,7 @@ struct Destination {
 
 impl Destination {
     async fn own(
+        view: &dyn ReadView,
         context: SpecContext<'_>,
         metadata_location: &str,
         options: BTreeMap<String, String>,
@@ -356,7 +358,7 @@ impl Destination {
             data_location: data_location(&metadata),
             metadata,
             options,
-            access: access_of(context.stores.warehouse().spec()),
+            access: context.stores.table_access(view, metadata_location)?,
         })
     }
 
@@ -412,7 +414,7 @@ async fn destination(
         }
         (None, None) => return Err(Error::internal("a job without a table has no target")),
     };
-    Destination::own(context, &metadata_location, options).await
+    Destination::own(view, context, &metadata_location, options).await
 }
 
 fn json(error: serde_json::Error) -> Error {

@@ -12,6 +12,7 @@ use futures::future::try_join_all;
 use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::workers::Workers;
+use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::Command;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job, JobKind};
@@ -295,7 +296,6 @@ impl JobCleanup {
         }
         let view = self.context.replica.read().await?;
         let Some(job) = jobs::job(&*view, id)?.filter(|job| job.phase.is_ended()) else { return Ok(()) };
-        let warehouse = self.context.stores.warehouse();
         let committed = job.phase.is_committed();
         if job.kind == JobKind::Unload {
             return self.sweep_unload(&*view, &job).await;
@@ -322,12 +322,12 @@ impl JobCleanup {
         drop(view);
         let mut swept = 0;
         for location in locations {
-            let folder =
-                warehouse.store().path_of_uri(self.context.committer.load(&location).await?.location())?;
+            let store = self.context.stores.table_store(&location);
+            let folder = store.path_of_uri(table_directory(&location).trim_end_matches('/'))?;
             swept += if never_was {
-                sweep::sweep_table(warehouse.store(), &folder).await?
+                sweep::sweep_table(&store, &folder).await?
             } else {
-                sweep::sweep_job(warehouse.store(), &folder, id, &kept).await?
+                sweep::sweep_job(&store, &folder, id, &kept).await?
             };
         }
         if swept > 0 {

@@ -4,6 +4,8 @@
 //! commit swaps that pointer. Never stores a secret in plaintext.
 
 pub mod external;
+#[doc(hidden)]
+pub mod imports;
 pub(crate) mod objects;
 mod read;
 pub(crate) mod tables;

@@ -9,6 +9,7 @@ use super::Command;
 use crate::accounts::{AccountCommand, NewToken, Object, UserChange, sponsors};
 use crate::catalog::StageFormat;
 use crate::catalog::external::ExternalCommand;
+use crate::catalog::imports::ImportCommand;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
 use crate::changes::{
     GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange, TableChangeKind,
@@ -50,6 +51,8 @@ impl Command {
             | Self::UndropTable { database: _, name: _ }
             | Self::RenameTable { database: _, name: _, new_database: _, new_name: _ } => 0,
             Self::CreateTable(table) => of_new_table(table),
+            Self::Imports(ImportCommand::Register { table, paths: _ }) => of_new_table(table).max(NEW_IN_3),
+            Self::Imports(ImportCommand::Record { table: _, paths: _ }) => NEW_IN_3,
             Self::CommitTable(change) => of_table_change(change),
             Self::CreateConnection {
                 name: _,

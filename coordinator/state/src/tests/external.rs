@@ -1,6 +1,7 @@
 use super::*;
 use crate::catalog::Table;
 use crate::catalog::external::ExternalCommand;
+use crate::catalog::imports::{self, ImportCommand};
 use crate::changes::FieldIds;
 use crate::result::TableCommitOutcome;
 
@@ -51,4 +52,17 @@ fn tables_never_share_a_directory() {
     world.refused(commit(&[table_in("ccc", "db/a")], &[]));
     world.ok(register(table_in("ccc", "db/a")));
     world.refused(undrop());
+}
+
+#[test]
+fn imports_cannot_be_extended_or_inherited() {
+    let mut world = World::new();
+    let paths = |world: &World| imports::paths(&world.state, "wh/db/a/").unwrap().unwrap();
+    world.ok(Command::Imports(ImportCommand::Register { table: table_in("a", "db/a"), paths: vec!["raw/".into()] }));
+    let table = named(&world, "a").unwrap().id;
+    world.ok(Command::Imports(ImportCommand::Record { table, paths: vec!["db/".into()] }));
+    assert_eq!(paths(&world), ["raw/"]);
+    world.ok(Command::External(ExternalCommand::Purge { table }));
+    world.ok(commit(&[table_in("bb", "db/a")], &[]));
+    assert!(paths(&world).is_empty());
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use iceberg::spec::{TableMetadata, TableProperties};
+use iceberg::spec::TableMetadata;
 use iceberg::{MetadataLocation, TableCreation, TableUpdate};
 use stevedore_iceberg::table_metadata::{self, History};
 use stevedore_iceberg::table_updates;
@@ -56,7 +56,7 @@ impl Committer {
     #[doc(hidden)]
     pub async fn copy_staged_metadata(&self, warehouse: &Store, uuid: Uuid) -> Result<Option<Adopted>> {
         let staged = staged_location(warehouse, uuid);
-        let metadata = match table_metadata::read(&self.file_io, &staged, History::Whole).await {
+        let metadata = match table_metadata::read(&self.files.only(&staged), &staged, History::Whole).await {
             Ok(metadata) => metadata,
             Err(_) if !self.exists(&staged).await? => return Ok(None),
             Err(e) => return Err(failed(&format!("reading {staged}"), e)),
@@ -84,10 +84,13 @@ impl Committer {
             return Err(Error::invalid(format!("'{location}' is not a metadata file"))
                 .hint("name the table's current metadata/….metadata.json file"));
         }
+        let reader = self.importing(warehouse, location);
         // Not through the cache: some writers reuse the names of metadata files.
-        let metadata = match table_metadata::read(&self.file_io, location, History::Whole).await {
+        let metadata = match table_metadata::read(reader.file_io(), location, History::Whole).await {
             Ok(metadata) => metadata,
-            Err(e) => return Err(self.unreadable(location, failed(&format!("reading {location}"), e)).await),
+            Err(e) => {
+                return Err(reader.unreadable(location, failed(&format!("reading {location}"), e)).await);
+            }
         };
         if !is_within(warehouse, metadata.location().trim_end_matches('/'), location) {
             return Err(Error::invalid(format!(
@@ -95,10 +98,6 @@ impl Committer {
                 metadata.location()
             ))
             .hint("a copied table still refers to its old location; rewrite its paths first"));
-        }
-        if metadata.properties().get(TableProperties::PROPERTY_GC_ENABLED).is_some_and(|on| on == "false") {
-            return Err(Error::not_supported("registering a table with gc.enabled = false")
-                .hint("Stevedore deletes the files that a table no longer needs"));
         }
         check_supported(&metadata)?;
         Ok(metadata)
@@ -111,6 +110,7 @@ impl Committer {
     #[doc(hidden)]
     pub async fn adopt_table(
         &self,
+        warehouse: &Store,
         existing: &TableMetadata,
         location: &str,
         (directory, uuid): (&str, Uuid),
@@ -122,12 +122,13 @@ impl Committer {
             TableUpdate::RemoveProperties { removals: vec![load_record::NEWEST.to_owned()] },
         ];
         let metadata = apply_updates(existing, Some(location), &updates)?.metadata;
+        let reader = self.importing(warehouse, &format!("{directory}/"));
         if let Some(snapshot) = metadata.current_snapshot()
-            && let Err(error) = self.manifests_of(&metadata, snapshot).await
+            && let Err(error) = reader.manifests_of(&metadata, snapshot).await
         {
-            return Err(self.unreadable(snapshot.manifest_list(), error).await);
+            return Err(reader.unreadable(snapshot.manifest_list(), error).await);
         }
-        let totals = self.totals(&metadata).await?;
+        let totals = reader.totals(&metadata).await?;
         // Both `00012-….metadata.json` and `v12.metadata.json` are in use.
         let digits = file_name(location).trim_start_matches('v').split(['-', '.']).next();
         let version =

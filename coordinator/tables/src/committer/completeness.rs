@@ -43,7 +43,11 @@ impl Committer {
     }
 
     pub(crate) async fn exists(&self, location: &str) -> Result<bool> {
-        self.file_io.exists(location).await.map_err(|e| failed(&format!("checking {location}"), e))
+        self.files
+            .only(location)
+            .exists(location)
+            .await
+            .map_err(|e| failed(&format!("checking {location}"), e))
     }
 
     async fn all_exist(&self, locations: Vec<String>) -> Result<bool> {

@@ -343,7 +343,7 @@ impl Committer {
         let applied = applied.map_err(|e| Error::invalid(format!("the updates cannot be applied: {e}")))?;
         let Some(metadata) = applied? else { return Ok(None) };
         // If this commit fails, the client may reuse its manifests with another sequence number, so they must not be cached.
-        let files = NewFiles { reader: Self::new(self.file_io.clone()), committer: self, warehouse, base };
+        let files = NewFiles { reader: Self::new(self.files.table(base)?), committer: self, warehouse, base };
         for snapshot in commit.snapshots() {
             files.check(&metadata, snapshot).await?;
         }

@@ -7,6 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::TableUpdate;
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
 use stevedore_iceberg::ancestry::Ancestry;
+use stevedore_storage::canonical_uri;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
@@ -181,24 +182,24 @@ impl Committer {
                 staying.push(*snapshot);
             }
         }
+        let kept_lists =
+            line.iter().filter(|snapshot| !is_gone(snapshot)).map(|snapshot| snapshot.manifest_list());
         let staying = self.manifests_by_path(metadata, &staying).await?;
+        // Snapshots may share a list, and spell one location in several ways.
+        let kept: HashSet<String> =
+            kept_lists.chain(staying.keys().map(String::as_str)).map(canonical_uri).collect();
         let mut left = self.manifests_by_path(metadata, &going).await?;
-        left.retain(|path, _| !staying.contains_key(path));
-        let mut data = HashSet::new();
-        self.each_file(metadata, left.values(), |file| {
-            data.insert(file);
-        })
-        .await?;
+        left.retain(|path, _| !kept.contains(&canonical_uri(path)));
+        let mut data = HashMap::new();
+        self.each_file(metadata, left.values(), |file| _ = data.insert(canonical_uri(&file), file)).await?;
         if !data.is_empty() {
-            self.each_file(metadata, staying.values(), |file| {
-                data.remove(&file);
-            })
-            .await?;
+            self.each_file(metadata, staying.values(), |file| _ = data.remove(&canonical_uri(&file))).await?;
         }
         let lists = going.iter().map(|snapshot| snapshot.manifest_list().to_owned());
+        let lists = lists.filter(|list| !kept.contains(&canonical_uri(list)));
         Ok(ExpiredFiles {
             metadata: lists.chain(left.into_keys()).filter(|file| is_own(metadata, file)).collect(),
-            data: data.into_iter().filter(|file| is_own(metadata, file)).collect(),
+            data: data.into_values().filter(|file| is_own(metadata, file)).collect(),
         })
     }
 
@@ -221,9 +222,9 @@ impl Committer {
         Ok(names)
     }
 
-    /// The size of a file, in bytes.
+    /// The size of a metadata file, in bytes.
     pub async fn size_of(&self, location: &str) -> Result<u64> {
-        let size = async { self.file_io.new_input(location)?.metadata().await };
+        let size = async { self.files.beside(location).new_input(location)?.metadata().await };
         Ok(size.await.map_err(|e| failed(&format!("reading the size of {location}"), e))?.size)
     }
 

@@ -5,7 +5,7 @@
 //! version of the table therefore leads to its whole load history, as far back as records are kept.
 
 use std::fmt::Display;
-use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
+use std::io::{BufRead, BufReader, BufWriter, Cursor, Read, Write};
 
 use bytes::Bytes;
 use iceberg::spec::TableMetadata;
@@ -26,7 +26,8 @@ use super::{Append, Committer, failed};
 /// The table property that names the newest record.
 pub(super) const NEWEST: &str = "stevedore.loads";
 /// The records' subdirectory within the table's directory.
-const FOLDER: &str = "loads";
+pub(super) const FOLDER: &str = "loads";
+const MAX_LINE_BYTES: u64 = 64 << 20;
 /// Starts the names of records from feature level 3. The orphan file cleanup of Java's Iceberg skips such names.
 const HIDDEN: &str = "_";
 
@@ -223,17 +224,20 @@ pub fn location(metadata: &TableMetadata, name: &str) -> String {
 #[doc(hidden)]
 pub fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item = Result<Line>>> {
     let damaged = move |e: &dyn Display| Error::bad_data(format!("{location} cannot be read: {e}"));
-    let text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);
+    let mut text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);
     let line = move |line: std::io::Result<String>| {
         serde_json::from_str(&line.map_err(|e| damaged(&e))?).map_err(|e| damaged(&e))
     };
-    Ok(text.lines().map(line))
+    // A longer line is cut off, which makes it invalid.
+    Ok(std::iter::from_fn(move || text.by_ref().take(MAX_LINE_BYTES).lines().next()).map(line))
 }
 
 impl Committer {
     /// Writes a record, and returns its location.
     pub(super) async fn write_record(&self, record: &NewRecord) -> Result<String> {
-        let write = async { self.file_io().new_output(&record.location)?.write(record.bytes.clone()).await };
+        let table = record.location.rsplit_once(&format!("{FOLDER}/")).map_or("", |(table, _)| table);
+        let write =
+            async { self.files.only(table).new_output(&record.location)?.write(record.bytes.clone()).await };
         write.await.map_err(|e| failed(&format!("writing {}", record.location), e))?;
         Ok(record.location.clone())
     }
@@ -248,8 +252,9 @@ impl Committer {
         name: &str,
     ) -> Result<Option<impl Iterator<Item = Result<Line>> + use<>>> {
         let location = location(metadata, name);
+        let io = self.files.table(metadata)?;
         let read = async {
-            let input = self.file_io().new_input(&location)?;
+            let input = io.new_input(&location)?;
             if input.exists().await? { input.read().await.map(Some) } else { Ok(None) }
         };
         let Some(bytes) = read.await.map_err(|e| failed(&format!("reading {location}"), e))? else {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
+use iceberg::io::FileIO;
 use iceberg::spec::{
     Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestMetadata, Schema, SchemaRef,
     SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
@@ -46,7 +47,7 @@ impl Committer {
         snapshot: &SnapshotRef,
     ) -> Result<Vec<ManifestFile>> {
         let location = snapshot.manifest_list();
-        let list = self.cache.list(&self.file_io, metadata, snapshot).await;
+        let list = self.cache.list(&self.files.table(metadata)?, metadata, snapshot).await;
         Ok(list.map_err(|e| failed(&format!("reading manifest list {location}"), e))?.to_vec())
     }
 
@@ -69,8 +70,17 @@ impl Committer {
         metadata: &TableMetadata,
         manifest: &ManifestFile,
     ) -> Result<Arc<Manifest>> {
+        self.read_manifest(&self.files.table(metadata)?, metadata, manifest).await
+    }
+
+    async fn read_manifest(
+        &self,
+        io: &FileIO,
+        metadata: &TableMetadata,
+        manifest: &ManifestFile,
+    ) -> Result<Arc<Manifest>> {
         self.cache
-            .manifest_of(&self.file_io, metadata, manifest)
+            .manifest_of(io, metadata, manifest)
             .await
             .map_err(|e| failed(&format!("reading manifest {}", manifest.manifest_path), e))
     }
@@ -81,7 +91,11 @@ impl Committer {
         metadata: &'a TableMetadata,
         files: impl IntoIterator<Item = &'a ManifestFile>,
     ) -> BoxStream<'a, Result<(&'a ManifestFile, Arc<Manifest>)>> {
-        let load = |file| async move { Ok((file, self.load_manifest(metadata, file).await?)) };
+        let io = self.files.table(metadata);
+        let load = |file| {
+            let io = io.clone();
+            async move { Ok((file, self.read_manifest(&io?, metadata, file).await?)) }
+        };
         let loads: Vec<_> = files.into_iter().map(load).collect();
         stream::iter(loads).buffered(CONCURRENCY).boxed()
     }
@@ -96,8 +110,11 @@ impl Committer {
         content: ManifestContentType,
     ) -> Result<ManifestWriter> {
         let location = format!("{}/{}-m0.avro", self.manifest_directory(metadata), Uuid::new_v4());
-        let output =
-            self.file_io.new_output(&location).map_err(|e| failed(&format!("writing {location}"), e))?;
+        let output = self
+            .files
+            .table(metadata)?
+            .new_output(&location)
+            .map_err(|e| failed(&format!("writing {location}"), e))?;
         let (schema, partition_spec) = partitioning::bind(metadata, schema, spec_id)?;
         let (schema_id, format_version) = (schema.schema_id(), metadata.format_version());
         let header = ManifestMetadata { schema, schema_id, partition_spec, format_version, content };
@@ -121,8 +138,9 @@ impl Committer {
         }
         let location =
             format!("{}/snap-{}-1-{}.avro", self.manifest_directory(metadata), snapshot.id, Uuid::new_v4());
+        let io = self.files.table(metadata)?;
         let write = async {
-            let output = self.file_io.new_output(&location)?.writer().await?;
+            let output = io.new_output(&location)?.writer().await?;
             let NewSnapshot { id, parent, sequence_number, row_ids, .. } = *snapshot;
             let mut writer = match row_ids {
                 Some((first, _)) => ManifestListWriter::v3(output, id, parent, sequence_number, Some(first)),
@@ -132,7 +150,7 @@ impl Committer {
             writer.close().await
         };
         write.await.map_err(|e| failed(&format!("writing manifest list {location}"), e))?;
-        self.cache.keep_list(location.clone(), manifests).await;
+        self.cache.keep_list_of(&io, &location, manifests).await;
         Ok(location)
     }
 }

@@ -18,6 +18,9 @@ mod create;
 mod evolve;
 mod external;
 mod external_files;
+mod files;
+#[doc(hidden)]
+pub mod gc;
 mod history;
 mod live_files;
 pub mod load_record;
@@ -59,6 +62,7 @@ pub use external::ExternalPlan;
 #[doc(hidden)]
 pub use external::Reservations;
 pub(crate) use external::check_supported;
+use files::Files;
 use futures::{StreamExt, stream};
 #[doc(hidden)]
 pub use history::last_expiry_ms;
@@ -84,7 +88,8 @@ use stevedore_iceberg::table_metadata;
 use stevedore_iceberg::table_metadata::History;
 use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::TableContents;
-use stevedore_types::{Error, Result};
+use stevedore_storage::{MAX_METADATA_BYTES, Store, file_io};
+use stevedore_types::{Error, ErrorKind, Result};
 #[doc(hidden)]
 pub use thinning::record_gaps;
 use unused::Unused;
@@ -159,7 +164,7 @@ impl Prepared {
 /// Prepares versions of tables in one warehouse. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Committer {
-    file_io: FileIO,
+    files: Files,
     cache: Arc<MetadataCache>,
     merges: Arc<Merges>,
     unused: Arc<Unused>,
@@ -179,7 +184,7 @@ impl fmt::Debug for Cluster {
 impl Committer {
     pub fn new(file_io: FileIO) -> Self {
         Self {
-            file_io,
+            files: Files::of_table(file_io),
             cache: Arc::new(MetadataCache::new(CACHE_BYTES)),
             merges: Arc::default(),
             unused: Arc::default(),
@@ -190,8 +195,9 @@ impl Committer {
 
     /// A committer that follows the feature level and the clock of a cluster.
     #[doc(hidden)]
-    pub fn for_cluster(file_io: FileIO, replica: Replica) -> Self {
-        Self { cluster: Some(Cluster(replica)), ..Self::new(file_io) }
+    pub fn for_cluster(warehouse: &Store, replica: Replica) -> Self {
+        let files = Files::of_warehouse(warehouse, replica.clone());
+        Self { files, cluster: Some(Cluster(replica)), ..Self::new(file_io(warehouse)) }
     }
 
     fn level(&self) -> Result<u32> {
@@ -200,7 +206,7 @@ impl Committer {
 
     /// A committer for the store of a table in an external catalog. It shares this one's caches.
     pub(crate) fn for_external_table(&self, file_io: FileIO) -> Self {
-        Self { file_io, is_external: true, ..self.clone() }
+        Self { files: Files::of_table(file_io), is_external: true, ..self.clone() }
     }
 
     /// The directory for new manifests. Only external tables can choose it, as [`next_location`] explains.
@@ -209,11 +215,6 @@ impl Committer {
             Some(path) => path.trim_end_matches('/').to_owned(),
             None => format!("{}/metadata", metadata.location().trim_end_matches('/')),
         }
-    }
-
-    /// The warehouse's files.
-    pub fn file_io(&self) -> &FileIO {
-        &self.file_io
     }
 
     /// Loads the metadata at a location. Metadata files never change, so they are cached by location.
@@ -233,7 +234,7 @@ impl Committer {
     }
 
     async fn read(&self, location: &str, history: History) -> Result<TableMetadataRef> {
-        let metadata = self.cache.table(&self.file_io, location, history).await;
+        let metadata = self.cache.table(&self.files.beside(location), location, history).await;
         let metadata = metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))?;
         // Another engine can overwrite the file. Its location limits both file deletion and vended credentials.
         if table_directory(location).trim_end_matches('/') != metadata.location().trim_end_matches('/') {
@@ -248,11 +249,11 @@ impl Committer {
             self.cache.forget_table(location).await;
         }
         let delete = |location| async move {
-            if let Err(error) = self.file_io.delete(location).await {
+            if let Err(error) = self.files.only(location).delete(location).await {
                 tracing::debug!(location, %error, "an unused file was left behind");
             }
         };
-        let deletions: Vec<_> = written.iter().map(delete).collect();
+        let deletions: Vec<_> = written.iter().map(String::as_str).map(delete).collect();
         stream::iter(deletions).buffer_unordered(DELETES).collect::<()>().await;
     }
 
@@ -261,7 +262,8 @@ impl Committer {
         let Some((folder, name)) = metadata_location.rsplit_once('/') else { return Ok(()) };
         let version = name.trim_end_matches(METADATA_SUFFIX).to_owned();
         let hint = format!("{folder}/{HINT}");
-        let write = async { self.file_io.new_output(&hint)?.write(version.into()).await };
+        let write =
+            async { self.files.beside(metadata_location).new_output(&hint)?.write(version.into()).await };
         write.await.map_err(|e| failed(&format!("writing {hint}"), e))
     }
 
@@ -283,7 +285,8 @@ impl Committer {
         let base_schema_id = self.load(current_location).await?.current_schema_id();
         let location = next_location(current_location, &metadata)
             .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
-        let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
+        let (metadata, json_bytes) = self.write_json(metadata, &location).await?;
+        let metadata_location = location.to_string();
         written.push(metadata_location.clone());
         let prepared = Prepared {
             table_uuid: metadata.uuid().to_string(),
@@ -302,7 +305,7 @@ impl Committer {
             written,
             metadata_location,
         };
-        self.cache.keep_table(prepared.metadata_location.clone(), metadata).await;
+        self.cache.keep_encoded_table(prepared.metadata_location.clone(), metadata, json_bytes).await;
         Ok(prepared)
     }
 
@@ -312,6 +315,15 @@ impl Committer {
         metadata: TableMetadata,
         location: &MetadataLocation,
     ) -> Result<(TableMetadata, String)> {
+        Ok((self.write_json(metadata, location).await?.0, location.to_string()))
+    }
+
+    /// Like [`Self::write_metadata`], but returns the uncompressed size.
+    async fn write_json(
+        &self,
+        metadata: TableMetadata,
+        location: &MetadataLocation,
+    ) -> Result<(TableMetadata, usize)> {
         let metadata = match &self.cluster {
             Some(Cluster(replica)) if !replica.clock().skipped().is_zero() => {
                 snapshot::at_clock_time(metadata, replica.now_ms())
@@ -323,16 +335,28 @@ impl Committer {
             .await
             .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;
         let (metadata, bytes) = encoded.map_err(|e| failed("checking new table metadata", e))?;
+        let json_bytes = bytes.len();
+        if json_bytes as u64 > MAX_METADATA_BYTES {
+            return Err(Error::invalid(format!(
+                "the table's metadata would exceed {} MiB",
+                MAX_METADATA_BYTES >> 20
+            ))
+            .hint("expire snapshots, or remove large properties"));
+        }
         let write = async {
             let bytes = match location.compression_codec() {
                 CompressionCodec::None => bytes,
                 // A table property requests compression.
                 _ => table_metadata::gzip(bytes).await?,
             };
-            self.file_io.new_output(location.to_string())?.write(bytes.into()).await
+            self.files
+                .beside(&location.to_string())
+                .new_output(location.to_string())?
+                .write(bytes.into())
+                .await
         };
         write.await.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
-        Ok((metadata, location.to_string()))
+        Ok((metadata, json_bytes))
     }
 }
 
@@ -371,10 +395,14 @@ fn is_own(metadata: &TableMetadata, file: &str) -> bool {
 /// Converts an error of the iceberg crate, adding what was being done. Its storage errors do not distinguish a network
 /// failure from a missing file, so all of them are retryable.
 fn failed(what: &str, error: iceberg::Error) -> Error {
+    let own = std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>());
+    if let Some(refusal) = own.filter(|own| own.kind() == ErrorKind::BadData) {
+        return refusal.clone().context(what);
+    }
     let converted = match error.kind() {
         iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),
         iceberg::ErrorKind::FeatureUnsupported => Error::not_supported(format!("{error}")),
-        _ => match std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>()) {
+        _ => match own {
             Some(own) => Error::storage(own.to_string()).retryable(true),
             None => Error::storage(format!("iceberg: {error}")).retryable(true),
         },

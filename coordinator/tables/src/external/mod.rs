@@ -2,6 +2,7 @@
 
 mod definition;
 mod encryption;
+mod scope;
 mod storage;
 
 use std::collections::BTreeMap;
@@ -228,7 +229,9 @@ impl ExternalTable {
             }
             let store = stores.store(&spec)?;
             store.check_allowed(&store.path_of_uri(&format!("{uri}/"))?)?;
-            Ok((spec, store))
+            let scope =
+                scope::of_table(&self.name.catalog, self.metadata(), (&spec, &store), stores.warehouse());
+            Ok((spec.confined(&scope), store.confined(scope)))
         };
         open.await.map_err(|error: Error| error.context(format!("the storage of table '{}'", self.name)))
     }

@@ -24,6 +24,9 @@ pub(super) async fn read(files: &ParquetFiles, vector: &DataFile) -> Result<(Str
     if start + length > vector.file_size_in_bytes() {
         return Err(damaged("ends after its file"));
     }
+    if length > stevedore_storage::MAX_METADATA_BYTES {
+        return Err(damaged("is too large"));
+    }
     let mut reader = files.open(vector.file_path(), vector.file_size_in_bytes())?;
     let blob = reader.get_bytes(start..start + length).await;
     let blob = blob.map_err(|e| {

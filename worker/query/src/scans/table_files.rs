@@ -16,7 +16,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::io::{FileIO, FileRead};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
-use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
 use parquet::file::metadata::{
     FileMetaData, KeyValue, PageIndexPolicy, ParquetMetaData, ParquetMetaDataBuilder, ParquetMetaDataReader,
 };
@@ -28,6 +28,8 @@ use tokio::runtime::Handle;
 
 /// The number of bytes read from the end of a file, which usually gets the footer in one request.
 pub(crate) const FOOTER_BYTES: usize = 64 << 10;
+/// The maximum size of a footer, and of the page indexes.
+const MAX_FOOTER_BYTES: u64 = 256 << 20;
 /// Ranges separated by at most this many bytes are read in one request.
 const GAP_BYTES: u64 = 1 << 20;
 
@@ -148,7 +150,7 @@ impl AsyncFileReader for TableFileReader {
                 .with_column_index_policy(column)
                 .with_offset_index_policy(offset)
                 .with_prefetch_hint(Some(FOOTER_BYTES))
-                .load_and_finish(self, size)
+                .load_and_finish(FooterReader(self), size)
                 .await?;
             let metadata = unlisted_columns::restore(metadata)?;
             Ok(Arc::new(match file_index {
@@ -157,6 +159,19 @@ impl AsyncFileReader for TableFileReader {
             }))
         }
         .boxed()
+    }
+}
+
+struct FooterReader<'a>(&'a mut TableFileReader);
+
+impl MetadataFetch for FooterReader<'_> {
+    fn fetch(&mut self, range: Range<u64>) -> BoxFuture<'_, parquet::errors::Result<Bytes>> {
+        if range.end.saturating_sub(range.start) <= MAX_FOOTER_BYTES {
+            return self.0.get_bytes(range);
+        }
+        let (file, limit) = (self.0.input.location(), MAX_FOOTER_BYTES >> 20);
+        let error = Error::bad_data(format!("the footer of '{file}' exceeds {limit} MiB"));
+        std::future::ready(Err(parquet::errors::ParquetError::External(Box::new(error)))).boxed()
     }
 }
 
