@@ -182,10 +182,7 @@ impl ExternalTable {
     }
 
     pub fn check_writable(&self) -> Result<()> {
-        let checked = match self.metadata().properties().contains_key("encryption.key-id") {
-            true => Err(Error::not_supported("Iceberg table encryption")),
-            false => check_supported(self.metadata()).and_then(|()| self.check_encryption()),
-        };
+        let checked = check_supported(self.metadata()).and_then(|()| self.check_encryption());
         checked.map_err(|error| error.context(format!("table '{}'", self.name)))
     }
 

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
+use stevedore_iceberg::table_updates;
 use stevedore_types::schema::{default_property, inferred_type_property, type_property};
 
 use crate::committer::CREATED_BY;
@@ -41,11 +42,8 @@ pub(super) fn corrected(metadata: TableMetadata) -> iceberg::Result<(TableMetada
         return Ok((metadata, updates));
     }
     updates.push(TableUpdate::SetProperties { updates: [(RENUMBERED.to_owned(), "true".to_owned())].into() });
-    let builder = updates
-        .iter()
-        .cloned()
-        .try_fold(metadata.into_builder(None), |builder, update| update.apply(builder));
-    Ok((builder?.build()?.metadata, updates))
+    let built = table_updates::apply(&metadata, metadata.clone().into_builder(None), &updates)?;
+    Ok((built.metadata, updates))
 }
 
 /// The ids of a table's first columns, if it still has the column properties that CREATE TABLE sent.
