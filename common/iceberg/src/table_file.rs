@@ -53,7 +53,8 @@ impl TableFile {
 
     /// Once a source column is dropped, Iceberg's Java library can write NULL for its partition values. That matches any value
     /// for position deletes, which name their data files anyway.
-    fn has_partition_of(&self, data: &Self, metadata: &TableMetadata) -> bool {
+    #[doc(hidden)]
+    pub fn has_partition_of(&self, data: &Self, metadata: &TableMetadata) -> bool {
         let [own, other] = [self, data].map(|file| file.entry.data_file().partition().fields());
         let may_be_lost = |index: usize| {
             let field = metadata.partition_spec_by_id(self.spec_id).and_then(|spec| spec.fields().get(index));

@@ -199,6 +199,7 @@ impl<'a> Class<'a> {
             | Statement::RegisterTable { .. }
             | Statement::UndropTable { .. }
             | Statement::RenameTable { .. }
+            | Statement::AlterTableDropMissingFiles { .. }
             | Statement::AlterTableDropColumn { .. }
             | Statement::AlterTableRenameColumn { .. }
             | Statement::AlterTableModifyColumns { .. }

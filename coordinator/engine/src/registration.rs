@@ -8,12 +8,13 @@ use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::Rights;
 use stevedore_state::catalog;
+use stevedore_state::catalog::directories::RESERVED_DIRECTORIES;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
 use stevedore_state::catalog::imports::{self, ImportCommand};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_tables::committer::Committer;
-use stevedore_tables::scope::{self, RESERVED_DIRECTORIES};
 use stevedore_tables::stores::Stores;
+use stevedore_tables::{scope, staging};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -110,6 +111,7 @@ impl TableRegistrar {
             return Err(external::directory_in_use(&directory));
         }
         files.require_directory(&path)?;
+        staging::check_unreserved(store, &directory).await?;
         // Backups tell tables apart by their UUID, and keep dropped ones too.
         let is_known = external::has_uuid(&*view, existing.uuid())?;
         drop(view);

@@ -175,6 +175,10 @@ pub(crate) fn database_properties(database: DatabaseId) -> Key {
 pub(crate) fn imports(directory: &str) -> Key {
     Key::new(b"Co").text(directory)
 }
+/// The id of the last database whose directory has this name without a suffix.
+pub(crate) fn plain_directory(name: &str) -> Key {
+    Key::new(b"CD").text(name)
+}
 pub(crate) fn all_table_names() -> Key {
     Key::new(b"Cn")
 }

@@ -17,6 +17,7 @@ pub mod locks;
 pub mod new_table;
 pub mod rest_client;
 pub mod scope;
+pub mod staging;
 pub mod stores;
 pub mod table_queues;
 pub mod unpurged;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use stevedore_proto::v1;
 use stevedore_state::accounts;
+use stevedore_state::catalog::directories::RESERVED_DIRECTORIES;
 use stevedore_state::catalog::external::{table_directory, tables_at};
 use stevedore_state::catalog::imports;
 use stevedore_state::view::ReadView;
@@ -17,8 +18,6 @@ use uuid::Uuid;
 
 use crate::stores::{Stores, access_of};
 
-/// The directories of the warehouse that hold the cluster's own files and internal stages.
-pub const RESERVED_DIRECTORIES: [&str; 2] = ["_stevedore/", "stages/"];
 /// Imports must fit into a command.
 const MAX_IMPORT_BYTES: usize = 32 << 10;
 

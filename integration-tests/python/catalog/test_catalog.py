@@ -19,7 +19,9 @@ import test_azblob
 from operations import test_clouds
 from stevedore_server import Server, error_of, run
 from support.databend_clients import Http
+from support.mocks.catalog_proxy import DISCONNECT, CatalogProxy
 from support.mocks.cloud_mocks import OTHER_ROLE
+from support.programs.engine_process import embedded_engine
 
 moto, azurite, cloud = test_clouds.moto, test_clouds.azurite, test_clouds.cloud
 PASSWORD = "a long password"
@@ -168,6 +170,7 @@ def test_bad_commits_change_nothing(rest, connection, database, table):
         (update("remove-snapshots", snapshot_ids=[before["metadata"]["current-snapshot-id"]]), "snapshot"),
         (update("remove-properties", removals=["stevedore.field.1.type"]), "read-only"),
         (setting(**{"stevedore.loads": "1-x"}), "read-only"),
+        (setting(**{"s3.sse.type": "kms"}), "sse_kms_key_id"),
         ({"updates": setting(a="b")["updates"] * 10_000}, "at most 1000"),
         (schema(type="timestamp_ns"), "timestamp_ns"),
         (schema(type="variant"), "variant is not supported"),
@@ -345,6 +348,117 @@ def test_a_table_of_another_catalog_with_plain_paths_is_registered(server, conne
     assert ids(connection) == [1, 3, 4]
 
 
+def test_errors_have_the_wording_of_the_java_library(rest, database, table):
+    tables, new = f"/namespaces/{database}/tables", {"name": "t", "schema": SCHEMA}
+    own, absent = ({"namespace": [name], "name": "t"} for name in (database, "none"))
+
+    def requiring(kind, **fields):
+        return "POST", table, setting() | {"requirements": [{"type": f"assert-{kind}"} | fields]}
+
+    for request, start in [
+        (("GET", "/namespaces?parent=none"), "Namespace does not exist: none"),
+        (("POST", "/namespaces/none/tables", new), "Namespace does not exist: none"),
+        (("POST", "/namespaces", {"namespace": [database]}), f"Namespace already exists: {database}"),
+        (("GET", "/namespaces/none/tables/t"), "Table does not exist: none.t"),
+        (("POST", tables, new), f"Table already exists: {database}.t"),
+        (("POST", "/tables/rename", {"source": absent, "destination": own}), "Table does not exist: none.t"),
+        (("POST", "/tables/rename", {"source": own, "destination": absent}), "Namespace does not exist: none"),
+        (("POST", "/tables/rename", {"source": own, "destination": own}), "Table already exists"),
+        (requiring("create"), "Requirement failed: table already exists"),
+        (requiring("current-schema-id", **{"current-schema-id": 9}), "Requirement failed: current schema changed"),
+        (requiring("ref-snapshot-id", ref="main", **{"snapshot-id": 9}), "Requirement failed: branch main has changed"),
+    ]:
+        assert rest.error(*request).split(" ", 2)[2].startswith(start)
+
+
+def test_a_repeated_schema_change_succeeds(rest, database, table):
+    for copy_of_table in [rest.client().load_table(f"{database}.t") for _ in range(2)]:
+        copy_of_table.update_schema().union_by_name(pa.schema({"added": pa.int32()})).commit()
+    assert len(rest.ok("GET", table)["metadata"]["schemas"]) == 2
+
+
+def test_a_plus_in_a_path_is_a_space_only_for_java_or_if_no_name_has_it(rest, database):
+    tables = f"/namespaces/{database}/tables"
+    space = rest.ok("POST", tables, {"name": "a b", "schema": SCHEMA})
+    assert rest.ok("GET", f"{tables}/a+b") == space
+    plus = rest.ok("POST", tables, {"name": "a+b", "schema": SCHEMA})
+    assert rest.ok("GET", f"{tables}/a+b") == plus
+    assert rest.ok("GET", f"{tables}/a+b", headers={"X-Client-Version": "Apache Iceberg 1.10.2"}) == space
+
+
+def test_creating_a_table_writes_one_version_with_or_without_staging(server, rest, connection, database):
+    tables = f"/namespaces/{database}/tables"
+    rest.ok("POST", tables, {"name": "plain", "schema": SCHEMA})
+    with rest.client().create_table_transaction(f"{database}.staged", pa.schema({"id": pa.int64()})) as transaction:
+        transaction.append(pa.table({"id": [1]}))
+    updates = [
+        {"action": "add-schema", "schema": SCHEMA | {"fields": [SCHEMA["fields"][0] | {"id": 7}]}},
+        {"action": "set-current-schema", "schema-id": -1},
+        {"action": "add-spec", "spec": {"fields": [{"source-id": 7, "name": "id", "transform": "identity"}]}},
+        {"action": "set-default-spec", "spec-id": -1},
+    ]
+    rest.ok("POST", f"{tables}/unstaged", {"requirements": [{"type": "assert-create"}], "updates": updates})
+    for name in ("plain", "staged", "unstaged"):
+        metadata = rest.ok("GET", f"{tables}/{name}")["metadata"]
+        assert not metadata.get("metadata-log") and len(metadata["schemas"]) == len(metadata["partition-specs"]) == 1
+        assert len(list(server.data_dir.glob(f"warehouse/{database}/{name}-*/metadata/*.json"))) == 1
+        run(connection, f"INSERT INTO {name} VALUES (2)")
+        assert ids(connection, name)[-1] == 2
+
+
+@pytest.mark.parametrize("removes_main", [True, False])
+def test_a_replacement_wins_over_concurrent_loads(rest, connection, database, files, removes_main):
+    run(connection, "CREATE TABLE t (id BIGINT)")
+    table, load = f"/namespaces/{database}/tables/t", f"COPY INTO t FROM @{files.stage} FILE_FORMAT = (TYPE = CSV)"
+    updates = [{"action": "remove-snapshot-ref", "ref-name": "main"}] * removes_main + [
+        {"action": "set-current-schema", "schema-id": 0},
+        {"action": "set-default-spec", "spec-id": 0},
+        {"action": "set-default-sort-order", "sort-order-id": 0},
+        *rest.append_of(f"{database}.t", 9)["updates"],
+    ]
+    for row in (1, 2):
+        (files / f"{row}.csv").write_text(f"{row}\n")
+        run(connection, load)
+    run(connection, "CREATE STREAM earlier ON TABLE t")
+    for _ in range(2):
+        snapshots = rest.ok("POST", table, {"updates": updates})["metadata"]["snapshots"]
+        assert [snapshot["sequence-number"] for snapshot in snapshots] == [1, 2, 3] and ids(connection) == [9]
+    assert "snapshot" in error_of(connection, "SELECT * FROM earlier")
+    run(connection, "CREATE STREAM later ON TABLE t")
+    run(connection, load)
+    assert (ids(connection), ids(connection, "later")) == ([1, 2, 9], [1, 2])
+
+
+def test_a_commit_tags_the_current_snapshot_and_rolls_back(rest, connection, database, table):
+    run(connection, "INSERT INTO t VALUES (2)")
+    own = rest.client().load_table(f"{database}.t")
+    first, second = (snapshot.snapshot_id for snapshot in own.snapshots())
+    own.manage_snapshots().create_tag(second, "before").rollback_to_snapshot(first).commit()
+    assert ids(connection) == [1] and own.refs()["before"].snapshot_id == second
+
+
+def test_a_table_is_repaired_after_duckdb_deletes_the_files_of_its_commit(rest, connection, database, table, tmp_path):
+    def lose_response(request):
+        assert proxy.forward(request).status == 204
+        return DISCONNECT
+
+    run(connection, "CREATE STREAM s ON TABLE t")
+    with CatalogProxy(rest.url) as proxy, embedded_engine("duckdb", tmp_path) as duckdb:
+        duckdb.rows(f"ATTACH 's' (TYPE iceberg, ENDPOINT '{proxy.url}', AUTHORIZATION_TYPE 'none')")
+        proxy.on(lambda request: request.method == "POST", lose_response, times=1)
+        duckdb.rows(f"INSERT INTO s.{database}.t VALUES (2)")
+        proxy.on(lambda request: request.method == "POST", lose_response)
+        with pytest.raises(RuntimeError, match="Failed to commit"):
+            duckdb.rows(f"INSERT INTO s.{database}.t VALUES (3)")
+    run(connection, "INSERT INTO t VALUES (4)")
+    assert "DROP MISSING FILES" in error_of(connection, "SELECT * FROM t")
+    run(connection, "ALTER TABLE t DROP MISSING FILES")
+    assert (ids(connection), ids(connection, "s")) == ([1, 2, 4], [2, 4])
+    repaired = rest.ok("GET", table)
+    run(connection, "ALTER TABLE t DROP MISSING FILES")
+    assert rest.ok("GET", table) == repaired
+
+
 def with_users(server):
     """Returns the administrator's SQL client, and the catalog as the user bob."""
     Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
@@ -364,7 +478,7 @@ def test_privileges_decide_what_a_user_sees_and_changes(tmp_path):
         form = {"grant_type": "urn:ietf:params:oauth:grant-type:token-exchange", "subject_token": bob.token}
         bob.token = nobody.ok("POST", "/oauth/tokens", data=form)["access_token"]
         for method, body in (("GET", None), ("POST", setting(a="b")), ("DELETE", None)):
-            assert bob.error(method, table, body).replace("t'", "u'") == bob.error(method, table[:-1] + "u", body)
+            assert bob.error(method, table, body).replace(".t", ".u") == bob.error(method, table[:-1] + "u", body)
         assert bob.ok("GET", "/namespaces/default/tables")["identifiers"] == []
         ada.data("GRANT SELECT ON TABLE t TO bob")
         append = bob.append_of("default.t", 2)

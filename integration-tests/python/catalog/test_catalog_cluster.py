@@ -115,6 +115,9 @@ class Workload:
         self.numbers = itertools.count()
         # PyIceberg 0.12 raises IndexError when it retries an append after the partition spec has changed.
         self.spec_lock = threading.Lock()
+        # DuckDB 1.5 deletes the data files of a commit whose response is lost, so it has none in flight at the kill.
+        # test_catalog.py covers that case.
+        self.duckdb_lock = threading.Lock()
         # The ids that must be in the table, and the batches whose commit had an unknown outcome.
         self.committed, self.unknown = [], []
 
@@ -137,8 +140,10 @@ class Workload:
     def kill_leader(self):
         wait_until(lambda: any(coordinator.is_leader() for coordinator in self.alive))
         leader = next(filter(Coordinator.is_leader, self.alive))
-        self.is_leader_killed = True
-        leader.process.kill()
+        with self.duckdb_lock:
+            self.is_leader_killed = True
+            leader.process.kill()
+            leader.process.wait()
         self.alive = [coordinator for coordinator in self.alive if coordinator is not leader]
 
     def new_ids(self):
@@ -188,7 +193,7 @@ class Workload:
     def append_with_duckdb(self, coordinator):
         options = f"TYPE iceberg, ENDPOINT '{coordinator.catalog_url}', AUTHORIZATION_TYPE 'none'"
         self.duckdb.rows(f"DETACH DATABASE IF EXISTS stevedore; ATTACH 'stevedore' ({options})")
-        with self.appending() as ids:
+        with self.duckdb_lock, self.appending() as ids:
             self.duckdb.rows(f"INSERT INTO stevedore.default.t (id) SELECT unnest({ids})")
 
     def add_column(self, coordinator):

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 use serde_json::json;
+use stevedore_engine::rest_catalog::TableName;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -42,6 +43,48 @@ impl ApiError {
     /// Gives the errors with `status` another type.
     pub(super) fn named(self, status: StatusCode, name: &'static str) -> Self {
         if self.status == status { Self { name, ..self } } else { self }
+    }
+
+    /// Uses the wording of Iceberg's Java library for a missing or existing namespace, since clients match on it.
+    pub(super) fn about_namespace(self, name: &str) -> Self {
+        match self.name {
+            NO_SUCH_NAMESPACE => self.worded(format!("Namespace does not exist: {name}")),
+            _ if self.error.has_code(&Code::EXISTING_DATABASE) => {
+                self.worded(format!("Namespace already exists: {name}"))
+            }
+            _ => self,
+        }
+    }
+
+    /// Likewise for a table that must exist.
+    pub(super) fn about_table(self, name: &TableName) -> Self {
+        let is_missing =
+            [Code::MISSING_TABLE, Code::MISSING_DATABASE].iter().any(|code| self.error.has_code(code));
+        if is_missing && self.name == NO_SUCH_TABLE {
+            self.worded(format!("Table does not exist: {name}"))
+        } else {
+            self
+        }
+    }
+
+    /// Likewise for a table that must not exist.
+    pub(super) fn about_new_table(self, name: &TableName) -> Self {
+        match self.error.has_code(&Code::EXISTING_TABLE) {
+            true => self.worded(format!("Table already exists: {name}")),
+            false => self.about_namespace(&name.database),
+        }
+    }
+
+    /// Likewise for a commit, which may require either.
+    pub(super) fn about_commit(self, name: &TableName) -> Self {
+        match self.error.has_code(&Code::EXISTING_TABLE) {
+            true => self.worded(format!("Requirement failed: table already exists: {name}")),
+            false => self.of_table().about_table(name),
+        }
+    }
+
+    fn worded(self, message: String) -> Self {
+        Self { error: self.error.with_text(message), ..self }
     }
 
     /// For a route of one table, which is missing also if its namespace is. Spark relies on that to find metadata tables.

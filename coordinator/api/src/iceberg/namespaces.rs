@@ -12,9 +12,9 @@ use serde_json::json;
 use stevedore_types::Error;
 use stevedore_types::diagnostic::Code;
 
-use super::App;
 use super::errors::{ApiError, ApiResult};
 use super::request::Context;
+use super::{App, AppState};
 use crate::http::json_response;
 
 #[derive(Deserialize)]
@@ -29,11 +29,16 @@ struct UpdateRequest {
     removals: Option<Vec<String>>,
 }
 
+async fn properties(app: &AppState, context: &Context, name: &str) -> ApiResult<BTreeMap<String, String>> {
+    app.catalog
+        .namespace_properties(&context.handle, name)
+        .await
+        .map_err(|e| ApiError::from(e).about_namespace(name))
+}
+
 pub(super) async fn list(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let names = match context.parameter("parent").filter(|parent| !parent.is_empty()) {
-        Some(parent) => {
-            app.catalog.namespace_properties(&context.handle, &parent).await.map(|_| Vec::new())?
-        }
+        Some(parent) => properties(&app, &context, &parent).await.map(|_| Vec::new())?,
         None => app.catalog.list_namespaces(&context.handle).await?,
     };
     let (names, next) = context.page(names)?;
@@ -53,23 +58,25 @@ pub(super) async fn create(
     let handle = context.handle.clone();
     let create =
         async move { app.catalog.create_namespace(&handle, &name, properties.unwrap_or_default()).await };
-    Ok(json_response(&json!({"namespace": namespace, "properties": context.change(create).await?})))
+    let created = context.change(create).await.map_err(|e| e.about_namespace(&namespace.concat()))?;
+    Ok(json_response(&json!({"namespace": namespace, "properties": created})))
 }
 
 pub(super) async fn load(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let name = context.namespace();
-    let properties = app.catalog.namespace_properties(&context.handle, &name).await?;
+    let properties = properties(&app, &context, &name).await?;
     Ok(json_response(&json!({"namespace": [name], "properties": properties})))
 }
 
 pub(super) async fn exists(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
-    app.catalog.namespace_properties(&context.handle, &context.namespace()).await?;
+    properties(&app, &context, &context.namespace()).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) async fn remove(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let (handle, name) = (context.handle.clone(), context.namespace());
     let dropped = context.change(async move { app.catalog.drop_namespace(&handle, &name).await }).await;
+    let dropped = dropped.map_err(|e| e.about_namespace(&context.namespace()));
     dropped.map_err(|error| error.named(StatusCode::CONFLICT, "NamespaceNotEmptyException"))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -93,11 +100,11 @@ pub(super) async fn update(
             json!({"updated": Vec::from_iter(updates.keys()), "removed": removed, "missing": missing});
         app.catalog.update_namespace(&handle, &name, updates, removals).await.map(|()| response)
     };
-    Ok(json_response(&context.change(update).await?))
+    Ok(json_response(&context.change(update).await.map_err(|e| e.about_namespace(&context.namespace()))?))
 }
 
 pub(super) async fn list_views(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
-    app.catalog.namespace_properties(&context.handle, &context.namespace()).await?;
+    properties(&app, &context, &context.namespace()).await?;
     Ok(json_response(&json!({"identifiers": []})))
 }
 

@@ -12,7 +12,7 @@ use stevedore_engine::rest_catalog::TableName;
 use stevedore_engine::{NO_SESSION, StatementHandle};
 use stevedore_server::http_port::Remote;
 use stevedore_types::ids::derived_id;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::errors::{ApiError, ApiResult};
@@ -22,12 +22,33 @@ use crate::http::{Call, parse_json, query_parameter, read_bytes, reject, task_fa
 /// Joins the levels of a namespace.
 pub(super) const LEVEL_SEPARATOR: &str = "\u{1f}";
 
+/// The positions of the names in a path.
+const NAMESPACE: usize = 4;
+const TABLE: usize = 6;
+
+fn segment(uri: &Uri, index: usize) -> &str {
+    uri.path().split('/').nth(index).unwrap_or_default()
+}
+
+fn decoded(segment: &str) -> String {
+    percent_decode_str(segment).decode_utf8_lossy().into_owned()
+}
+
+fn is_found<T>(lookup: Result<T>) -> Result<bool> {
+    match lookup {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
 /// An authenticated request.
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) call: Call,
     pub(super) handle: StatementHandle,
     uri: Uri,
+    /// The names in the path, or empty strings.
+    names: TableName,
 }
 
 impl Context {
@@ -40,7 +61,9 @@ impl Context {
                 Uuid::try_parse(key).map_err(|_| Error::invalid("the Idempotency-Key is not a UUID"))?;
             handle.id = derived_id(key, format!("{method} {}", uri.path()).as_bytes());
         }
-        Ok(Self { call, handle, uri })
+        let [database, name] =
+            [NAMESPACE, TABLE].map(|index| decoded(&segment(&uri, index).replace('+', " ")));
+        Ok(Self { call, handle, uri, names: TableName { database, name } })
     }
 
     /// Reads the request's JSON. It is part of the idempotency key, so a key that is reused cannot suppress another change.
@@ -62,20 +85,38 @@ impl Context {
         })
     }
 
-    /// Java clients encode a space as `+`.
-    fn segment(&self, index: usize) -> String {
-        let segment = self.uri.path().split('/').nth(index).unwrap_or_default().replace('+', " ");
-        percent_decode_str(&segment).decode_utf8_lossy().into_owned()
+    /// A `+` in a path is a plus sign, but Java clients and others write it for a space. So it is one only if that name exists.
+    async fn resolve_plus_signs(mut self, app: &AppState) -> Result<Self> {
+        if self.call.header("x-client-version").is_some_and(|client| client.starts_with("Apache Iceberg")) {
+            return Ok(self);
+        }
+        let [database, name] = [NAMESPACE, TABLE].map(|index| decoded(segment(&self.uri, index)));
+        if database != self.names.database
+            && is_found(app.catalog.namespace_properties(&self.handle, &database).await)?
+        {
+            self.names.database = database;
+        }
+        let table = TableName { database: self.namespace(), name };
+        if table != self.names && is_found(app.catalog.check_table_exists(&self.handle, &table).await)? {
+            self.names = table;
+        }
+        Ok(self)
     }
 
     /// The name in `/iceberg/v1/namespaces/{namespace}`.
     pub(super) fn namespace(&self) -> String {
-        self.segment(4)
+        self.names.database.clone()
     }
 
     /// The names in `/iceberg/v1/namespaces/{namespace}/tables/{table}`.
     pub(super) fn table(&self) -> TableName {
-        TableName { database: self.namespace(), name: self.segment(6) }
+        self.names.clone()
+    }
+
+    /// Whether the path can be read as this table's.
+    pub(super) fn names_table(&self, name: &str) -> bool {
+        let segment = segment(&self.uri, TABLE);
+        name == decoded(segment) || name == decoded(&segment.replace('+', " "))
     }
 
     pub(super) fn path(&self) -> &str {
@@ -121,7 +162,8 @@ pub(super) async fn sign_in(
     next: Next,
 ) -> Response {
     let call = Call::authenticate(&app.authenticator, request.headers().clone(), remote, false).await;
-    match call.and_then(|call| Context::new(call, request.method(), request.uri().clone())) {
+    let context = call.and_then(|call| Context::new(call, request.method(), request.uri().clone()));
+    match async { context?.resolve_plus_signs(&app).await }.await {
         Ok(context) => {
             request.extensions_mut().insert(context);
             next.run(request).await

@@ -99,6 +99,10 @@ struct RenameRequest {
 }
 
 impl AppState {
+    async fn load(&self, context: &Context, name: &TableName) -> ApiResult<LoadedTable> {
+        self.catalog.load_table(&context.handle, name).await.map_err(|e| ApiError::from(e).about_table(name))
+    }
+
     async fn vend(&self, table: &LoadedTable) -> Result<Option<Arc<VendedCredentials>>> {
         match (&self.vendor, table.access) {
             (None, _) | (_, FileAccess::None) => Ok(None),
@@ -132,7 +136,8 @@ impl AppState {
 
 pub(super) async fn list(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let namespace = context.namespace();
-    let (names, next) = context.page(app.catalog.list_catalog_tables(&context.handle, &namespace).await?)?;
+    let names = app.catalog.list_catalog_tables(&context.handle, &namespace).await;
+    let (names, next) = context.page(names.map_err(|e| ApiError::from(e).about_namespace(&namespace))?)?;
     let identifiers: Vec<Value> =
         names.iter().map(|name| json!({"namespace": [namespace], "name": name})).collect();
     Ok(json_response(&json!({"identifiers": identifiers, "next-page-token": next})))
@@ -150,7 +155,7 @@ pub(super) async fn load(State(app): App, Extension(context): Extension<Context>
         Some(_) => return Err(Error::invalid("the parameter snapshots must be all or refs").into()),
     };
     let name = context.table();
-    let table = app.catalog.load_table(&context.handle, &name).await?;
+    let table = app.load(&context, &name).await?;
     let credentials = app.vend_if_requested(&context, &table).await?;
     let response = TableResponse { credentials, only_refs, ..TableResponse::of(&name, table) };
     let (etag, known) = (response.etag(), context.call.header("if-none-match").unwrap_or_default());
@@ -162,7 +167,7 @@ pub(super) async fn load(State(app): App, Extension(context): Extension<Context>
 
 pub(super) async fn credentials(State(app): App, Extension(context): Extension<Context>) -> ApiResult {
     let name = context.table();
-    let table = app.catalog.load_table(&context.handle, &name).await?;
+    let table = app.load(&context, &name).await?;
     let credentials = app.vend(&table).await?;
     let credentials =
         credentials.ok_or_else(|| Error::denied(format!("credentials need SELECT on table '{name}'")))?;
@@ -192,7 +197,7 @@ pub(super) async fn create(
         }
         catalog.load_changed(&handle, &own_name).await
     };
-    let table = context.change(create).await?;
+    let table = context.change(create).await.map_err(|e| e.about_new_table(&name))?;
     if !is_staged {
         return app.created(&context, &name, table).await;
     }
@@ -215,7 +220,8 @@ pub(super) async fn register(
         catalog.register_catalog_table(&handle, &own_name, &metadata_location).await?;
         catalog.load_changed(&handle, &own_name).await
     };
-    app.created(&context, &name, context.change(register).await?).await
+    let table = context.change(register).await.map_err(|e| e.about_new_table(&name))?;
+    app.created(&context, &name, table).await
 }
 
 pub(super) async fn commit(
@@ -224,8 +230,11 @@ pub(super) async fn commit(
     body: Body,
 ) -> ApiResult {
     let CommitRequest { identifier, requirements, updates } = context.body(&app, body).await?;
-    let name = context.table();
-    if identifier.is_some_and(|identifier| identifier.name != name.name) {
+    let mut name = context.table();
+    if let Some(identifier) = identifier {
+        name.name = identifier.name;
+    }
+    if !context.names_table(&name.name) {
         return Err(
             Error::invalid(format!("the identifier does not match the table in {}", context.path())).into()
         );
@@ -236,7 +245,7 @@ pub(super) async fn commit(
         catalog.commit_tables(&handle, vec![(own_name.clone(), commit)]).await?;
         catalog.load_changed(&handle, &own_name).await
     };
-    let table = context.change(commit).await.map_err(ApiError::of_table)?;
+    let table = context.change(commit).await.map_err(|e| e.about_commit(&name))?;
     app.metadata.respond(TableResponse::of(&name, table)).await
 }
 
@@ -263,8 +272,11 @@ pub(super) async fn rename(
     body: Body,
 ) -> ApiResult {
     let RenameRequest { source, destination } = context.body(&app, body).await?;
-    let (handle, from, to) = (context.handle.clone(), source.into(), destination.into());
-    context.change(async move { app.catalog.rename_catalog_table(&handle, &from, &to).await }).await?;
+    let (source, destination) = (TableName::from(source), TableName::from(destination));
+    let (handle, from, to) = (context.handle.clone(), source.clone(), destination.clone());
+    let renamed =
+        context.change(async move { app.catalog.rename_catalog_table(&handle, &from, &to).await }).await;
+    renamed.map_err(|e| e.about_table(&source).about_new_table(&destination))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -274,7 +286,7 @@ pub(super) async fn remove(State(app): App, Extension(context): Extension<Contex
     let (handle, name) = (context.handle.clone(), context.table());
     let dropped =
         context.change(async move { app.catalog.drop_catalog_table(&handle, &name, purge).await }).await;
-    dropped.map_err(ApiError::of_table)?;
+    dropped.map_err(|e| e.of_table().about_table(&context.table()))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -174,6 +174,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 needs.on(P::Create, On::DatabaseOf(to.clone()));
             }
         }
+        Statement::AlterTableDropMissingFiles { table, if_exists } => {
+            needs.existing(P::Delete, On::Relation(table.clone()), *if_exists);
+        }
         Statement::AlterTableDropColumn { table, if_exists, column: _ }
         | Statement::AlterTableRenameColumn { table, if_exists, column: _, to: _ }
         | Statement::AlterTableModifyColumns { table, if_exists, changes: _ }

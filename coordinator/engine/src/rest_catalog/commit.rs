@@ -6,27 +6,26 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use iceberg::TableUpdate;
-use iceberg::spec::{MAIN_BRANCH, Operation as SnapshotOperation, TableMetadataRef};
+use iceberg::spec::TableMetadataRef;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_iceberg::ancestry::Ancestry;
-use stevedore_state::accounts::{Grantee, Rights};
+use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
-use stevedore_state::statements::{self, StatementKey};
+use stevedore_state::statements::{self};
 use stevedore_state::view::ReadView;
 use stevedore_state::{streams, transactions};
 use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
-use stevedore_tables::committer::{EXTERNAL_PREFIX, ExternalPlan, Reservations};
+use stevedore_tables::committer::{ExternalPlan, Reservations};
 use stevedore_tables::context::Context;
-use stevedore_types::diagnostic::Code;
+use stevedore_tables::staging::Staging;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
-use uuid::Uuid;
 
-use super::{Authorized, ExternalCommit, RestCatalog, TableName, check_new_name};
+use super::{Authorized, ExternalCommit, RestCatalog, TableName};
 use crate::access::{Need, Needs, On};
 use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
@@ -34,50 +33,16 @@ use crate::statement_results::key_of;
 /// The replicated command must hold two locations for each table.
 const MAX_TABLES: usize = 50;
 
-/// The privileges that a commit to an existing table needs.
-fn privileges(commit: &ExternalCommit) -> BTreeSet<Privilege> {
-    use Privilege as P;
-    let of_update = |update: &TableUpdate| -> &[Privilege] {
-        match update {
-            TableUpdate::AddSnapshot { snapshot } => match snapshot.summary().operation {
-                SnapshotOperation::Append => &[P::Insert],
-                SnapshotOperation::Delete => &[P::Delete],
-                // A snapshot does not show whether it updates rows, or deletes some and inserts others.
-                SnapshotOperation::Overwrite | SnapshotOperation::Replace => &[P::Insert, P::Delete],
-            },
-            TableUpdate::SetSnapshotRef { reference, .. }
-                if commit.snapshots().any(|snapshot| snapshot.snapshot_id() == reference.snapshot_id) =>
-            {
-                &[]
-            }
-            // A rollback removes rows and brings others back.
-            TableUpdate::SetSnapshotRef { ref_name, .. } if ref_name == MAIN_BRANCH => {
-                &[P::Insert, P::Delete]
-            }
-            TableUpdate::RemoveSnapshotRef { ref_name } if ref_name == MAIN_BRANCH => &[P::Drop],
-            // Trino adds statistics after each write.
-            TableUpdate::SetStatistics { .. } | TableUpdate::SetPartitionStatistics { .. } => &[P::Insert],
-            // The commit marker of another cluster.
-            TableUpdate::SetProperties { updates }
-                if updates.keys().all(|key| key.starts_with(EXTERNAL_PREFIX)) =>
-            {
-                &[P::Insert]
-            }
-            _ => &[P::Alter],
-        }
-    };
-    commit.updates().iter().flat_map(of_update).copied().collect()
-}
-
 /// The snapshots of a table that streams and open transactions need.
 fn needed_snapshots(
-    view: &dyn ReadView,
+    rights: &Rights,
     table: &Table,
     metadata: &TableMetadataRef,
 ) -> Result<HashMap<i64, String>> {
+    let view = &**rights.view();
     let mut starts = Vec::new();
     for (database, stream) in streams::streams_on(view, table.id)? {
-        starts.push((stream.offset, format!("stream '{database}.{}'", stream.name)));
+        starts.push((stream.offset, streams::mention(&*Seen::by(rights), &database, &stream)?));
     }
     for transaction in transactions::open_transactions(view)? {
         match transactions::version_at_begin(view, &transaction, table.clone()) {
@@ -97,14 +62,6 @@ fn needed_snapshots(
     Ok(history.iter().take(oldest + 1).map(|id| (*id, user.clone())).collect())
 }
 
-/// The UUID of the staged table that a commit creates.
-fn staged_uuid(commit: &ExternalCommit) -> Option<Uuid> {
-    commit.updates().iter().find_map(|update| match update {
-        TableUpdate::AssignUuid { uuid } => Some(*uuid),
-        _ => None,
-    })
-}
-
 enum Base {
     Existing(TableId),
     Staged(TableVersion),
@@ -116,10 +73,17 @@ struct Target {
     commit: Arc<ExternalCommit>,
 }
 
+struct Planned {
+    changes: TableChanges,
+    table: ExternalTable,
+    /// What it needs beyond the privileges that were checked before planning.
+    privileges: BTreeSet<Privilege>,
+}
+
 struct CommitTables<'a> {
-    context: &'a Context,
-    statement: StatementKey,
-    owner: Option<Grantee>,
+    catalog: &'a RestCatalog,
+    handle: &'a StatementHandle,
+    entry: &'a mut Entry,
     targets: Vec<Target>,
 }
 
@@ -130,7 +94,7 @@ impl CommitTables<'_> {
         view: &dyn ReadView,
         attempt: &Attempt<'_>,
         Target { name, base, commit }: &Target,
-    ) -> Result<Option<(TableChanges, ExternalTable)>> {
+    ) -> Result<Option<Planned>> {
         let (table, base) = match base {
             Base::Existing(id) => {
                 let table = catalog::table_by_id(view, *id)?.filter(|table| table.dropped_on_ms.is_none());
@@ -140,10 +104,7 @@ impl CommitTables<'_> {
             }
             Base::Staged(base) => match catalog::table(view, &name.database, &name.name)? {
                 Some(table) if table.uuid == base.metadata.uuid() => return Ok(None),
-                Some(_) => {
-                    return Err(Error::already_exists(format!("table '{name}' already exists"))
-                        .diagnosed(Code::EXISTING_TABLE));
-                }
+                Some(_) => return Err(name.taken()),
                 None => (None, base.clone()),
             },
         };
@@ -151,10 +112,11 @@ impl CommitTables<'_> {
         if let Some(table) = &table {
             reserved.last_field_id = table.last_field_id;
             if commit.updates().iter().any(|update| matches!(update, TableUpdate::RemoveSnapshots { .. })) {
-                reserved.snapshots = needed_snapshots(view, table, &base.metadata)?;
+                let rights = self.catalog.access.rights(&self.handle.who).await?;
+                reserved.snapshots = needed_snapshots(&rights, table, &base.metadata)?;
             }
         }
-        let Context { committer, stores, replica, .. } = self.context;
+        let Context { committer, stores, replica, .. } = &self.catalog.context;
         let planned = committer.plan_external(
             stores.warehouse().store(),
             &base.metadata,
@@ -162,27 +124,29 @@ impl CommitTables<'_> {
             reserved,
             replica.now_ms(),
         );
-        let Some(ExternalPlan { pending, metadata }) = planned.await? else { return Ok(None) };
+        let Some(ExternalPlan { pending, metadata, replaces, privileges }) = planned.await? else {
+            return Ok(None);
+        };
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);
         let comment = comment.cloned().unwrap_or_default();
+        let changes = TableChanges::new(base, pending);
         let Some(table) = table else {
             let TableName { database, name } = name.clone();
-            return Ok(Some((
-                TableChanges::new(base, pending),
-                ExternalTable::Created { database, name, comment },
-            )));
+            let table = ExternalTable::Created { database, name, comment };
+            return Ok(Some(Planned { changes, table, privileges: BTreeSet::new() }));
         };
         for field in metadata.current_schema().as_struct().fields() {
             if let Some(error) = streams::hides_column(view, table.id, &field.name)? {
                 return Err(error);
             }
         }
-        let kind = match commit.replaces() {
+        let kind = match replaces {
             true => TableChangeKind::Truncate,
             false => TableChangeKind::Alter { comment: is_new_comment.then_some(comment) },
         };
-        Ok(Some((TableChanges::new(base, pending), ExternalTable::Changed { table, kind })))
+        let privileges = &privileges - &commit.declared_privileges();
+        Ok(Some(Planned { changes, table: ExternalTable::Changed { table, kind }, privileges }))
     }
 }
 
@@ -196,8 +160,9 @@ impl Operation for CommitTables<'_> {
             }
             _ => error,
         };
-        let view = self.context.replica.read().await.map_err(unknown)?;
-        if let Some(first) = statements::result(&*view, &self.statement)? {
+        let view = self.catalog.context.replica.read().await.map_err(unknown)?;
+        let statement = key_of(self.handle);
+        if let Some(first) = statements::result(&*view, &statement)? {
             return first.into_result().map(|_| None);
         }
         let mut tables = Vec::new();
@@ -205,14 +170,17 @@ impl Operation for CommitTables<'_> {
             let planned = self.plan_target(&*view, attempt, target).await;
             let in_context = |error: Error| match error.kind() {
                 ErrorKind::NotFound | ErrorKind::AlreadyExists => error,
+                // Clients match on the start of the message.
+                ErrorKind::Conflict => error.with_text(format!("{error} (table '{}')", target.name)),
                 _ => error.context(format!("table '{}'", target.name)),
             };
-            if let Some((changes, table)) = planned.map_err(in_context)? {
+            if let Some(Planned { changes, table, privileges }) = planned.map_err(in_context)? {
                 attempt.tables.push(changes);
                 tables.push(table);
+                self.catalog.require_more(self.handle, target, privileges, self.entry).await?;
             }
         }
-        let (statement, owner) = (self.statement.clone(), self.owner.clone());
+        let owner = self.handle.asked_by.as_ref().map(|asked| asked.owner.clone());
         Ok((!tables.is_empty()).then_some(Effects::External {
             statement,
             attempt: attempt.number,
@@ -262,7 +230,8 @@ impl RestCatalog {
                     needs.on(Privilege::Create, On::DatabaseOf(name.object()));
                 } else {
                     needs.0.push(Need::Sight(On::Relation(name.object())));
-                    privileges(commit)
+                    commit
+                        .declared_privileges()
                         .into_iter()
                         .for_each(|privilege| needs.relation(privilege, &name.object()));
                 }
@@ -273,8 +242,9 @@ impl RestCatalog {
             };
             let mut targets = Vec::new();
             for (name, commit) in commits {
-                if let Some(base) = self.base_of(&rights, &name, &commit).await? {
-                    targets.push(Target { base, name, commit: commit.into() });
+                let commit = Arc::new(commit);
+                if let Some(base) = self.base_of(&handle, &rights, &name, &commit).await? {
+                    targets.push(Target { base, name, commit });
                 }
             }
             drop(rights);
@@ -282,22 +252,14 @@ impl RestCatalog {
                 [Target { base: Base::Existing(table), .. }] => Locking::Table(*table),
                 _ => Locking::AfterConflict,
             };
-            let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
-            let mut commit =
-                CommitTables { context: &self.context, statement: key_of(&handle), owner, targets };
+            let mut commit = CommitTables { catalog: self, handle: &handle, entry, targets };
             match CommitRunner::new(&self.context, locking).run(&mut commit).await? {
                 Finished::TooManyConflicts => Err(Error::conflict("the table changes too often")),
                 Finished::Ended(reason) => Err(reason),
                 Finished::Committed(_) | Finished::NothingToCommit => {
                     for Target { base, .. } in &commit.targets {
                         if let Base::Staged(staged) = base {
-                            self.context
-                                .committer
-                                .discard_staged(
-                                    self.context.stores.warehouse().store(),
-                                    staged.metadata.uuid(),
-                                )
-                                .await;
+                            Staging(&self.context).release(&staged.metadata).await;
                         }
                     }
                     Ok(())
@@ -309,35 +271,37 @@ impl RestCatalog {
     /// Returns `None` if the commit has created the table already.
     async fn base_of(
         &self,
+        handle: &StatementHandle,
         rights: &Rights,
         name: &TableName,
-        commit: &ExternalCommit,
+        commit: &Arc<ExternalCommit>,
     ) -> Result<Option<Base>> {
         if !commit.creates() {
             return Ok(Some(Base::Existing(name.resolve(rights)?.id)));
         }
-        check_new_name("table", &name.name)?;
-        let uuid = staged_uuid(commit);
-        let staged = match uuid {
-            Some(uuid) => {
-                self.context
-                    .committer
-                    .copy_staged_metadata(self.context.stores.warehouse().store(), uuid)
-                    .await?
-            }
-            None => None,
-        };
-        if let Some(staged) = staged {
-            let version =
-                TableVersion { location: staged.metadata_location, metadata: staged.metadata.into() };
-            return Ok(Some(Base::Staged(version)));
+        let staged = self.table_to_create(handle, name, commit).await?;
+        Ok(staged.map(|metadata| {
+            Base::Staged(TableVersion { location: String::new(), metadata: metadata.into() })
+        }))
+    }
+
+    async fn require_more(
+        &self,
+        handle: &StatementHandle,
+        Target { name, base, .. }: &Target,
+        privileges: BTreeSet<Privilege>,
+        entry: &mut Entry,
+    ) -> Result<()> {
+        if privileges.is_empty() {
+            return Ok(());
         }
-        match catalog::table(&*self.context.replica.read().await?, &name.database, &name.name)? {
-            Some(table) if Some(table.uuid) == uuid => Ok(None),
-            Some(_) => Err(Error::already_exists(format!("table '{name}' already exists"))
-                .diagnosed(Code::EXISTING_TABLE)),
-            None => Err(Error::invalid(format!("table '{name}' was not staged with this UUID"))
-                .hint("create it with stage-create first")),
+        let rights = self.access.rights(&handle.who).await?;
+        let named = name.resolve(&rights)?.id;
+        if !matches!(base, Base::Existing(id) if *id == named) {
+            return Err(Error::conflict(format!("table '{name}' was renamed during the commit")));
         }
+        let mut needs = Needs::default();
+        privileges.into_iter().for_each(|privilege| needs.relation(privilege, &name.object()));
+        self.access.require_of(&rights, handle, &needs, entry).map(drop)
     }
 }

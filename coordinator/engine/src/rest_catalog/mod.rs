@@ -4,6 +4,7 @@
 //! is its idempotency key. An error of kind `OutcomeUnknown` is the only one after which a change may have been applied.
 
 mod commit;
+mod create;
 mod namespaces;
 mod tables;
 
@@ -42,6 +43,10 @@ impl TableName {
     /// The table, if the user can see it. Views and streams are not Iceberg tables.
     fn resolve(&self, rights: &Rights) -> Result<Table> {
         catalog::table(&*Seen::by(rights), &self.database, &self.name)?.ok_or_else(|| self.missing())
+    }
+
+    fn taken(&self) -> Error {
+        Error::already_exists(format!("table '{self}' already exists")).diagnosed(Code::EXISTING_TABLE)
     }
 
     fn missing(&self) -> Error {

@@ -7,11 +7,12 @@ use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Database};
 use stevedore_state::command::Command;
 use stevedore_state::view::ReadView;
+use stevedore_tables::staging;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use super::{RestCatalog, check_new_name};
+use super::{RestCatalog, after_change, check_new_name};
 use crate::access::{Needs, On, needs};
 use crate::session::handle::StatementHandle;
 
@@ -37,7 +38,7 @@ impl RestCatalog {
     ) -> Result<BTreeMap<String, String>> {
         let seen = self.access.seen(&handle.who).await?;
         let properties = external::database_properties(&*seen, &existing(&*seen, name)?)?;
-        Ok(self.with_location(name, properties))
+        self.with_location(name, properties)
     }
 
     /// Returns the properties of the new namespace.
@@ -53,7 +54,12 @@ impl RestCatalog {
         let command =
             ExternalCommand::CreateDatabase { name: name.to_owned(), properties: properties.clone() };
         self.change_namespace(handle, "CREATE NAMESPACE", (name, &needs), command).await?;
-        Ok(self.with_location(name, properties))
+        self.context
+            .replica
+            .read()
+            .await
+            .and_then(|_| self.with_location(name, properties))
+            .map_err(after_change)
     }
 
     pub async fn update_namespace(
@@ -64,8 +70,9 @@ impl RestCatalog {
         removals: Vec<String>,
     ) -> Result<()> {
         if removals.iter().any(|key| key == LOCATION) {
-            return Err(self.fixed_location(name));
+            return Err(fixed_location(name));
         }
+        self.context.replica.read().await?;
         let updates = self.without_location(name, updates)?;
         let mut needs = Needs::default();
         needs.on(Privilege::Alter, On::Database(name.to_owned()));
@@ -98,13 +105,22 @@ impl RestCatalog {
         entry.end(changed)
     }
 
+    /// As of the last read. For a database that does not exist, it is the directory that it gets if that is free.
+    fn location(&self, name: &str) -> Result<String> {
+        let (view, warehouse) = (self.context.replica.local(), self.context.stores.warehouse());
+        match catalog::database(&*view, name)? {
+            Some(database) => staging::database_location(&*view, warehouse, &database),
+            None => Ok(warehouse.database_location(name)),
+        }
+    }
+
     fn with_location(
         &self,
         name: &str,
         mut properties: BTreeMap<String, String>,
-    ) -> BTreeMap<String, String> {
-        properties.insert(LOCATION.to_owned(), self.context.stores.warehouse().database_location(name));
-        properties
+    ) -> Result<BTreeMap<String, String>> {
+        properties.insert(LOCATION.to_owned(), self.location(name)?);
+        Ok(properties)
     }
 
     fn without_location(
@@ -113,17 +129,13 @@ impl RestCatalog {
         mut properties: BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>> {
         match properties.remove(LOCATION) {
-            Some(other)
-                if other.trim_end_matches('/') != self.context.stores.warehouse().database_location(name) =>
-            {
-                Err(self.fixed_location(name))
-            }
+            Some(other) if other.trim_end_matches('/') != self.location(name)? => Err(fixed_location(name)),
             _ => Ok(properties),
         }
     }
+}
 
-    fn fixed_location(&self, name: &str) -> Error {
-        let location = self.context.stores.warehouse().database_location(name);
-        Error::invalid(format!("the location of namespace '{name}' is always '{location}'"))
-    }
+fn fixed_location(name: &str) -> Error {
+    Error::invalid(format!("the location of namespace '{name}' is always chosen by the catalog"))
+        .hint("omit the property 'location'")
 }

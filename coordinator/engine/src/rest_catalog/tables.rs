@@ -1,22 +1,17 @@
-//! Lists, loads, stages, registers, renames and drops tables.
+//! Lists, loads, registers, renames and drops tables.
 
-use futures::StreamExt;
-use iceberg::TableCreation;
 use iceberg::spec::TableMetadataRef;
 use stevedore_parser::ast::Statement;
 use stevedore_state::accounts::{Object, Rights};
-use stevedore_state::catalog::external::{self, ExternalCommand};
+use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
-use stevedore_storage::ListOptions;
 use stevedore_tables::committer::gc;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, Result};
-use uuid::Uuid;
 
-use super::{Authorized, RestCatalog, TableName, after_change, check_new_name, namespaces};
-use crate::access::{Needs, On, needs};
+use super::{RestCatalog, TableName, after_change, check_new_name, namespaces};
+use crate::access::needs;
 use crate::session::handle::StatementHandle;
 
 /// What a user may do with the files of a table.
@@ -90,72 +85,6 @@ impl RestCatalog {
             self.loaded(&rights, name.resolve(&rights)?).await
         };
         load.await.map_err(after_change)
-    }
-
-    /// Writes the metadata of a new table, which a commit then adds to the catalog. Returns `None` if a request with the same
-    /// idempotency key has created it.
-    pub async fn stage_table(
-        &self,
-        handle: &StatementHandle,
-        database: &str,
-        mut table: TableCreation,
-    ) -> Result<Option<LoadedTable>> {
-        check_new_name("table", &table.name)?;
-        let name = TableName { database: database.to_owned(), name: table.name.clone() };
-        let mut needs = Needs::default();
-        needs.on(Privilege::Create, On::DatabaseOf(name.object()));
-        let mut entry = self.catalog_entry(handle, "STAGE TABLE");
-        let staged = async {
-            let Some(Authorized { rights, .. }) = self.authorize_change(handle, &needs, &mut entry).await?
-            else {
-                return Ok(None);
-            };
-            namespaces::existing(&**rights.view(), database)?;
-            if catalog::table(&**rights.view(), database, &name.name)?.is_some() {
-                return Err(Error::already_exists(format!("table '{name}' already exists"))
-                    .diagnosed(Code::EXISTING_TABLE));
-            }
-            table.location = Some(match &table.location {
-                Some(location) => self.free_directory(&rights, database, location).await?,
-                None => self.context.stores.warehouse().table_location(database, &name.name, Uuid::now_v7()),
-            });
-            let warehouse = self.context.stores.warehouse();
-            let (metadata, metadata_location) =
-                self.context.committer.stage_table(warehouse.store(), table).await?;
-            warehouse.create_table_directories(metadata.location()).await?;
-            Ok(Some(LoadedTable {
-                last_field_id: metadata.last_column_id(),
-                metadata_location,
-                metadata: metadata.into(),
-                access: FileAccess::ReadWrite,
-            }))
-        };
-        let staged = staged.await;
-        entry.end(staged)
-    }
-
-    /// Checks a location that a client has chosen. The table's owner gets access to everything there.
-    async fn free_directory(&self, rights: &Rights, database: &str, location: &str) -> Result<String> {
-        let warehouse = self.context.stores.warehouse();
-        let parent = warehouse.database_location(database);
-        let hint = || format!("omit the location, or use an empty directory directly in '{parent}'");
-        let path = self.registrar.path_for_table(location).map_err(|e| e.hint(hint()))?;
-        let directory = warehouse.store().uri(&path);
-        let is_free = directory.rsplit_once('/').is_some_and(|(own, _)| own == parent)
-            && external::tables_at(&**rights.view(), &format!("{directory}/"))?.is_empty()
-            && warehouse
-                .store()
-                .list(&format!("{path}/"), ListOptions::default())
-                .next()
-                .await
-                .transpose()?
-                .is_none();
-        if !is_free {
-            return Err(
-                Error::invalid(format!("'{location}' cannot be the location of a new table")).hint(hint())
-            );
-        }
-        Ok(directory)
     }
 
     pub async fn register_catalog_table(

@@ -27,6 +27,7 @@ use crate::statement_results::key_of;
 /// A change to a table's metadata, which can be reapplied to a newer version.
 pub(crate) enum TableEdit {
     Truncate { id: String, now_ms: i64 },
+    DropFiles { files: Vec<String>, id: String, now_ms: i64 },
     AddColumns(Vec<Column>),
     DropColumn(String),
     RenameColumn { column: String, to: String },
@@ -40,9 +41,11 @@ impl TableEdit {
         match self {
             Self::AddColumns(columns) => columns.iter().map(|column| column.name.as_str()).collect(),
             Self::RenameColumn { to, .. } => vec![to],
-            Self::Truncate { .. } | Self::DropColumn(_) | Self::ModifyColumns(_) | Self::SetProperties(_) => {
-                Vec::new()
-            }
+            Self::Truncate { .. }
+            | Self::DropFiles { .. }
+            | Self::DropColumn(_)
+            | Self::ModifyColumns(_)
+            | Self::SetProperties(_) => Vec::new(),
         }
     }
 
@@ -54,6 +57,9 @@ impl TableEdit {
     ) -> Result<PendingCommit> {
         match self {
             Self::Truncate { id, now_ms } => committer.plan_truncate(base, id, id, *now_ms).await,
+            Self::DropFiles { files, id, now_ms } => {
+                committer.plan_drop_files(base, files, id, *now_ms).await
+            }
             Self::AddColumns(columns) => committer.plan_add_columns(base, columns, last_reserved_id).await,
             Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
             Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
@@ -130,6 +136,23 @@ impl Engine {
         let table = self.tables.resolve_table(&*self.replica.read().await?, handle, table).await?;
         let edit = TableEdit::Truncate { id: handle.id.to_string(), now_ms: self.replica.now_ms() };
         self.change_table(handle, table, TableChangeKind::Truncate, edit).await
+    }
+
+    pub(crate) async fn drop_missing_files(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+    ) -> Result<Execution> {
+        let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
+            return Ok(Execution::nothing());
+        };
+        let files =
+            self.committer.missing_files(&*self.committer.load(&table.metadata_location).await?).await?;
+        let Some(first) = files.first() else { return Ok(Execution::nothing()) };
+        tracing::warn!(table = table.name, files = files.len(), first, "dropping missing data files");
+        let edit = TableEdit::DropFiles { files, id: handle.id.to_string(), now_ms: self.replica.now_ms() };
+        self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
     }
 
     pub(crate) async fn add_column(

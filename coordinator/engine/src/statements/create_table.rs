@@ -12,13 +12,13 @@ use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_tables::committer;
 use stevedore_tables::committer::{Created, check_column_name, options};
+use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
-use uuid::Uuid;
 
 use super::external_tables::is_maintenance_option;
 use crate::access::{Need, Needs, On};
@@ -28,7 +28,7 @@ use crate::execution::Execution;
 use crate::external::{ResolvedTable, external_name};
 use crate::jobs::query_job;
 use crate::listing::tables::partition_fields;
-use crate::names::{existing_database, mode_flags, qualified};
+use crate::names::{existing_database, mode_flags, no_database, qualified};
 use crate::query::query_plan;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
@@ -99,7 +99,11 @@ impl Engine {
         }
         let (mut new, options) = definition(create, columns)?;
         self.require_known_table_options(&options)?;
-        new.location = self.stores.warehouse().table_location(database, &create.table.name, Uuid::now_v7());
+        let view = self.replica.local();
+        existing_database(&*view, database)?;
+        let database = catalog::database(&*view, database)?.ok_or_else(|| no_database(database))?;
+        new.location = table_location(&*view, self.stores.warehouse(), &database, &create.table.name)?;
+        drop(view);
         Ok((self.committer.create_table(&new).await?, options))
     }
 

@@ -23,6 +23,7 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::event::Event;
 use stevedore_tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, options, sweep};
 use stevedore_tables::context::Context;
+use stevedore_tables::staging::Staging;
 use stevedore_types::Result;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::TableId;
@@ -119,6 +120,7 @@ impl TableMaintenance {
     /// Runs until the term ends.
     pub(crate) async fn run(self, term: CancellationToken) {
         let _imports = AbortOnDropHandle::new(tokio::spawn(imports::record_all(self.context.clone())));
+        let _staged = AbortOnDropHandle::new(tokio::spawn(remove_staged_tables(self.context.clone())));
         let mut events = self.context.replica.events();
         let mut rounds = self.context.replica.timer().interval(EVERY);
         let mut changed = BTreeSet::new();
@@ -303,6 +305,16 @@ impl TableMaintenance {
         });
         seen.compaction = Some((AbortOnDropHandle::new(compaction), totals));
         Ok(true)
+    }
+}
+
+async fn remove_staged_tables(context: Context) {
+    let mut rounds = context.replica.timer().interval(Duration::from_millis(ALL_EVERY_MS.unsigned_abs()));
+    loop {
+        rounds.tick().await;
+        if let Err(error) = Staging(&context).remove_abandoned().await {
+            tracing::debug!(%error, "the removal of abandoned staged tables was postponed");
+        }
     }
 }
 

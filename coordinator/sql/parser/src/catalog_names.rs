@@ -141,6 +141,7 @@ impl Resolver<'_> {
             | S::ShowCreateTable { table }
             | S::RegisterTable { table, .. }
             | S::UndropTable { table }
+            | S::AlterTableDropMissingFiles { table, .. }
             | S::AlterTableDropColumn { table, .. }
             | S::AlterTableRenameColumn { table, .. }
             | S::AlterTableModifyColumns { table, .. }

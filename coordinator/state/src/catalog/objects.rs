@@ -45,6 +45,7 @@ fn put_database(writes: &mut WriteSet<'_>, name: &str, comment: &str) -> Outcome
     let id = DatabaseId(writes.count(|counters| next(&mut counters.databases))?);
     let database =
         Database { id, name: name.to_owned(), comment: comment.to_owned(), created_on_ms: writes.now_ms };
+    catalog::directories::assign(writes, name, id)?;
     writes.put(keys::database(name), &database)?;
     writes.event(Event::CatalogChanged);
     Ok(id)
@@ -124,6 +125,7 @@ pub(crate) fn drop_database(
     streams::define::drop_all(writes, database.id)?;
     catalog::views::drop_all(writes, database.id)?;
     writes.delete(keys::database_properties(database.id));
+    catalog::directories::retire(writes, &database)?;
     writes.delete(keys::database(name));
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })

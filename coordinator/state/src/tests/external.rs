@@ -58,11 +58,37 @@ fn tables_never_share_a_directory() {
 fn imports_cannot_be_extended_or_inherited() {
     let mut world = World::new();
     let paths = |world: &World| imports::paths(&world.state, "wh/db/a/").unwrap().unwrap();
-    world.ok(Command::Imports(ImportCommand::Register { table: table_in("a", "db/a"), paths: vec!["raw/".into()] }));
+    world.ok(Command::Imports(ImportCommand::Register {
+        table: table_in("a", "db/a"),
+        paths: vec!["raw/".into()],
+    }));
     let table = named(&world, "a").unwrap().id;
     world.ok(Command::Imports(ImportCommand::Record { table, paths: vec!["db/".into()] }));
     assert_eq!(paths(&world), ["raw/"]);
     world.ok(Command::External(ExternalCommand::Purge { table }));
     world.ok(commit(&[table_in("bb", "db/a")], &[]));
     assert!(paths(&world).is_empty());
+}
+
+#[test]
+fn older_databases_keep_their_directories_and_new_ones_stay_out_of_them() {
+    let create = |name: &str| {
+        Command::External(ExternalCommand::CreateDatabase { name: name.into(), properties: [].into() })
+    };
+    let mut world = World::blank();
+    world.ok(Command::Bootstrap { cluster_id: "test".into() });
+    world.ok(Command::RaiseLevel { level: 2, version: "0".into() });
+    for name in ["a b", "a+b", "dropped"] {
+        world.ok(create(name));
+    }
+    world.ok(Command::RaiseLevel { level: 3, version: "0".into() });
+    world.ok(Command::External(ExternalCommand::DropEmptyDatabase { name: "dropped".into() }));
+    for name in ["a_b", "dropped", "new"] {
+        world.ok(create(name));
+    }
+    let suffixes = ["a b", "a+b", "a_b", "dropped", "new"].map(|name| {
+        let database = crate::catalog::database(&world.state, name).unwrap().unwrap();
+        crate::catalog::directories::suffix(&world.state, &database).unwrap()
+    });
+    assert_eq!(suffixes, ["", "", ".5", ".6", ""]);
 }

@@ -40,6 +40,7 @@ pub trait TableCatalog: Send + Sync {
 
 #[derive(Debug, Clone)]
 pub struct TableVersion {
+    /// Empty for a staged table, which has no metadata file yet.
     pub location: String,
     pub metadata: TableMetadataRef,
 }

@@ -77,7 +77,10 @@ impl ReplicatedCatalog<'_> {
             let mut last: Option<Prepared> = None;
             for pending in &changes.pending {
                 let location = last.as_ref().map_or(&changes.base.location, |last| &last.metadata_location);
-                let prepared = self.committer.write_version(location, pending).await?;
+                let prepared = match location.is_empty() {
+                    true => self.committer.write_first_version(&changes.base.metadata, pending).await?,
+                    false => self.committer.write_version(location, pending).await?,
+                };
                 changes.metadata_files.push(prepared.metadata_location.clone());
                 last = Some(prepared);
             }

@@ -1,26 +1,19 @@
-//! Writes the first version of a table that another engine defines: a staged table, or an existing one that is registered.
-
-use std::collections::HashMap;
+//! Writes the first version of an existing table that is registered.
 
 use iceberg::spec::TableMetadata;
-use iceberg::{MetadataLocation, TableCreation, TableUpdate};
+use iceberg::{MetadataLocation, TableUpdate};
 use stevedore_iceberg::table_metadata::{self, History};
-use stevedore_iceberg::table_updates;
 use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::create::{log_properties, missing_log_properties};
-use super::external::{check_properties, check_supported};
+use super::create::missing_log_properties;
+use super::external::check_supported;
 use super::external_files::is_within;
+use super::external_limits::check_columns;
 use super::pending::apply_updates;
 use super::sweep::file_name;
 use super::{Committer, METADATA_SUFFIX, Totals, failed, load_record};
-
-/// Where a staged table's metadata waits for its commit. Trino requires that the table's own directory is still empty.
-fn staged_location(warehouse: &Store, uuid: Uuid) -> String {
-    warehouse.uri(&format!("_stevedore/staged/{uuid}.json"))
-}
 
 /// A table whose metadata is written, but that is not in the catalog yet.
 pub struct Adopted {
@@ -30,47 +23,6 @@ pub struct Adopted {
 }
 
 impl Committer {
-    /// Writes the metadata of an empty table, and returns it with its temporary location.
-    ///
-    /// # Errors
-    /// Invalid input or unsupported for its definition; storage.
-    #[doc(hidden)]
-    pub async fn stage_table(
-        &self,
-        warehouse: &Store,
-        mut table: TableCreation,
-    ) -> Result<(TableMetadata, String)> {
-        check_properties(&HashMap::new(), &table.properties, true)?;
-        table.properties = log_properties().into_iter().chain(table.properties).collect();
-        let metadata = table_updates::create(table)
-            .map_err(|e| Error::invalid(format!("the table cannot be created: {}", e.message())))?;
-        check_supported(&metadata)?;
-        let (metadata, bytes) =
-            table_metadata::encode(&metadata).map_err(|e| failed("checking new table metadata", e))?;
-        let location = staged_location(warehouse, metadata.uuid());
-        warehouse.put(&warehouse.path_of_uri(&location)?, bytes.into()).await?;
-        Ok((metadata, location))
-    }
-
-    /// Copies the metadata of a staged table into its directory. Returns `None` if no table with this UUID is staged.
-    #[doc(hidden)]
-    pub async fn copy_staged_metadata(&self, warehouse: &Store, uuid: Uuid) -> Result<Option<Adopted>> {
-        let staged = staged_location(warehouse, uuid);
-        let metadata = match table_metadata::read(&self.files.only(&staged), &staged, History::Whole).await {
-            Ok(metadata) => metadata,
-            Err(_) if !self.exists(&staged).await? => return Ok(None),
-            Err(e) => return Err(failed(&format!("reading {staged}"), e)),
-        };
-        let first = format!("{}/metadata/00000-{}{METADATA_SUFFIX}", metadata.location(), Uuid::new_v4());
-        self.write_adopted(metadata, &first, Totals::default()).await.map(Some)
-    }
-
-    /// Deletes the temporary metadata of a staged table that has been created.
-    #[doc(hidden)]
-    pub async fn discard_staged(&self, warehouse: &Store, uuid: Uuid) {
-        self.discard_files(&[staged_location(warehouse, uuid)]).await;
-    }
-
     /// Reads the metadata file of an existing table, whose directory must be in the warehouse.
     ///
     /// # Errors
@@ -99,6 +51,7 @@ impl Committer {
             ))
             .hint("a copied table still refers to its old location; rewrite its paths first"));
         }
+        check_columns(None, metadata.current_schema())?;
         check_supported(&metadata)?;
         Ok(metadata)
     }

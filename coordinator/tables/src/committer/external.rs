@@ -4,7 +4,7 @@
 //! that loads have reserved, the snapshots that streams and transactions need, and files within the table's directory. A conflict
 //! means that the engine may succeed on the table's current version; invalid input, that it cannot.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use iceberg::spec::{
@@ -15,6 +15,7 @@ use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_iceberg::{encryption, partitioning, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
@@ -23,10 +24,14 @@ use super::load_record::NewRecord;
 use super::options::OPTION_PREFIX;
 use super::pending::build;
 use super::refs::refs_of;
-use super::{CREATED_BY, Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name};
+use super::{
+    CREATED_BY, Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name, external_limits,
+    external_requirements,
+};
 
 /// Table properties and snapshot summary keys with this prefix are read-only, except those that another cluster needs.
 const OWN_PREFIX: &str = "stevedore.";
+const SSE_TYPE: &str = "s3.sse.type";
 const MAX_UPDATES: usize = 1_000;
 /// A snapshot from further in the future would make the snapshots of all other writers seem to go back in time.
 const MAX_CLOCK_LEAD_MS: i64 = 60_000;
@@ -36,8 +41,8 @@ const MAX_CLOCK_LAG_MS: i64 = 60_000;
 /// What another engine asks to commit to one table.
 #[derive(Debug, Clone)]
 pub struct ExternalCommit {
-    requirements: Vec<TableRequirement>,
-    updates: Vec<TableUpdate>,
+    pub(super) requirements: Vec<TableRequirement>,
+    pub(super) updates: Vec<TableUpdate>,
 }
 
 /// What the replicated state knows about the table.
@@ -53,6 +58,18 @@ pub struct ExternalPlan {
     pub pending: PendingCommit,
     /// The table after the commit.
     pub metadata: TableMetadata,
+    /// Whether it starts the table's history again.
+    pub replaces: bool,
+    /// All that the commit needs, given what it does to this version of the table.
+    pub privileges: BTreeSet<Privilege>,
+}
+
+/// A commit whose updates are valid. Its files are not checked yet.
+struct Applied {
+    /// As rebased.
+    commit: ExternalCommit,
+    metadata: TableMetadata,
+    privileges: BTreeSet<Privilege>,
 }
 
 impl ExternalCommit {
@@ -102,40 +119,27 @@ impl ExternalCommit {
         })
     }
 
-    /// Returns the table after the commit, or `None` if the commit has been applied before.
+    /// Returns `None` if the commit has been applied before, or changes nothing.
     fn apply(
-        &self,
+        mut self,
         base: &TableMetadata,
         reserved: &Reservations,
         now_ms: UnixMillis,
-    ) -> Result<Option<TableMetadata>> {
-        let (identity, others): (Vec<_>, Vec<_>) = self
-            .requirements
-            .iter()
-            .filter(|requirement| **requirement != TableRequirement::NotExist)
-            .partition(|requirement| matches!(requirement, TableRequirement::UuidMatch { .. }));
-        check_requirements(&identity, base, reserved)?;
-        let is_present = |snapshot: &Snapshot| {
-            let known = base.snapshot_by_id(snapshot.snapshot_id());
-            known.is_some_and(|known| known.manifest_list() == snapshot.manifest_list())
-        };
-        if self.snapshots().next().is_some() && self.snapshots().all(is_present) {
+    ) -> Result<Option<Applied>> {
+        self.check_requirements(base, reserved, |own| matches!(own, TableRequirement::UuidMatch { .. }))?;
+        self.updates.iter().try_for_each(|update| external_limits::check_update(base, update))?;
+        if self.is_repeated(base, reserved)? {
             return Ok(None);
         }
-        let built = build(base, None, &self.updates);
-        if !self.creates() && built.as_ref().is_ok_and(|built| changes_nothing(base, built)) {
-            // A commit without updates is not a retry, so its requirements must hold.
-            if self.updates.is_empty() {
-                check_requirements(&others, base, reserved)?;
-            }
-            return Ok(None);
-        }
-        check_requirements(&others, base, reserved)?;
+        self.check_requirements(base, reserved, |_| true)?;
+        self.rebase_replacement(base);
         self.check_snapshots(base, now_ms)?;
-        let metadata = built
+        let privileges = &self.follow_refs(base)? | &self.declared_privileges();
+        let metadata = build(base, None, &self.updates)
             .map_err(|e| Error::invalid(format!("the updates cannot be applied: {}", e.message())))?
             .metadata;
         self.check_history(base, &metadata, reserved)?;
+        external_limits::check_table(Some(base), &metadata)?;
         if metadata.uuid() != base.uuid() || metadata.location() != base.location() {
             return Err(Error::invalid("the UUID and the location of a table cannot be changed")
                 .hint(format!("its location is '{}'", base.location())));
@@ -144,7 +148,45 @@ impl ExternalCommit {
         check_properties(base.properties(), metadata.properties(), has_schema)?;
         check_field_ids(base, &metadata, reserved.last_field_id)?;
         check_supported(&metadata)?;
-        Ok(Some(metadata))
+        Ok(Some(Applied { commit: self, metadata, privileges }))
+    }
+
+    /// Whether the table has the change already. Without snapshots, that does not prove a repeated request, so the requirements
+    /// that the change does not affect must still hold.
+    fn is_repeated(&self, base: &TableMetadata, reserved: &Reservations) -> Result<bool> {
+        let is_present = |snapshot: &Snapshot| {
+            let known = base.snapshot_by_id(snapshot.snapshot_id());
+            known.is_some_and(|known| known.manifest_list() == snapshot.manifest_list())
+        };
+        if self.snapshots().next().is_some() {
+            return Ok(self.snapshots().all(is_present));
+        }
+        if self.creates()
+            || !build(base, None, &self.updates).is_ok_and(|built| changes_nothing(base, &built))
+        {
+            return Ok(false);
+        }
+        self.check_requirements(base, reserved, |own| {
+            !self.updates.iter().any(|update| external_requirements::is_outdated_by(own, update, base))
+        })?;
+        Ok(true)
+    }
+
+    fn check_requirements(
+        &self,
+        base: &TableMetadata,
+        reserved: &Reservations,
+        is_selected: impl Fn(&&TableRequirement) -> bool,
+    ) -> Result<()> {
+        let mut selected = self.requirements.iter().filter(is_selected);
+        selected.try_for_each(|own| external_requirements::check(own, base, reserved.last_field_id))
+    }
+
+    fn parent_of<'a>(&'a self, snapshot: &Snapshot, base: &'a TableMetadata) -> Option<&'a Snapshot> {
+        let id = snapshot.parent_snapshot_id()?;
+        base.snapshot_by_id(id)
+            .map(Arc::as_ref)
+            .or_else(|| self.snapshots().find(|new| new.snapshot_id() == id))
     }
 
     /// Finds snapshots that were built on an older version, even if no requirement says so.
@@ -158,8 +200,10 @@ impl ExternalCommit {
             {
                 return Err(Error::invalid(format!("the summary key '{key}' is reserved")));
             }
-            // Streams use 0 for "no snapshot".
-            if id == 0 || snapshot.sequence_number() > sequence.saturating_add(MAX_UPDATES as i64) {
+            // Streams use 0 for "no snapshot", and Iceberg uses -1.
+            if matches!(id, -1 | 0)
+                || snapshot.sequence_number() > sequence.saturating_add(MAX_UPDATES as i64)
+            {
                 return Err(Error::invalid(format!("snapshot {id} has an invalid id or sequence number")));
             }
             if snapshot.timestamp_ms() > now_ms.max(base.last_updated_ms()).saturating_add(MAX_CLOCK_LEAD_MS)
@@ -188,10 +232,6 @@ impl ExternalCommit {
         new: &TableMetadata,
         reserved: &Reservations,
     ) -> Result<()> {
-        let names_main = |requirement: &TableRequirement| match requirement {
-            TableRequirement::RefSnapshotIdMatch { r#ref, .. } => r#ref == MAIN_BRANCH,
-            _ => false,
-        };
         if self.replaces() {
             return Ok(());
         }
@@ -204,7 +244,13 @@ impl ExternalCommit {
                 new.snapshot_by_id(*id)?.parent_snapshot_id()
             })
             .take(new.snapshots().len() + 1);
-            if !self.requirements.iter().any(names_main) && !ancestors.any(|id| id == current) {
+            // PyIceberg omits the requirement if it also creates a tag.
+            let is_rollback = || {
+                Ancestry::of(base)
+                    .steps_to(Some(current))
+                    .any(|step| Some(step.snapshot.snapshot_id()) == new.current_snapshot_id())
+            };
+            if !self.asserts_main() && !ancestors.any(|id| id == current) && !is_rollback() {
                 return Err(Error::conflict(format!(
                     "the new snapshot is not based on the current one, {current}"
                 )));
@@ -232,23 +278,6 @@ fn check_expiry(base: &TableMetadata, new: &TableMetadata) -> Result<()> {
     Ok(())
 }
 
-fn check_requirements(
-    requirements: &[&TableRequirement],
-    base: &TableMetadata,
-    reserved: &Reservations,
-) -> Result<()> {
-    for requirement in requirements {
-        // The catalog reports reserved ids as assigned.
-        if let TableRequirement::LastAssignedFieldIdMatch { last_assigned_field_id } = requirement
-            && *last_assigned_field_id == base.last_column_id().max(reserved.last_field_id)
-        {
-            continue;
-        }
-        requirement.check(Some(base)).map_err(|e| Error::conflict(e.message()))?;
-    }
-    Ok(())
-}
-
 /// The builder also reports a change if it was given what the table has already.
 fn changes_nothing(base: &TableMetadata, built: &TableMetadataBuildResult) -> bool {
     let new = &built.metadata;
@@ -269,6 +298,13 @@ pub(super) fn check_properties(
     new: &HashMap<String, String>,
     has_schema: bool,
 ) -> Result<()> {
+    if new
+        .get(SSE_TYPE)
+        .is_some_and(|kind| !kind.eq_ignore_ascii_case("none") && old.get(SSE_TYPE) != Some(kind))
+    {
+        return Err(Error::not_supported(format!("the table property '{SSE_TYPE}'"))
+            .hint("set the warehouse option sse_kms_key_id, or the bucket's default encryption"));
+    }
     let is_writable = |key: &str| {
         [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY].iter().any(|prefix| key.starts_with(prefix))
             || (has_schema && key.starts_with("stevedore.field."))
@@ -338,23 +374,30 @@ impl Committer {
         now_ms: UnixMillis,
     ) -> Result<Option<ExternalPlan>> {
         let (own_base, own_commit) = (base.clone(), commit.clone());
-        let applied =
-            tokio::task::spawn_blocking(move || own_commit.apply(&own_base, &reserved, now_ms)).await;
+        let applied = tokio::task::spawn_blocking(move || {
+            Arc::unwrap_or_clone(own_commit).apply(&own_base, &reserved, now_ms)
+        })
+        .await;
         let applied = applied.map_err(|e| Error::invalid(format!("the updates cannot be applied: {e}")))?;
-        let Some(metadata) = applied? else { return Ok(None) };
+        let Some(Applied { commit, metadata, mut privileges }) = applied? else { return Ok(None) };
         // If this commit fails, the client may reuse its manifests with another sequence number, so they must not be cached.
-        let files = NewFiles { reader: Self::new(self.files.table(base)?), committer: self, warehouse, base };
+        let io = self.files.table(base)?;
+        let new_files = || NewFiles { reader: Self::new(io.clone()), committer: self, warehouse, base };
         for snapshot in commit.snapshots() {
+            let files = new_files();
             files.check(&metadata, snapshot).await?;
+            privileges
+                .extend(files.check_operation(&metadata, snapshot, commit.parent_of(snapshot, base)).await?);
         }
         let has_new_snapshot = metadata.current_snapshot_id() != base.current_snapshot_id();
-        let totals = if has_new_snapshot { &files.reader } else { self }.totals(&metadata).await?;
+        let totals =
+            if has_new_snapshot { new_files().reader } else { self.clone() }.totals(&metadata).await?;
         let mut pending = PendingCommit::new(base, commit.updates.clone(), totals);
         if commit.replaces() {
             let record = NewRecord::forgetting(self, base, now_ms)?;
             pending.written.push(self.write_record(&record).await?);
             pending.updates.push(TableUpdate::SetProperties { updates: [record.property].into() });
         }
-        Ok(Some(ExternalPlan { pending, metadata }))
+        Ok(Some(ExternalPlan { pending, metadata, replaces: commit.replaces(), privileges }))
     }
 }

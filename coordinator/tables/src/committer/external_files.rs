@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use iceberg::spec::{ManifestFile, Snapshot, TableMetadata};
+use stevedore_iceberg::encryption;
 use stevedore_storage::Store;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -48,6 +49,7 @@ impl NewFiles<'_> {
             else {
                 break;
             };
+            manifest.entries().iter().try_for_each(|entry| encryption::check_file(entry.data_file()))?;
             let files =
                 manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
             let files = files.filter(|file| !is_within(self.warehouse, self.base.location(), file));

@@ -17,7 +17,13 @@ mod convert;
 mod create;
 mod evolve;
 mod external;
+mod external_changes;
+mod external_create;
 mod external_files;
+mod external_limits;
+mod external_privileges;
+mod external_refs;
+mod external_requirements;
 mod files;
 #[doc(hidden)]
 pub mod gc;
@@ -26,12 +32,14 @@ mod live_files;
 pub mod load_record;
 mod manifests;
 mod merges;
+mod missing_files;
 pub mod options;
 mod overwrite;
 mod pending;
 mod refs;
 mod removal;
 mod rewrite;
+mod same_entries;
 mod snapshot;
 pub mod sweep;
 mod thinning;
@@ -62,6 +70,8 @@ pub use external::ExternalPlan;
 #[doc(hidden)]
 pub use external::Reservations;
 pub(crate) use external::check_supported;
+#[doc(hidden)]
+pub use external_create::staged_metadata;
 use files::Files;
 use futures::{StreamExt, stream};
 #[doc(hidden)]
@@ -279,13 +289,24 @@ impl Committer {
         current_location: &str,
         built: TableMetadataBuildResult,
         totals: Totals,
+        written: Vec<String>,
+    ) -> Result<Prepared> {
+        let base_schema_id = self.load(current_location).await?.current_schema_id();
+        let location = next_location(current_location, &built.metadata)
+            .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
+        self.write_built(&location, base_schema_id, built, totals, written).await
+    }
+
+    async fn write_built(
+        &self,
+        location: &MetadataLocation,
+        base_schema_id: i32,
+        built: TableMetadataBuildResult,
+        totals: Totals,
         mut written: Vec<String>,
     ) -> Result<Prepared> {
         let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
-        let base_schema_id = self.load(current_location).await?.current_schema_id();
-        let location = next_location(current_location, &metadata)
-            .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
-        let (metadata, json_bytes) = self.write_json(metadata, &location).await?;
+        let (metadata, json_bytes) = self.write_json(metadata, location).await?;
         let metadata_location = location.to_string();
         written.push(metadata_location.clone());
         let prepared = Prepared {

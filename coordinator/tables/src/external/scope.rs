@@ -4,10 +4,9 @@
 //! for other tables and the cluster's own files.
 
 use iceberg::spec::TableMetadata;
+use stevedore_state::catalog::directories::RESERVED_DIRECTORIES;
 use stevedore_storage::table_scope::{Access, READ_PATHS, TableScope};
 use stevedore_storage::{StorageSpec, Store, Warehouse};
-
-use crate::scope::RESERVED_DIRECTORIES;
 
 pub(super) fn of_table(
     catalog: &str,

@@ -101,7 +101,14 @@ impl TableFileReader {
 }
 
 fn read_error(input: &iceberg::io::InputFile, error: iceberg::Error) -> Error {
-    from_iceberg(error).context(format!("reading '{}'", input.location()))
+    let error = from_iceberg(error).context(format!("reading '{}'", input.location()));
+    match error.kind() {
+        stevedore_types::ErrorKind::NotFound => error.hint(
+            "another program may have deleted it: restore it or, for a data file in the built-in catalog, \
+             give up its rows with ALTER TABLE … DROP MISSING FILES",
+        ),
+        _ => error,
+    }
 }
 
 impl AsyncFileReader for TableFileReader {

@@ -216,6 +216,11 @@ pub enum Statement {
         /// The new name. If it has no database, the table stays in its current one.
         to: ObjectRef,
     },
+    #[doc(hidden)]
+    AlterTableDropMissingFiles {
+        table: ObjectRef,
+        if_exists: bool,
+    },
     AlterTableDropColumn {
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
@@ -553,6 +558,7 @@ impl Statement {
             Self::RegisterTable { .. } => "CREATE TABLE FROM ICEBERG",
             Self::UndropTable { .. } => "UNDROP TABLE",
             Self::RenameTable { .. } => "RENAME TABLE",
+            Self::AlterTableDropMissingFiles { .. } => "ALTER TABLE DROP MISSING FILES",
             Self::AlterTableDropColumn { .. } => "ALTER TABLE DROP COLUMN",
             Self::AlterTableRenameColumn { .. } => "ALTER TABLE RENAME COLUMN",
             Self::AlterTableModifyColumns { .. } => "ALTER TABLE MODIFY COLUMN",

@@ -401,6 +401,9 @@ impl<'a> Parser<'a> {
             }
             return Ok(Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column });
         }
+        if self.eat_kws(&["DROP", "MISSING", "FILES"]) {
+            return Ok(Statement::AlterTableDropMissingFiles { table, if_exists });
+        }
         if self.is_kw("DROP") && !self.is_kw_at(1, "CLUSTER") {
             self.pos += 1;
             self.eat_kw("COLUMN");
