@@ -90,7 +90,8 @@ pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u
     let last = metadata.history().last().map(|entry| entry.timestamp_ms);
     let last = last.max(metadata.metadata_log().last().map(|entry| entry.timestamp_ms));
     let is_out_of_order = last.is_some_and(|last| metadata.last_updated_ms() < last);
-    let bytes = if is_out_of_order || partitioning::has_substitute(metadata) {
+    let has_empty_list = metadata.history().is_empty() || metadata.metadata_log().is_empty();
+    let bytes = if is_out_of_order || has_empty_list || partitioning::has_substitute(metadata) {
         let mut json = to_json(metadata)?;
         put_in_order(&mut json);
         serde_json::to_vec(&json)?
@@ -105,6 +106,12 @@ pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u
 pub fn to_json(metadata: &TableMetadata) -> serde_json::Result<Value> {
     let mut json = serde_json::to_value(metadata)?;
     json["partition-specs"] = serde_json::to_value(partitioning::stored_specs(metadata))?;
+    // ClickHouse 26.3 cannot write to a table that omits these.
+    for list in ["snapshots", "snapshot-log", "metadata-log"] {
+        if json[list].is_null() {
+            json[list] = Value::Array(Vec::new());
+        }
+    }
     Ok(json)
 }
 

@@ -109,12 +109,17 @@ def test_a_name_mapping_finds_no_source_column_in_large_files(db):
 def test_writes_between_loads(db, kind):
     db.rows("CREATE TABLE t (id BIGINT, city VARCHAR) AUTO_OPTIMIZE = FALSE")
     db.rows("CREATE STREAM appended ON TABLE t")
-    db.copy(1, 2)
+    db.theirs(f"INSERT INTO {{t}} {values(1)}")
+    db.copy(2)
     db.theirs(f"INSERT INTO {{t}} {values(3, 4)}")
     db.copy(5)
     db.check_both(cities(1, 2, 3, 4, 5))
     assert db.consume("appended") == cities(1, 2, 3, 4, 5)
-    db.theirs("DELETE FROM {t} WHERE id = 1" if kind == "duckdb" else "ALTER TABLE {t} DELETE WHERE id = 1")
+    if kind == "duckdb":
+        db.theirs("DELETE FROM {t} WHERE id = 1")
+    else:
+        # ClickHouse 26.3 can only insert into a table of a catalog.
+        db.rows("DELETE FROM t WHERE id = 1")
     db.rows("UPDATE t SET city = 'ours' WHERE id = 3")
     db.rows("OPTIMIZE TABLE t")
     db.check_both([*cities(2), [3, "ours"], *cities(4, 5)])

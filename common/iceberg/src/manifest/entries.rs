@@ -54,7 +54,7 @@ impl<'a> EntryReader<'a> {
     fn data_file(&mut self, record: &Record<'_>) -> Result<DataFile> {
         let mut file = DataFileBuilder::default();
         file.content(record.optional::<i32>(134, "content")?.unwrap_or(0).try_into()?)
-            .file_path(record.required::<&str>(100, "file_path")?.to_owned())
+            .file_path(full_location(&self.file.manifest_path, record.required(100, "file_path")?))
             .file_format(record.required::<&str>(101, "file_format")?.parse()?)
             .partition_spec_id(self.file.partition_spec_id)
             .partition(self.partition(record.optional(102, "partition")?)?)
@@ -109,6 +109,17 @@ impl<'a> EntryReader<'a> {
         };
         bounds.filter_map(typed).collect()
     }
+}
+
+/// ClickHouse 26.3 omits the scheme and the bucket, which are those of the manifest.
+fn full_location(manifest: &str, path: &str) -> String {
+    let in_bucket = || {
+        let key = path.strip_prefix('/')?;
+        let (scheme, rest) = manifest.split_once("://")?;
+        let (bucket, _) = rest.split_once('/')?;
+        (!bucket.is_empty()).then(|| format!("{scheme}://{bucket}/{key}"))
+    };
+    in_bucket().unwrap_or_else(|| path.to_owned())
 }
 
 /// Bounds of unknown fields stay binary, so that a rewritten manifest has them unchanged.

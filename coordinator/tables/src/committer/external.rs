@@ -388,6 +388,7 @@ impl Committer {
             files.check(&metadata, snapshot).await?;
             privileges
                 .extend(files.check_operation(&metadata, snapshot, commit.parent_of(snapshot, base)).await?);
+            files.repair(&metadata, snapshot).await?;
         }
         let has_new_snapshot = metadata.current_snapshot_id() != base.current_snapshot_id();
         let totals =

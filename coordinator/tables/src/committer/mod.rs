@@ -23,6 +23,7 @@ mod external_files;
 mod external_limits;
 mod external_privileges;
 mod external_refs;
+mod external_repair;
 mod external_requirements;
 mod files;
 #[doc(hidden)]

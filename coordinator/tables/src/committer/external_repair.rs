@@ -1,0 +1,62 @@
+//! Repairs the manifests that ClickHouse 26.3 commits.
+//!
+//! They state no format version, and their paths lack the scheme and the bucket, so most engines could no longer read the table.
+//! Rejecting them would lose rows silently, because ClickHouse then reports success.
+
+use iceberg::io::FileIO;
+use iceberg::spec::{
+    FormatVersion, Manifest, ManifestFile, ManifestListWriter, ManifestMetadata, ManifestStatus, Snapshot,
+    TableMetadata,
+};
+use stevedore_iceberg::manifest::ManifestWriter;
+use stevedore_types::Result;
+
+use super::external_files::NewFiles;
+use super::failed;
+
+impl NewFiles<'_> {
+    /// Call it after the snapshot's checks. The manifest list keeps its location, which identifies a repeated commit.
+    pub(super) async fn repair(&self, metadata: &TableMetadata, snapshot: &Snapshot) -> Result<()> {
+        if metadata.format_version() != FormatVersion::V2 {
+            return Ok(());
+        }
+        let io = self.reader.files.table(metadata)?;
+        let not_written = |e| failed(&format!("repairing {}", snapshot.manifest_list()), e);
+        let mut files = self.reader.manifests_of(metadata, &snapshot.clone().into()).await?;
+        let mut is_changed = false;
+        for file in files.iter_mut().filter(|file| is_added_by(file, snapshot)) {
+            let manifest = self.reader.load_manifest(metadata, file).await?;
+            if needs_repair(&manifest) {
+                *file = write_copy(&io, file, &manifest).await.map_err(not_written)?;
+                is_changed = true;
+            }
+        }
+        if is_changed { replace_list(&io, snapshot, files).await.map_err(not_written) } else { Ok(()) }
+    }
+}
+
+fn is_added_by(file: &ManifestFile, snapshot: &Snapshot) -> bool {
+    (file.added_snapshot_id, file.sequence_number) == (snapshot.snapshot_id(), snapshot.sequence_number())
+}
+
+fn needs_repair(manifest: &Manifest) -> bool {
+    manifest.metadata().format_version == FormatVersion::V1
+        && manifest.entries().iter().all(|entry| entry.status == ManifestStatus::Added)
+}
+
+/// Reading the manifest has completed its paths.
+async fn write_copy(io: &FileIO, file: &ManifestFile, manifest: &Manifest) -> iceberg::Result<ManifestFile> {
+    let output = io.new_output(format!("{}.repaired.avro", file.manifest_path))?;
+    let header = ManifestMetadata { format_version: FormatVersion::V2, ..manifest.metadata().clone() };
+    let mut writer = ManifestWriter::new(output, Some(file.added_snapshot_id), header)?;
+    manifest.entries().iter().try_for_each(|entry| writer.add_new(entry.data_file.clone()))?;
+    writer.write().await
+}
+
+async fn replace_list(io: &FileIO, snapshot: &Snapshot, files: Vec<ManifestFile>) -> iceberg::Result<()> {
+    let output = io.new_output(snapshot.manifest_list())?.writer().await?;
+    let (id, parent) = (snapshot.snapshot_id(), snapshot.parent_snapshot_id());
+    let mut writer = ManifestListWriter::v2(output, id, parent, snapshot.sequence_number());
+    writer.add_manifests(files.into_iter())?;
+    writer.close().await.map(drop)
+}
