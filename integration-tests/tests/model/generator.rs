@@ -21,7 +21,7 @@ const WRITERS: &[Draw] = &[
             g.pick(&[Reversal::File, Reversal::Forget, Reversal::AllDeliveries, Reversal::Job]),
         )
     },
-    |g| g.pick(&[Op::Compact, Op::RewriteColumn]),
+    |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::RewriteColumn]),
     |g| g.pick(&[Op::Consume, Op::Consume, Op::SumChanges]),
     |_| Op::Rebuild,
 ];

@@ -39,6 +39,7 @@ pub enum Op {
     Truncate,
     Revert(String, Reversal),
     Compact,
+    RewriteFiles,
     /// Moves a stream's changes to another table.
     Consume,
     /// Sums the consumed changes of each row with REPLACE INTO.

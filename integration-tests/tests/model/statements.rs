@@ -83,6 +83,7 @@ pub fn of(intent: &Intent) -> String {
             Reversal::Job => format!("REVERT JOB '{}' IN t ON_UPDATED = DELETE", intent.job.as_ref().unwrap()),
         },
         Op::Compact => "OPTIMIZE TABLE t ALL".into(),
+        Op::RewriteFiles => "OPTIMIZE TABLE t REWRITE".into(),
         Op::Consume => {
             "INSERT INTO mirror SELECT token, v, CASE WHEN change$action = 'INSERT' THEN 1 ELSE -1 END FROM changes".into()
         }
