@@ -21,7 +21,7 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
 pub(crate) struct CommonKeys {
     /// Private hosts, domains and CIDR ranges that the egress policy allows.
     pub(crate) private_endpoints: Vec<String>,
-    /// Has no effect on a worker, which has no metrics of pipes.
+    /// Only for a coordinator.
     pub(crate) hide_pipe_names: bool,
 }
 

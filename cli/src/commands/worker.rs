@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use stevedore_server::http_port;
 use stevedore_server::tls::{Role, ServerTls};
-use stevedore_types::Result;
 use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +71,11 @@ const STOP_GRACE: Duration = Duration::from_secs(20);
 /// Also applies the proxy and CAs to this process.
 pub(super) fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
     let (file, common) = read_server::<WorkerFile>(args.config.as_deref())?;
+    if common.hide_pipe_names {
+        return Err(
+            Error::invalid("hide_pipe_names is not a setting of a worker").hint("set it on the coordinators")
+        );
+    }
     let limits = args.limits.or(&file);
     args.network.install(NetworkArgs {
         proxy: file.proxy,
