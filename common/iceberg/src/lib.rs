@@ -14,7 +14,8 @@ pub mod manifest;
 pub mod manifest_list;
 pub mod metadata_cache;
 mod metadata_forms;
-mod metadata_size;
+#[doc(hidden)]
+pub mod metadata_size;
 #[doc(hidden)]
 pub mod metrics_modes;
 pub mod name_mapping;

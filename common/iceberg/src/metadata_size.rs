@@ -25,7 +25,7 @@ impl io::Write for Counter {
 }
 
 /// Blocks.
-pub(crate) fn of_json(value: &impl Serialize) -> usize {
+pub fn of_json(value: &impl Serialize) -> usize {
     let mut counter = Counter(0);
     // After an error, the part before it is the best estimate.
     serde_json::to_writer(&mut counter, value).ok();

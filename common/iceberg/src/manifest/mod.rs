@@ -5,6 +5,8 @@
 
 mod entries;
 mod layout;
+#[cfg(test)]
+mod mutations;
 mod writer;
 
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
@@ -43,22 +45,23 @@ pub(crate) async fn load_of(
     read(io, file, Layout::of(table, file)).await
 }
 
-async fn read(io: &FileIO, file: &ManifestFile, mut layout: Layout) -> iceberg::Result<Manifest> {
+async fn read(io: &FileIO, file: &ManifestFile, layout: Layout) -> iceberg::Result<Manifest> {
     let input = io.new_input(&file.manifest_path)?;
     let bytes = match &file.key_metadata {
         Some(key) => EncryptedInputFile::new(input, StandardKeyMetadata::decode(key)?).read().await?,
         None => input.read().await?,
     };
     let file = file.clone();
-    off_the_runtime(move || {
-        let avro = AvroFile::parse(&bytes)?;
-        let header = layout.resolve(&avro, &file)?;
-        let partition_type = header.partition_spec.partition_type(&header.schema)?;
-        let entries =
-            EntryReader::new(&file, &header.partition_spec, partition_type, &layout.schemas).read(&avro)?;
-        Ok(Manifest::new(header, entries))
-    })
-    .await
+    off_the_runtime(move || parse(&bytes, &file, layout)).await
+}
+
+fn parse(bytes: &[u8], file: &ManifestFile, mut layout: Layout) -> iceberg::Result<Manifest> {
+    let avro = AvroFile::parse(bytes)?;
+    let header = layout.resolve(&avro, file)?;
+    let partition_type = header.partition_spec.partition_type(&header.schema)?;
+    let entries =
+        EntryReader::new(file, &header.partition_spec, partition_type, &layout.schemas).read(&avro)?;
+    Ok(Manifest::new(header, entries))
 }
 
 /// The fields of the partition record in the Avro schema of a manifest.

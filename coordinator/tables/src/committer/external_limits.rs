@@ -2,11 +2,9 @@
 //!
 //! A table that already exceeds a limit can still be changed in ways that do not add to the excess.
 
-use std::io;
-
 use iceberg::TableUpdate;
 use iceberg::spec::{Schema, TableMetadata};
-use serde::Serialize;
+use stevedore_iceberg::metadata_size::of_json;
 use stevedore_types::schema::check_column_count;
 use stevedore_types::{Error, Result};
 
@@ -39,7 +37,7 @@ pub(super) fn check_update(base: &TableMetadata, update: &TableUpdate) -> Result
         TableUpdate::SetSnapshotRef { .. } => ("a branch or tag", MAX_ENTRY_BYTES),
         _ => ("an update", section_limit(base.current_schema())),
     };
-    check_size(what, limit, None, update, json_bytes)
+    check_size(what, limit, None, update, of_json)
 }
 
 pub(super) fn check_table(old: Option<&TableMetadata>, new: &TableMetadata) -> Result<()> {
@@ -49,13 +47,13 @@ pub(super) fn check_table(old: Option<&TableMetadata>, new: &TableMetadata) -> R
     check_size("the commit markers", MAX_ENTRY_BYTES, old, new, |table| {
         property_bytes(table, EXTERNAL_PREFIX)
     })?;
-    check_size("the table metadata", MAX_METADATA_BYTES, old, new, json_bytes)
+    check_size("the table metadata", MAX_METADATA_BYTES, old, new, of_json)
         .map_err(|e| e.hint("expire snapshots, or remove unused schemas and statistics"))
 }
 
 fn check_schema(old: Option<&Schema>, new: &Schema) -> Result<()> {
     check_columns(old, new)?;
-    check_size("the schema", section_limit(new), old, new, json_bytes)
+    check_size("the schema", section_limit(new), old, new, of_json)
 }
 
 fn section_limit(schema: &Schema) -> usize {
@@ -72,23 +70,5 @@ fn check_size<T>(what: &str, limit: usize, old: Option<&T>, new: &T, size: fn(&T
 }
 
 fn property_bytes(table: &TableMetadata, prefix: &str) -> usize {
-    table.properties().iter().filter(|(key, _)| key.starts_with(prefix)).map(|pair| json_bytes(&pair)).sum()
-}
-
-fn json_bytes<T: Serialize>(value: &T) -> usize {
-    let mut counter = ByteCounter(0);
-    serde_json::to_writer(&mut counter, value).map_or(usize::MAX, |()| counter.0)
-}
-
-struct ByteCounter(usize);
-
-impl io::Write for ByteCounter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    table.properties().iter().filter(|(key, _)| key.starts_with(prefix)).map(|pair| of_json(&pair)).sum()
 }
