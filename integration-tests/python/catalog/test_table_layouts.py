@@ -182,8 +182,11 @@ def test_files_from_before_a_type_change_are_refused(connection, table):
     client = table.client()
     files = list(_dataframe_to_data_files(client.metadata, pa.table({"id": [2]}), client.io))
     run(connection, "ALTER TABLE t MODIFY COLUMN id VARCHAR")
-    with pytest.raises(BadRequestError, match="before the type of column 'id' changed"):
-        with client.refresh().transaction() as transaction, transaction.update_snapshot().fast_append() as append:
-            append.append_data_file(*files)
+    with (
+        pytest.raises(BadRequestError, match="before the type of column 'id' changed"),
+        client.refresh().transaction() as transaction,
+        transaction.update_snapshot().fast_append() as append,
+    ):
+        append.append_data_file(*files)
     client.append(pa.table({"id": ["3"]}))
     assert ids(connection) == ["1", "3"]

@@ -266,7 +266,8 @@ def test_abfss_names_the_same_files_as_azblob(sql, connection, azurite):
     sql(pipe.copy_statement())
 
     azurite.put(f"{pipe.name}/b.csv", b"2\n")
-    copy = f"COPY INTO {pipe.table} FROM '{url}' CONNECTION = (CONNECTION_NAME = '{pipe.name}') FILE_FORMAT = (TYPE = CSV)"
+    source = f"'{url}' CONNECTION = (CONNECTION_NAME = '{pipe.name}')"
+    copy = f"COPY INTO {pipe.table} FROM {source} FILE_FORMAT = (TYPE = CSV)"
     sql(f"CREATE PIPE {pipe.name} AUTO_INGEST = TRUE MAX_DELAY = 0 AS {copy} SETTLE_TIME = 0")
     pipe.expect(1, 2)
     assert url in pipe.status()["definition"]
