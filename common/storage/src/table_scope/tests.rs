@@ -88,7 +88,7 @@ async fn large_file_is_read_whole_only_if_it_begins_like_metadata() {
 async fn table_in_a_bucket_keeps_its_double_slashes() {
     let spec = StorageSpec::of_table_uri("s3://box/wh//t", Default::default()).unwrap();
     assert_eq!(spec.root.to_string(), "s3://box/");
-    let all = Store::in_memory();
+    let all = Store::new(Store::in_memory().backend, &spec);
     let table = all.confined(scope(&all, TableScope::default(), &[("wh//t/", Access::Write)]));
     assert_eq!(table.object_path("wh//t/data").unwrap().join("a").as_ref(), "wh//t/data/a");
     assert!(table.head("wh/t/data/a").await.is_err_and(|error| error.kind() == ErrorKind::BadData));
