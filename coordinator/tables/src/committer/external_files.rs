@@ -4,7 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use iceberg::spec::{ManifestFile, Snapshot, TableMetadata};
+use iceberg::spec::{DataFile, ManifestFile, ManifestStatus, NestedFieldRef, Snapshot, TableMetadata};
+use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_iceberg::encryption;
 use stevedore_storage::Store;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -18,6 +19,32 @@ pub(super) fn is_within(warehouse: &Store, table_location: &str, file: &str) -> 
     };
     let below = file.strip_prefix(&table).and_then(|rest| rest.strip_prefix('/'));
     below.is_some_and(|below| below.split('/').all(|segment| !matches!(segment, "." | "..")))
+}
+
+/// The columns that ALTER TABLE has rewritten, each with a field id that it had before.
+fn converted_columns(table: &TableMetadata) -> Vec<(&NestedFieldRef, i32)> {
+    let columns = table.current_schema().as_struct().fields().iter();
+    columns
+        .flat_map(|column| predecessors(table.properties(), column.id).map(move |old| (column, old.id)))
+        .collect()
+}
+
+/// Other engines would read NULL for a column that a file has under its earlier id. The file's statistics show which ids it has.
+fn check_columns(file: &DataFile, converted: &[(&NestedFieldRef, i32)]) -> Result<()> {
+    let has = |id: &i32| {
+        file.column_sizes().contains_key(id)
+            || file.null_value_counts().contains_key(id)
+            || file.lower_bounds().contains_key(id)
+    };
+    let Some((column, _)) = converted.iter().find(|(column, old)| has(old) && !has(&column.id)) else {
+        return Ok(());
+    };
+    Err(Error::invalid(format!(
+        "'{}' was written before the type of column '{}' changed",
+        file.file_path(),
+        column.name
+    ))
+    .hint("reload the table, and write the rows again"))
 }
 
 pub(super) struct NewFiles<'a> {
@@ -42,7 +69,7 @@ impl NewFiles<'_> {
         let known: HashSet<&str> = inherited.iter().map(|manifest| manifest.manifest_path.as_str()).collect();
         manifests.retain(|manifest| !known.contains(manifest.manifest_path.as_str()));
         manifests.iter().try_for_each(|manifest| self.check_within(&manifest.manifest_path))?;
-        let mut outside = HashSet::new();
+        let (mut outside, converted) = (HashSet::new(), converted_columns(metadata));
         let mut loaded = self.reader.load_manifests(metadata, &manifests);
         for file in &manifests {
             let Some((_, manifest)) = self.readable(&file.manifest_path, loaded.try_next().await).await?
@@ -50,6 +77,8 @@ impl NewFiles<'_> {
                 break;
             };
             manifest.entries().iter().try_for_each(|entry| encryption::check_file(entry.data_file()))?;
+            let mut added = manifest.entries().iter().filter(|entry| entry.status == ManifestStatus::Added);
+            added.try_for_each(|entry| check_columns(entry.data_file(), &converted))?;
             let files =
                 manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
             let files = files.filter(|file| !is_within(self.warehouse, self.base.location(), file));
