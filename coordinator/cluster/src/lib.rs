@@ -22,6 +22,7 @@ pub mod state_machine;
 pub mod supervisor;
 pub mod warehouse_health;
 pub mod worker_directory;
+pub mod worker_level;
 pub mod workers;
 
 pub use members::cluster_marker::ClusterMarker;

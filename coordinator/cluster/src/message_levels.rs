@@ -10,6 +10,7 @@ use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
     SchemaScan, SliceSpec, StageScan, StorageAccess, UnloadSource,
 };
+use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_storage::SSE_TYPE;
 use stevedore_storage::renewable::RENEWAL_ID;
 use stevedore_types::file_format::FileFormat;
@@ -19,7 +20,6 @@ use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{connection_options, scan_optimizations};
 
-use crate::members::worker_level::UNLISTED_COLUMNS;
 use crate::null_order;
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {

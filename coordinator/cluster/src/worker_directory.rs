@@ -25,6 +25,7 @@ use prost::Message;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_server::tls::Role;
+use stevedore_state::worker_level::has_unlisted_columns;
 use stevedore_status::{BearerToken, error_of_status};
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
 use stevedore_types::ids::{NodeId, WorkerId};
@@ -35,7 +36,6 @@ use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
-use crate::members::worker_level::has_unlisted_columns;
 use crate::message_levels;
 use crate::node_stats::Queries;
 use crate::peers::Peers;

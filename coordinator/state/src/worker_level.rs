@@ -9,6 +9,14 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
+/// The feature level of workers that read unlisted columns.
+pub const UNLISTED_COLUMNS: u32 = 3;
+
+/// Whether data files may have unlisted columns.
+pub fn has_unlisted_columns(view: &dyn ReadView) -> Result<bool> {
+    Ok(worker_level(view)? >= UNLISTED_COLUMNS)
+}
+
 /// 0 until it is first raised.
 pub fn worker_level(view: &dyn ReadView) -> Result<u32> {
     Ok(keys::read(view, &keys::worker_level())?.unwrap_or(0))

@@ -10,8 +10,6 @@ pub mod leader_log;
 pub mod level;
 pub mod presence;
 pub mod reconciler;
-#[doc(hidden)]
-pub mod worker_level;
 
 use stevedore_types::feature_level::KNOWN_LEVEL;
 

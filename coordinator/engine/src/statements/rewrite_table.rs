@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use stevedore_cluster::members::worker_level;
+use stevedore_cluster::worker_level;
 use stevedore_jobs::maintenance::compaction::{self, Rewrite};
 use stevedore_parser::ast::ObjectRef;
+use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_types::feature_level::first_version;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -24,10 +25,10 @@ impl Engine {
         table: &ObjectRef,
         dry_run: bool,
     ) -> Result<Execution> {
-        self.replica.require_level(worker_level::UNLISTED_COLUMNS, "OPTIMIZE TABLE REWRITE")?;
+        self.replica.require_level(UNLISTED_COLUMNS, "OPTIMIZE TABLE REWRITE")?;
         let context = self.context();
         if !dry_run && !worker_level::raise(&self.replica, &context.directory).await? {
-            let version = first_version(worker_level::UNLISTED_COLUMNS);
+            let version = first_version(UNLISTED_COLUMNS);
             return Err(Error::not_supported("OPTIMIZE TABLE REWRITE before all workers are upgraded").hint(
                 format!("run only workers of Stevedore {version} or newer; system.workers lists them"),
             ));

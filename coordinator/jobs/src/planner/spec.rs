@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
-use stevedore_cluster::members::worker_level::has_unlisted_columns;
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
 use stevedore_state::level::feature_level;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
+use stevedore_state::worker_level::has_unlisted_columns;
 use stevedore_tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
 use stevedore_tables::committer::{Evolution, with_columns};
 pub use stevedore_tables::context::SpecContext;

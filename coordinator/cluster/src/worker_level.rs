@@ -10,21 +10,14 @@ use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::command::Command;
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::worker_groups;
-use stevedore_state::worker_level::worker_level;
+use stevedore_state::worker_level::{UNLISTED_COLUMNS, has_unlisted_columns};
 use stevedore_types::Result;
 
 use crate::replica::Replica;
 use crate::worker_directory::{WorkerDirectory, group_of};
 
-/// The feature level of workers that read unlisted columns.
-pub const UNLISTED_COLUMNS: u32 = 3;
 /// How long the workers of a group get to find a new leader.
 const RECONNECT_TIME: Duration = Duration::from_secs(2);
-
-/// Whether data files may have unlisted columns.
-pub fn has_unlisted_columns(view: &dyn ReadView) -> Result<bool> {
-    Ok(worker_level(view)? >= UNLISTED_COLUMNS)
-}
 
 /// Raises the worker level if possible. Returns whether new data files have unlisted columns.
 pub async fn raise(replica: &Replica, directory: &WorkerDirectory) -> Result<bool> {
