@@ -5,12 +5,21 @@ use iceberg::spec::{ByteBuf, FieldSummary, ManifestFile};
 
 use crate::avro::{AvroFile, Record};
 
+const RECORD_BYTES: usize = 2 * size_of::<ManifestFile>();
+
 /// Blocks.
 ///
 /// # Errors
 /// The list is corrupt or too large.
 pub fn parse(bytes: &[u8]) -> Result<Vec<ManifestFile>> {
-    AvroFile::parse(bytes)?.records(2 * size_of::<ManifestFile>(), manifest_file)
+    AvroFile::parse(bytes)?.records(RECORD_BYTES, manifest_file)
+}
+
+/// Reads a list that is corrupt only because it has its parent's entries in the parent's Avro schema. Blocks.
+pub fn recover(bytes: &[u8], parent: &[u8]) -> Option<Vec<ManifestFile>> {
+    let (own, source) = (AvroFile::parse(bytes).ok()?, AvroFile::parse(parent).ok()?);
+    let files = own.records_ending_with(&source, RECORD_BYTES, manifest_file).ok()?;
+    (parse(bytes).is_err() && files.ends_with(&parse(parent).ok()?)).then_some(files)
 }
 
 fn manifest_file(record: &Record<'_>) -> Result<ManifestFile> {

@@ -57,23 +57,63 @@ impl<'a> AvroFile<'a> {
     pub(crate) fn records<T>(
         &self,
         record_bytes: usize,
+        convert: impl FnMut(&Record<'_>) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let schema = self.schema()?;
+        self.decode(|_| &schema, record_bytes, convert)
+    }
+
+    /// Like [`Self::records`], for a file that ends with the records of `source`, still encoded with its schema.
+    pub(crate) fn records_ending_with<T>(
+        &self,
+        source: &Self,
+        record_bytes: usize,
+        convert: impl FnMut(&Record<'_>) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let first_copy = self.count()?.saturating_sub(source.count()?);
+        let (own, copied) = (self.schema()?, source.schema()?);
+        self.decode(|index| if index < first_copy { &own } else { &copied }, record_bytes, convert)
+    }
+
+    fn schema(&self) -> Result<AvroType> {
+        AvroType::parse(
+            &self.json(SCHEMA_KEY).ok_or_else(|| invalid("the Avro schema is missing or invalid"))?,
+        )
+    }
+
+    fn count(&self) -> Result<usize> {
+        let (mut blocks, mut count) = (Input(self.blocks), 0usize);
+        while !blocks.0.is_empty() {
+            count = count.saturating_add(self.next_block(&mut blocks)?.0);
+        }
+        Ok(count)
+    }
+
+    /// The number of its records, and its compressed bytes.
+    fn next_block(&self, blocks: &mut Input<'a>) -> Result<(usize, &'a [u8])> {
+        let block = (blocks.length()?, blocks.bytes()?);
+        match blocks.take(MARKER_BYTES)? == self.marker {
+            true => Ok(block),
+            false => Err(invalid("an Avro block has the wrong marker")),
+        }
+    }
+
+    fn decode<'s, T>(
+        &self,
+        schema_of: impl Fn(usize) -> &'s AvroType,
+        record_bytes: usize,
         mut convert: impl FnMut(&Record<'_>) -> Result<T>,
     ) -> Result<Vec<T>> {
-        let schema = self.json(SCHEMA_KEY).ok_or_else(|| invalid("the Avro schema is missing or invalid"))?;
-        let schema = AvroType::parse(&schema)?;
         let (mut blocks, mut bytes_left) = (Input(self.blocks), MAX_BYTES);
         let (mut records, mut budget) = (Vec::new(), Budget::default());
         while !blocks.0.is_empty() {
-            let (count, compressed) = (blocks.length()?, blocks.bytes()?);
-            if blocks.take(MARKER_BYTES)? != self.marker {
-                return Err(invalid("an Avro block has the wrong marker"));
-            }
+            let (count, compressed) = self.next_block(&mut blocks)?;
             let block = self.decompress(compressed, bytes_left)?;
             bytes_left = bytes_left.checked_sub(block.len()).ok_or_else(too_large)?;
             budget.spend(count.max(1).saturating_mul(record_bytes))?;
             let mut input = Input(&block);
             for _ in 0..count {
-                records.push(convert(&input.record(&schema, &mut budget)?)?);
+                records.push(convert(&input.record(schema_of(records.len()), &mut budget)?)?);
             }
             if !input.0.is_empty() {
                 return Err(invalid("an Avro block is longer than its records"));

@@ -25,9 +25,9 @@ use super::options::OPTION_PREFIX;
 use super::pending::build;
 use super::refs::refs_of;
 use super::{
-    CREATED_BY, Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name, external_limits,
-    external_requirements,
+    Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name, external_limits, external_requirements,
 };
+use crate::rest_client::assigned_ids::CREATED_BY;
 
 /// Table properties and snapshot summary keys with this prefix are read-only, except those that another cluster needs.
 const OWN_PREFIX: &str = "stevedore.";
@@ -385,7 +385,10 @@ impl Committer {
         let new_files = || NewFiles { reader: Self::new(io.clone()), committer: self, warehouse, base };
         for snapshot in commit.snapshots() {
             let files = new_files();
-            files.check(&metadata, snapshot).await?;
+            match files.check(&metadata, snapshot).await {
+                Err(_) if files.recover_list(snapshot).await? => files.check(&metadata, snapshot).await?,
+                checked => checked?,
+            }
             privileges
                 .extend(files.check_operation(&metadata, snapshot, commit.parent_of(snapshot, base)).await?);
             files.repair(&metadata, snapshot).await?;

@@ -1,20 +1,39 @@
-//! Repairs the manifests that ClickHouse 26.3 commits.
+//! Repairs the manifests and manifest lists that ClickHouse 26.3 commits.
 //!
-//! They state no format version, and their paths lack the scheme and the bucket, so most engines could no longer read the table.
-//! Rejecting them would lose rows silently, because ClickHouse then reports success.
+//! Its manifests state no format version, and their paths lack the scheme and the bucket. Its lists are not valid Avro if another
+//! engine wrote the parent's. Rejecting them would lose rows silently, because ClickHouse then reports success.
 
 use iceberg::io::FileIO;
 use iceberg::spec::{
     FormatVersion, Manifest, ManifestFile, ManifestListWriter, ManifestMetadata, ManifestStatus, Snapshot,
     TableMetadata,
 };
+use stevedore_cluster::supervisor::blocking;
 use stevedore_iceberg::manifest::ManifestWriter;
+use stevedore_iceberg::manifest_list;
 use stevedore_types::Result;
 
 use super::external_files::NewFiles;
 use super::failed;
 
 impl NewFiles<'_> {
+    /// For a snapshot that has failed its checks. Returns whether its manifest list was replaced.
+    pub(super) async fn recover_list(&self, snapshot: &Snapshot) -> Result<bool> {
+        let parent = snapshot.parent_snapshot_id().and_then(|id| self.base.snapshot_by_id(id));
+        let Some(parent) = parent.filter(|_| self.base.format_version() == FormatVersion::V2) else {
+            return Ok(false);
+        };
+        let io = self.reader.files.table(self.base)?;
+        let Ok((own, inherited)) = tokio::try_join!(read_list(&io, snapshot), read_list(&io, parent)) else {
+            return Ok(false);
+        };
+        let Some(files) = blocking(move || manifest_list::recover(&own, &inherited)).await? else {
+            return Ok(false);
+        };
+        let replaced = replace_list(&io, snapshot, files).await;
+        replaced.map(|()| true).map_err(|e| failed(&format!("repairing {}", snapshot.manifest_list()), e))
+    }
+
     /// Call it after the snapshot's checks. The manifest list keeps its location, which identifies a repeated commit.
     pub(super) async fn repair(&self, metadata: &TableMetadata, snapshot: &Snapshot) -> Result<()> {
         if metadata.format_version() != FormatVersion::V2 {
@@ -51,6 +70,10 @@ async fn write_copy(io: &FileIO, file: &ManifestFile, manifest: &Manifest) -> ic
     let mut writer = ManifestWriter::new(output, Some(file.added_snapshot_id), header)?;
     manifest.entries().iter().try_for_each(|entry| writer.add_new(entry.data_file.clone()))?;
     writer.write().await
+}
+
+async fn read_list(io: &FileIO, snapshot: &Snapshot) -> iceberg::Result<bytes::Bytes> {
+    io.new_input(snapshot.manifest_list())?.read().await
 }
 
 async fn replace_list(io: &FileIO, snapshot: &Snapshot, files: Vec<ManifestFile>) -> iceberg::Result<()> {

@@ -124,8 +124,6 @@ pub const EXTERNAL_PREFIX: &str = "stevedore.commit.";
 pub const EXTERNAL_JOB_IDS: &str = "stevedore.commit.jobs";
 /// The summary key that marks a fence, with the ids of the jobs that it was meant to stop.
 pub(crate) const FENCE: &str = "stevedore.commit.fence";
-/// The property of an external table with the id of the statement that created it.
-pub(crate) const CREATED_BY: &str = "stevedore.created-by";
 /// The file in a table's metadata directory that points to the current version. It contains that version's file name,
 /// without [`METADATA_SUFFIX`].
 pub const HINT: &str = "version-hint.text";

@@ -13,7 +13,8 @@ use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::ExternalTable;
-use crate::committer::{CREATED_BY, NewTable, PendingCommit, new_metadata};
+use crate::committer::{NewTable, PendingCommit, new_metadata};
+use crate::rest_client::assigned_ids::CREATED_BY;
 use crate::rest_client::{Failure, RestClient, assigned_ids};
 
 /// The error of a request that changes something. A catalog that did not respond may still apply it.

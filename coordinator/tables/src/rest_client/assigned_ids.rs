@@ -11,8 +11,8 @@ use iceberg::spec::TableMetadata;
 use stevedore_iceberg::table_updates;
 use stevedore_types::schema::{default_property, inferred_type_property, type_property};
 
-use crate::committer::CREATED_BY;
-
+/// The property of an external table with the id of the statement that created it.
+pub(crate) const CREATED_BY: &str = "stevedore.created-by";
 /// Set when the properties of a new table have been moved.
 const RENUMBERED: &str = "stevedore.field.renumbered";
 
