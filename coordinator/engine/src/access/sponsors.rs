@@ -140,7 +140,7 @@ impl Choice<'_> {
                 continue;
             }
             let mut sponsors = reference.sponsors(self.view)?;
-            if self.rights.includes(to) || self.may_grant(referrer.access.as_ref())? {
+            if self.rights.includes(to) || self.rights.may(Privilege::Grant, &Object::Everything)? {
                 let takes_over =
                     referrer.access.map_or(Ok(false), |access| access.is_granted_to(self.view, to))?;
                 sponsors.retain(|sponsor| !takes_over && sponsor != to);
@@ -149,16 +149,6 @@ impl Choice<'_> {
             self.record(reference, sponsors);
         }
         Ok(())
-    }
-
-    fn may_grant(&self, access: Option<&Access>) -> Result<bool> {
-        if let Some(Access::Connection(name)) = access
-            && let Some(connection) = catalog::connection(self.view, name)?
-            && self.rights.may(Privilege::Ownership, &Object::Connection(connection.id))?
-        {
-            return Ok(true);
-        }
-        self.rights.may(Privilege::Grant, &Object::Everything)
     }
 
     fn detach_revoked_stages(&mut self, connection: &str) -> Result<()> {
