@@ -130,7 +130,8 @@ class History:
         execute(f"ALTER TABLE $t ADD COLUMN {column.name} {column.type}")
 
     def drop_column(self, execute: Execute) -> None:
-        column = self.pick_if(lambda column: column not in [*self.sources(), self.sorted_by])
+        """Spark fails to write once a former partition source is dropped. test_table_layouts.py has that case."""
+        column = self.pick_if(lambda column: column not in [*self.sources(), *self.former_sources, self.sorted_by])
         if column and len(self.columns) > 2:
             execute(f"ALTER TABLE $t DROP COLUMN {column.name}")
             self.columns.remove(column)
