@@ -3,7 +3,7 @@
 //! The mapping is stored in the table property `schema.name-mapping.default`. A name stays with the first column that had it,
 //! so that values never move to another column.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use iceberg::spec::{MappedField, NameMapping, NestedField, NestedFieldRef, TableProperties, Type};
 use stevedore_types::error::{Error, Result};
@@ -64,6 +64,39 @@ pub fn after_adding(
     encode(known.iter().cloned().chain(new).collect()).map(Some)
 }
 
+/// Returns the property with which new files without field ids are read as these columns.
+///
+/// # Errors
+/// Invalid input if the name of a column belongs to an earlier one; else as [`names_by_id`].
+#[doc(hidden)]
+pub fn covering(
+    properties: &HashMap<String, String>,
+    columns: &[NestedFieldRef],
+) -> Result<(String, String)> {
+    let mut fields = parse(properties)?.map(|mapping| mapping.fields().to_vec()).unwrap_or_default();
+    let ids: HashMap<String, Option<i32>> = fields
+        .iter()
+        .flat_map(|field| field.names().iter().map(|name| (name.clone(), field.field_id())))
+        .collect();
+    let known: HashSet<_> = ids.values().flatten().collect();
+    for column in columns {
+        match ids.get(&column.name) {
+            Some(id) if *id == Some(column.id) => {}
+            None if !known.contains(&column.id) => fields.push(mapped(column)),
+            _ => {
+                let message = format!(
+                    "the files have no field ids, and {MAPPING_PROPERTY} does not match column '{}'",
+                    column.name
+                );
+                return Err(
+                    Error::invalid(message).hint("run OPTIMIZE TABLE … REWRITE, then remove that property")
+                );
+            }
+        }
+    }
+    encode(fields)
+}
+
 fn encode(fields: Vec<MappedField>) -> Result<(String, String)> {
     let text = serde_json::to_string(&NameMapping::new(fields))
         .map_err(|e| Error::internal(format!("a name mapping cannot be encoded: {e}")))?;
@@ -117,6 +150,8 @@ mod tests {
         let names = names_by_id(&properties).unwrap().unwrap();
         assert_eq!((names[&1].join(","), names[&2].join(",")), ("id".to_owned(), "city,town".to_owned()));
         assert_eq!((names.get(&3), names[&4].join(",")), (None, "country".to_owned()));
+        assert_eq!(covering(&properties, &[text(2, "town")]).unwrap().1, properties[MAPPING_PROPERTY]);
+        assert!(covering(&properties, &[text(3, "city")]).unwrap_err().message().contains("'city'"));
         properties.insert(MAPPING_PROPERTY.to_owned(), "{".to_owned());
         let error = names_by_id(&properties).unwrap_err().to_string();
         assert!(error.contains("schema.name-mapping.default"), "{error}");

@@ -115,6 +115,9 @@ def test_writes_between_loads(db, kind):
     db.copy(5)
     db.check_both(cities(1, 2, 3, 4, 5))
     assert db.consume("appended") == cities(1, 2, 3, 4, 5)
+    db.rows("ALTER TABLE t RENAME COLUMN city TO town")
+    db.check(cities(1, 2, 3, 4, 5))
+    db.rows("ALTER TABLE t RENAME COLUMN town TO city")
     if kind == "duckdb":
         db.theirs("DELETE FROM {t} WHERE id = 1")
     else:

@@ -383,6 +383,7 @@ impl Committer {
         // If this commit fails, the client may reuse its manifests with another sequence number, so they must not be cached.
         let io = self.files.table(base)?;
         let new_files = || NewFiles { reader: Self::new(io.clone()), committer: self, warehouse, base };
+        let mut updates = commit.updates.clone();
         for snapshot in commit.snapshots() {
             let files = new_files();
             match files.check(&metadata, snapshot).await {
@@ -391,12 +392,12 @@ impl Committer {
             }
             privileges
                 .extend(files.check_operation(&metadata, snapshot, commit.parent_of(snapshot, base)).await?);
-            files.repair(&metadata, snapshot).await?;
+            updates.extend(files.repair(&metadata, snapshot).await?);
         }
         let has_new_snapshot = metadata.current_snapshot_id() != base.current_snapshot_id();
         let totals =
             if has_new_snapshot { new_files().reader } else { self.clone() }.totals(&metadata).await?;
-        let mut pending = PendingCommit::new(base, commit.updates.clone(), totals);
+        let mut pending = PendingCommit::new(base, updates, totals);
         if commit.replaces() {
             let record = NewRecord::forgetting(self, base, now_ms)?;
             pending.written.push(self.write_record(&record).await?);

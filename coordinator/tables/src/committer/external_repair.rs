@@ -3,6 +3,7 @@
 //! Its manifests state no format version, and their paths lack the scheme and the bucket. Its lists are not valid Avro if another
 //! engine wrote the parent's. Rejecting them would lose rows silently, because ClickHouse then reports success.
 
+use iceberg::TableUpdate;
 use iceberg::io::FileIO;
 use iceberg::spec::{
     FormatVersion, Manifest, ManifestFile, ManifestListWriter, ManifestMetadata, ManifestStatus, Snapshot,
@@ -10,11 +11,13 @@ use iceberg::spec::{
 };
 use stevedore_cluster::supervisor::blocking;
 use stevedore_iceberg::manifest::ManifestWriter;
-use stevedore_iceberg::manifest_list;
+use stevedore_iceberg::{manifest_list, name_mapping};
 use stevedore_types::Result;
 
 use super::external_files::NewFiles;
 use super::failed;
+
+const SUFFIX: &str = ".repaired.avro";
 
 impl NewFiles<'_> {
     /// For a snapshot that has failed its checks. Returns whether its manifest list was replaced.
@@ -35,9 +38,15 @@ impl NewFiles<'_> {
     }
 
     /// Call it after the snapshot's checks. The manifest list keeps its location, which identifies a repeated commit.
-    pub(super) async fn repair(&self, metadata: &TableMetadata, snapshot: &Snapshot) -> Result<()> {
+    ///
+    /// Such a snapshot's data files have no field ids, so this returns the update that gives the table a name mapping.
+    pub(super) async fn repair(
+        &self,
+        metadata: &TableMetadata,
+        snapshot: &Snapshot,
+    ) -> Result<Option<TableUpdate>> {
         if metadata.format_version() != FormatVersion::V2 {
-            return Ok(());
+            return Ok(None);
         }
         let io = self.reader.files.table(metadata)?;
         let not_written = |e| failed(&format!("repairing {}", snapshot.manifest_list()), e);
@@ -50,7 +59,18 @@ impl NewFiles<'_> {
                 is_changed = true;
             }
         }
-        if is_changed { replace_list(&io, snapshot, files).await.map_err(not_written) } else { Ok(()) }
+        // An earlier attempt of this commit may have replaced the list.
+        let is_repaired =
+            |file: &ManifestFile| is_added_by(file, snapshot) && file.manifest_path.ends_with(SUFFIX);
+        if !is_changed && !files.iter().any(is_repaired) {
+            return Ok(None);
+        }
+        let mapping =
+            name_mapping::covering(metadata.properties(), metadata.current_schema().as_struct().fields())?;
+        if is_changed {
+            replace_list(&io, snapshot, files).await.map_err(not_written)?;
+        }
+        Ok(Some(TableUpdate::SetProperties { updates: [mapping].into() }))
     }
 }
 
@@ -65,7 +85,7 @@ fn needs_repair(manifest: &Manifest) -> bool {
 
 /// Reading the manifest has completed its paths.
 async fn write_copy(io: &FileIO, file: &ManifestFile, manifest: &Manifest) -> iceberg::Result<ManifestFile> {
-    let output = io.new_output(format!("{}.repaired.avro", file.manifest_path))?;
+    let output = io.new_output(format!("{}{SUFFIX}", file.manifest_path))?;
     let header = ManifestMetadata { format_version: FormatVersion::V2, ..manifest.metadata().clone() };
     let mut writer = ManifestWriter::new(output, Some(file.added_snapshot_id), header)?;
     manifest.entries().iter().try_for_each(|entry| writer.add_new(entry.data_file.clone()))?;
