@@ -105,7 +105,7 @@ fn read_error(input: &iceberg::io::InputFile, error: iceberg::Error) -> Error {
     match error.kind() {
         stevedore_types::ErrorKind::NotFound => error.hint(
             "another program may have deleted it: restore it or, for a data file in the built-in catalog, \
-             give up its rows with ALTER TABLE … DROP MISSING FILES",
+             give up its rows with ALTER TABLE … DROP MISSING FILES and recreate any stream that still needs them",
         ),
         _ => error,
     }
