@@ -455,6 +455,8 @@ def test_a_restart_and_a_restore_neither_lose_nor_repeat_files(tmp_path, folder,
         pipe.expect(1, 2)
         pipe.wait_for_status(loaded_files=2, missed_files=0)
 
+        # This statement waits for a checkpoint. The restore would refuse a commit that nothing confirms.
+        coordinator.sql(f"CREATE STREAM checkpointed ON TABLE {pipe.table}")
         kill_during_batch(3, lambda: None)
         cluster.restore()
         pipe.expect(1, 2, 3, 4)
