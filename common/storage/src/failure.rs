@@ -114,8 +114,9 @@ impl StoreLabel {
             E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(&reason_of(&cause)),
             // Listing and deletion failures have no specific error variant.
             _ if class.is_some_and(Class::is_denial) => {
-                // The next attempt may have renewed credentials.
-                credentials(&reason_of(&cause)).retryable(class == Some(Class::Expired))
+                // Amazon S3 reports an expired token with 400. The next attempt may have a renewed one.
+                credentials(&reason_of(&cause))
+                    .retryable(class == Some(Class::Expired) && status == Some(400))
             }
             _ if status == Some(404) && path.is_empty() => {
                 Error::not_found(format!("{place} does not exist")).diagnosed(Code::MISSING_BUCKET)

@@ -73,8 +73,7 @@ pub(super) fn classify(service: Service, status: u16, codes: &[String], text: &s
 
 fn of_status(service: Service, status: u16) -> Class {
     match (service, status) {
-        // Azure, "Use managed identities on a virtual machine to acquire an access token", error handling: the endpoint is
-        // being updated. After 410, it is back within 70 seconds.
+        // Azure's endpoint is being updated.
         (Service::ManagedIdentity, 404) => Class::Temporary,
         (Service::ManagedIdentity, 410) | (_, 503) => Class::Unavailable,
         // Iceberg's REST specification: AuthenticationTimeoutResponse, and the 5XX responses of updateTable.
@@ -94,7 +93,7 @@ fn of_status(service: Service, status: u16) -> Class {
 fn of_code(code: &str) -> Option<Class> {
     // AWS has most codes both with and without this suffix.
     Some(match code.trim_end_matches("Exception") {
-        // AWS, including STS, Glue and S3 Tables: the standard retry mode of botocore, and "Common Errors" of each API.
+        // AWS, including STS, Glue and S3 Tables: the standard retry mode of botocore.
         "Throttling" | "Throttled" | "RequestThrottled" | "TooManyRequests" | "SlowDown" => Class::Throttled,
         "RequestLimitExceeded" | "BandwidthLimitExceeded" | "PriorRequestNotComplete" => Class::Throttled,
         "RequestTimeout" | "InternalError" | "InternalFailure" | "InternalServer" => Class::Temporary,
@@ -102,7 +101,7 @@ fn of_code(code: &str) -> Option<Class> {
         "ExpiredToken" | "TokenRefreshRequired" => Class::Expired,
         "InvalidClientTokenId" | "UnrecognizedClient" | "InvalidSignature" => Class::Unauthenticated,
         "AccessDenied" => Class::Denied,
-        // S3, "Error responses".
+        // S3.
         "KMS.Throttling" => Class::Throttled,
         "ConditionalRequestConflict" | "OperationAborted" | "KMS.KMSInternal" => Class::Temporary,
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken" => Class::Unauthenticated,
@@ -119,18 +118,18 @@ fn of_code(code: &str) -> Option<Class> {
         "KmsAccessDenied" | "KMS.AccessDenied" => Class::Denied,
         "QueueDoesNotExist" | "AWS.SimpleQueueService.NonExistentQueue" => Class::NotFound,
         "ReceiptHandleIsInvalid" => Class::StaleReceipt,
-        // Azure Storage, "Common REST API error codes" and "Queue Storage error codes".
+        // Azure Storage.
         "ServerBusy" => Class::Throttled,
         "PopReceiptMismatch" | "MessageNotFound" => Class::StaleReceipt,
-        // Microsoft Entra, "Authentication and authorization error codes".
+        // Microsoft Entra.
         "AADSTS90055" => Class::Throttled,
         "AADSTS90012" | "AADSTS90024" | "AADSTS90033" => Class::Temporary,
         "AADSTS700024" | "AADSTS7000222" => Class::Expired,
-        // OAuth2: RFC 6749, sections 4.1.2.1 and 5.2, and RFC 8628. Google's auth library also retries `internal_failure`.
+        // OAuth2. Google's auth library also retries `internal_failure`.
         "slow_down" => Class::Throttled,
         "server_error" | "temporarily_unavailable" | "internal_failure" => Class::Temporary,
         "invalid_client" | "invalid_grant" => Class::Unauthenticated,
-        // Google Cloud: the error codes of Cloud Storage and Pub/Sub, and "Exactly-once delivery".
+        // Google Cloud: the error codes of Cloud Storage and Pub/Sub.
         "RESOURCE_EXHAUSTED" | "rateLimitExceeded" | "userRateLimitExceeded" => Class::Throttled,
         "CANCELLED" | "DEADLINE_EXCEEDED" => Class::Temporary,
         "EXACTLY_ONCE_ACKID_FAILURE" | "PERMANENT_FAILURE_INVALID_ACK_ID" => Class::StaleReceipt,
