@@ -81,21 +81,3 @@ impl MetricsModes {
 fn field_id(property: &str, schema: &Schema) -> Option<i32> {
     schema.field_id_by_name(property.strip_prefix(COLUMN_PREFIX)?)
 }
-
-/// The properties to set and to remove, so that modes follow renamed fields and go with dropped ones.
-pub fn after_schema_change(
-    properties: &HashMap<String, String>,
-    old: &Schema,
-    new: &Schema,
-) -> (HashMap<String, String>, Vec<String>) {
-    let (mut set, mut removed) = (HashMap::new(), Vec::new());
-    for (key, mode) in properties {
-        if let Some(id) = field_id(key, old)
-            && field_id(key, new).is_none()
-        {
-            removed.push(key.clone());
-            set.extend(new.name_by_field_id(id).map(|name| (format!("{COLUMN_PREFIX}{name}"), mode.clone())));
-        }
-    }
-    (set, removed)
-}

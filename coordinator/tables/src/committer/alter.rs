@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
-use stevedore_iceberg::metrics_modes;
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
@@ -231,15 +230,12 @@ impl Committer {
         &self,
         metadata: &TableMetadata,
         schema: Schema,
-        mut set: HashMap<String, String>,
+        set: HashMap<String, String>,
         remove: &[String],
     ) -> Result<PendingCommit> {
         check_writable(metadata)?;
-        let (modes, old_modes) =
-            metrics_modes::after_schema_change(metadata.properties(), metadata.current_schema(), &schema);
-        set.extend(modes);
         let mut updates = schema_updates(schema, set);
-        updates.push(TableUpdate::RemoveProperties { removals: [remove, &old_modes].concat() });
+        updates.push(TableUpdate::RemoveProperties { removals: remove.to_vec() });
         Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
     }
 }
