@@ -1,4 +1,4 @@
-//! Decompresses metadata up to a limit, because whoever can write a table's files can write a decompression bomb.
+//! Decompresses metadata up to a limit, because anyone who can write a table's files can write a decompression bomb.
 
 use std::io::Read;
 

@@ -1,6 +1,6 @@
 //! The directories of new tables: chooses them, reserves those of staged tables, and removes abandoned ones.
 //!
-//! Whoever stages a table can write in its directory from then on, so nobody else may get that directory. A reservation is a file in
+//! Anyone who stages a table can write in its directory from then on, so nobody else may get that directory. A reservation is a file in
 //! the warehouse that is created only if absent. It is made before the directory is checked, and removed after the table is created.
 
 use futures::{StreamExt, TryStreamExt};
@@ -174,7 +174,7 @@ impl Staging<'_> {
 
     async fn remove(&self, record: &str) -> Result<()> {
         let Some(Reservation { location, .. }) = self.read(record).await? else { return Ok(()) };
-        // The listing comes first: whoever wrote one of these files has a reservation or a table by then.
+        // The listing comes first: anyone who wrote one of these files has a reservation or a table by then.
         let files =
             sweep::files_before(self.store(), &self.store().path_of_uri(&location)?, i64::MAX).await?;
         let reservation = find(self.store(), &reservation_path(&location)).await?;

@@ -88,7 +88,7 @@ impl<'a, T: FromValue<'a>> FromValue<'a> for Vec<T> {
     }
 }
 
-/// What a file has used so far. Its size is no limit, because values can have no bytes.
+/// What a file has used so far. Its size does not bound this, because a value can take zero bytes.
 #[derive(Default)]
 pub(super) struct Budget {
     bytes: usize,

@@ -1,6 +1,6 @@
 //! Confines a [`Store`] to the files of one table.
 //!
-//! Whoever can write a table's files can put any path into its metadata, and our credentials reach further than theirs. The
+//! Anyone who can write a table's files can put any path into its metadata, and our credentials reach further than theirs. The
 //! coordinator therefore decides a table's scope without reading those files. It travels to workers inside the [`StorageSpec`],
 //! and the store checks it on every operation.
 

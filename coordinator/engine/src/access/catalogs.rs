@@ -28,7 +28,7 @@ pub(crate) fn check_machine_identity(rights: &Rights, options: &CatalogOptions) 
     ))
 }
 
-/// Whoever moves a catalog receives the rows that others load into it.
+/// Anyone who moves a catalog receives the rows that others load into it.
 pub(crate) fn check_destination(rights: &Rights, name: &str, options: &CatalogOptions) -> Result<()> {
     let known = external_catalogs::catalog(&**rights.view(), name)?;
     let is_same = known.as_ref().is_some_and(|known| {
