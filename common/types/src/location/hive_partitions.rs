@@ -47,7 +47,7 @@ pub enum HivePartitionType {
     /// Only NULLs so far.
     #[default]
     Unknown,
-    /// Integers. Leading zeros are ignored.
+    /// Integers. A leading zero is padding in two digits, as in `month=01`, but part of a longer value.
     Integer,
     /// `YYYY-MM-DD`.
     Date,
@@ -80,7 +80,9 @@ impl HivePartitionType {
 }
 
 fn is_integer(value: &str) -> bool {
-    !value.starts_with('+') && value.parse::<i64>().is_ok()
+    let digits = value.trim_start_matches('-');
+    let is_code = digits.len() > 2 && digits.starts_with('0');
+    !is_code && !value.starts_with('+') && value.parse::<i64>().is_ok()
 }
 
 fn is_date(value: &str) -> bool {
@@ -120,6 +122,7 @@ mod tests {
         assert_eq!(of(&[Some("2024-02-30")]), SqlType::String);
         assert_eq!(of(&[Some("1"), Some("2024-01-01")]), SqlType::String);
         assert_eq!(of(&[Some("1"), Some("x"), Some("2")]), SqlType::String);
+        assert_eq!(of(&[Some("112"), Some("012")]), SqlType::String);
         assert_eq!(of(&[Some("+1")]), SqlType::String);
         assert_eq!(of(&[Some("9223372036854775808")]), SqlType::String);
         assert_eq!(of(&[None]), SqlType::String);
