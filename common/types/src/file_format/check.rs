@@ -73,6 +73,8 @@ impl FileFormat {
             ("option SKIP_REPEATED_HEADERS needs a header", "add PARSE_HEADER = TRUE or SKIP_HEADER = 1")
         } else if !self.header_prefix.is_empty() && !self.parse_header {
             ("option HEADER_PREFIX needs a header", "set PARSE_HEADER = TRUE")
+        } else if self.field_count > 0 && !self.error_on_column_count_mismatch {
+            ("option FIELD_COUNT contradicts ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE", "remove one of them")
         } else if self.header_prefix.contains(['\r', '\n']) {
             (
                 "option HEADER_PREFIX contains a line break",

@@ -135,6 +135,14 @@ pub struct FileFormat {
     /// CURRENCY_SYMBOL. May be empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub currency_symbol: String,
+    /// SKIP_NULL_RECORDS (NDJSON, JSON): records that are `null` are skipped.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skip_null_records: bool,
+    /// FIELD_COUNT (CSV, TSV, XLSX): the number of fields in every record. 0 if it is not declared.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub field_count: usize,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -204,9 +212,15 @@ impl FileFormat {
             timestamp_format: _,
             thousands_separator: _,
             currency_symbol: _,
+            skip_null_records,
+            field_count,
             explicit: _,
             warnings: _,
         } = self;
+        // Older members cannot print an option that they do not know, even at its default.
+        if *skip_null_records || *field_count > 0 || self.is_explicit("SKIP_NULL_RECORDS") {
+            return 3;
+        }
         if *epoch_unit != EpochUnit::Auto
             || *error_on_unknown_field
             || self.unload_level() == 2
@@ -229,7 +243,7 @@ impl FileFormat {
         if self.escape_formulas || is_new_codec { 2 } else { 0 }
     }
 
-    /// An option of this format that unloading cannot honor. All of them need feature level 2.
+    /// An option of this format that unloading cannot honor. All of them need at least feature level 2.
     pub fn load_only_option(&self) -> Option<&'static str> {
         let options = [
             ("MEMBER_PATTERN", !self.member_pattern.is_empty()),
@@ -251,6 +265,8 @@ impl FileFormat {
             ("TIMESTAMP_FORMAT", !self.timestamp_format.is_empty()),
             ("THOUSANDS_SEPARATOR", !self.thousands_separator.is_empty()),
             ("CURRENCY_SYMBOL", !self.currency_symbol.is_empty()),
+            ("SKIP_NULL_RECORDS", self.skip_null_records),
+            ("FIELD_COUNT", self.field_count > 0),
         ];
         options.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
     }
@@ -325,6 +341,8 @@ impl FileFormat {
             timestamp_format: String::new(),
             thousands_separator: String::new(),
             currency_symbol: String::new(),
+            skip_null_records: false,
+            field_count: 0,
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

@@ -10,6 +10,7 @@ use crate::option_names;
 
 /// The widest field of a fixed-width record.
 const MAX_FIELD_WIDTH: u32 = 1 << 20;
+const MAX_FIELD_COUNT: u64 = 100_000;
 
 impl FileFormat {
     /// Builds a format from a statement's options, which must include `TYPE`.
@@ -160,6 +161,8 @@ impl FileFormat {
             "FOOTER_PATTERN" => self.footer_pattern = value.as_text(option)?.to_owned(),
             "SKIP_FOOTER" => self.skip_footer = value.as_u64(option)?,
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers = value.as_bool(option)?,
+            "SKIP_NULL_RECORDS" => self.skip_null_records = value.as_bool(option)?,
+            "FIELD_COUNT" => self.field_count = field_count(value)?,
             "DATE_FORMAT" => self.date_format = datetime_format(option, value)?,
             "TIMESTAMP_FORMAT" => self.timestamp_format = datetime_format(option, value)?,
             // `allowed_options` and this match must list the same options.
@@ -167,6 +170,15 @@ impl FileFormat {
         }
         self.explicit.push(option.to_owned());
         Ok(())
+    }
+}
+
+fn field_count(value: &OptionValue) -> Result<usize> {
+    match value.as_u64("FIELD_COUNT")? {
+        count @ 1..=MAX_FIELD_COUNT => Ok(count as usize),
+        count => {
+            Err(Error::invalid(format!("option FIELD_COUNT is {count}; allowed: 1 to {MAX_FIELD_COUNT}")))
+        }
     }
 }
 

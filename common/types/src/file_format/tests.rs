@@ -98,6 +98,14 @@ fn options_that_older_workers_would_ignore_need_level_2() {
 }
 
 #[test]
+fn null_records_and_field_counts_need_level_3() {
+    for (kind, name, value) in [("JSON", "SKIP_NULL_RECORDS", "true"), ("TSV", "FIELD_COUNT", "4")] {
+        let format = FileFormat::from_options(&options(&[("TYPE", kind), (name, value)])).unwrap();
+        assert_eq!((format.level(), format.to_string()), (3, format!("TYPE = {kind} {name} = {value}")));
+    }
+}
+
+#[test]
 fn extensions_stand_for_formats() {
     let cases =
         [("a/b.CSV.gz", Some(FormatKind::Csv)), ("x.y.pq", Some(FormatKind::Parquet)), ("a.csv/b", None)];

@@ -83,6 +83,7 @@ const CSV: FormatTraits = FormatTraits {
         "SKIP_RULE_LINES",
         "COMMENT_PREFIX",
         "HEADER_PREFIX",
+        "FIELD_COUNT",
         "ALLOW_QUOTED_NULLS",
         "QUOTED_EMPTY_FIELD_AS",
         "ENCODING",
@@ -104,6 +105,7 @@ const TSV: FormatTraits = FormatTraits {
         "SKIP_RULE_LINES",
         "COMMENT_PREFIX",
         "HEADER_PREFIX",
+        "FIELD_COUNT",
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "MEMBER_PATTERN",
@@ -126,6 +128,7 @@ const NDJSON: FormatTraits = FormatTraits {
         "NULL_IF",
         "ERROR_ON_UNKNOWN_FIELD",
         "RECORD_PATH",
+        "SKIP_NULL_RECORDS",
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "MEMBER_PATTERN"
@@ -153,7 +156,7 @@ const FIXED_WIDTH: FormatTraits = FormatTraits {
 };
 const XLSX: FormatTraits = FormatTraits {
     extensions: &["xlsx", "xlsm"],
-    options: with_field_options!["SHEET", "RANGE"],
+    options: with_field_options!["SHEET", "RANGE", "FIELD_COUNT"],
     ..FIXED_WIDTH
 };
 const XML: FormatTraits = FormatTraits {
