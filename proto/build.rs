@@ -19,6 +19,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .bytes(".stevedore.v1.EncodedBytes")
         .bytes(".stevedore.v1.ArrowRows")
+        // Released with these traits, which prost does not derive once a message contains a list of messages.
+        .message_attribute(".stevedore.v1.FileReport", "#[derive(Eq, Hash)]")
+        .message_attribute(".stevedore.v1.SliceFailed", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -100,7 +100,7 @@ impl Rule {
         }
         if self.unnameable.count() > 0 {
             notes.push(Note::new(
-                self.unnameable.diagnostic(Code::SKIPPED_NAME, &name_of),
+                self.unnameable.diagnostic(Code::UNREADABLE_NAME, &name_of),
                 format!(
                     "{} {} skipped, {}: names that begin or end with '/', or contain '.' or '..' between \
                  slashes, cannot be read; rename them",

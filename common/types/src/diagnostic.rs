@@ -2,6 +2,7 @@
 
 mod codes;
 pub mod older_releases;
+pub mod warnings;
 
 use std::borrow::Cow;
 use std::cell::Cell;

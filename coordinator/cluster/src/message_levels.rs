@@ -142,6 +142,8 @@ fn of_copy(copy: &CopySource) -> u32 {
         skips_unreadable: _,
         // Older workers sample their own files.
         sample_files: _,
+        // Older workers do not report them. ON_WARNING has its own level.
+        listing_notes: _,
     } = copy;
     let of_options = if rejects.is_some() || *needs_checksums { 2 } else { u32::from(*lossless) };
     of_options.max(highest(scan.iter().map(of_scan)))

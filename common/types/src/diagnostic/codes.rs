@@ -40,6 +40,7 @@ impl Code {
     pub const UPLOAD_FAILURE: Self = Self::new("upload_failure");
     pub const REJECTED_CREDENTIALS: Self = Self::new("rejected_credentials");
     pub const FEATURE_LEVEL: Self = Self::new("feature_level");
+    pub const WARNING_ABORT: Self = Self::new("warning_abort");
 
     // Notes of loads.
     pub const SKIPPED_PARTIAL: Self = Self::new("skipped_partial");
@@ -66,6 +67,25 @@ impl Code {
     pub const UNREAD_PARTS: Self = Self::new("unread_parts");
     pub const UNMATCHED_FIELDS: Self = Self::new("unmatched_fields");
     pub const FILE_CONTENT: Self = Self::new("file_content");
+    pub const MISSING_COLUMNS: Self = Self::new("missing_columns");
+    pub const EXTRA_FIELDS: Self = Self::new("extra_fields");
+    pub const FIELDS_BY_POSITION: Self = Self::new("fields_by_position");
+    pub const UNREAD_RECORDS: Self = Self::new("unread_records");
+    pub const PARENT_ATTRIBUTES: Self = Self::new("parent_attributes");
+    pub const SKIPPED_ROWS: Self = Self::new("skipped_rows");
+    pub const JOINED_ROWS: Self = Self::new("joined_rows");
+    pub const LOST_PRECISION: Self = Self::new("lost_precision");
+    pub const GARBLED_TEXT: Self = Self::new("garbled_text");
+    pub const CELL_VALUES: Self = Self::new("cell_values");
+    pub const EMPTY_FILE: Self = Self::new("empty_file");
+    pub const DUPLICATE_CONTENT: Self = Self::new("duplicate_content");
+    pub const UNREADABLE_NAME: Self = Self::new("unreadable_name");
+    pub const UNSELECTED_PARTS: Self = Self::new("unselected_parts");
+    pub const SKIPPED_LINES: Self = Self::new("skipped_lines");
+    pub const SKIPPED_METADATA: Self = Self::new("skipped_metadata");
+    pub const WHOLE_RECORDS: Self = Self::new("whole_records");
+    pub const EPOCH_UNIT: Self = Self::new("epoch_unit");
+    pub const EMPTY_EXPANSION: Self = Self::new("empty_expansion");
 
     // Notes of format detection.
     pub const HEADER_GUESS: Self = Self::new("header_guess");

@@ -68,10 +68,7 @@ pub(super) fn copy_files(
         disable_variant_check: plan.disable_variant_check,
         lossless: plan.lossless,
         evolves: plan.evolution.is_some(),
-        takes_all: false,
-        rejects: None,
-        needs_checksums: false,
-        skips_unreadable: false,
+        ..v1::CopySource::default()
     })
 }
 

@@ -1,0 +1,165 @@
+//! Which notes are warnings, and what ON_WARNING does about them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Code, Diagnostic, Note};
+use crate::{Error, Result};
+
+/// The warnings that arise while files are listed or read, in time for ON_WARNING.
+const WARNINGS: &[Code] = &[
+    Code::CELL_VALUES,
+    Code::CHANGED_FILE,
+    Code::DUPLICATE_CONTENT,
+    Code::EMPTY_FILE,
+    Code::EXTRA_FIELDS,
+    Code::FIELDS_BY_POSITION,
+    Code::GARBLED_TEXT,
+    Code::INCOMPLETE_FILE,
+    Code::JOINED_ROWS,
+    Code::LOST_PRECISION,
+    Code::MANIFEST,
+    Code::MISSING_COLUMNS,
+    Code::NOW_EMPTY,
+    Code::PARENT_ATTRIBUTES,
+    Code::POSSIBLE_DUPLICATE,
+    Code::POSSIBLE_TOTAL,
+    Code::PREFIX_MATCH,
+    Code::REUSED_NAME,
+    Code::ROLLED_BACK,
+    Code::SKIPPED_ROWS,
+    Code::UNMATCHED_FIELDS,
+    Code::UNREAD_PARTS,
+    Code::UNREAD_RECORDS,
+    Code::UNREADABLE_NAME,
+];
+
+/// Information that arises at the same time. ON_WARNING applies to it only if it names the code.
+const INFORMATION: &[Code] = &[
+    Code::NO_MATCHING_FILE,
+    Code::NOT_READY,
+    Code::RELOADED_FILE,
+    Code::SKIPPED_LINES,
+    Code::SKIPPED_LINK,
+    Code::SKIPPED_METADATA,
+    Code::SKIPPED_NAME,
+    Code::SKIPPED_PARTIAL,
+    Code::SKIPPED_REJECTED,
+    Code::SKIPPED_REVERTED,
+    Code::UNSELECTED_PARTS,
+    Code::WHOLE_RECORDS,
+];
+
+/// Information about a statement as a whole.
+const OTHER_INFORMATION: &[Code] = &[
+    Code::EMPTY_EXPANSION,
+    Code::EPOCH_UNIT,
+    Code::FORMAT_GUESS,
+    Code::LOAD_PLAN,
+    Code::NULL_MARKER,
+    Code::REPLACED_ROWS,
+];
+
+impl Code {
+    /// Whether a note with this code may mean that the table lacks data or has wrong data. The others are information: good loads
+    /// have them too, or they confirm what the user asked for, or they recall an earlier load. They raise no alert.
+    pub fn is_warning(&self) -> bool {
+        !INFORMATION.contains(self) && !OTHER_INFORMATION.contains(self)
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WarningAction {
+    #[default]
+    Continue,
+    SkipFile,
+    Abort,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnWarning {
+    pub action: WarningAction,
+    /// Empty for all warnings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<Code>,
+}
+
+impl OnWarning {
+    /// # Errors
+    /// Invalid input for a code that ON_WARNING cannot act on, and for CONTINUE with codes.
+    pub fn new(action: WarningAction, names: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self> {
+        let codes: Vec<Code> =
+            names.into_iter().map(|name| code_named(name.as_ref())).collect::<Result<_>>()?;
+        if action == WarningAction::Continue && !codes.is_empty() {
+            return Err(Error::invalid("ON_WARNING = CONTINUE takes no codes")
+                .hint("list the codes that stop a file after SKIP_FILE or ABORT; all others continue"));
+        }
+        Ok(Self { action, codes })
+    }
+
+    /// Whether a note with this code skips its file or aborts the load.
+    pub fn applies_to(&self, code: &Code) -> bool {
+        self.action != WarningAction::Continue
+            && if self.codes.is_empty() { code.is_warning() } else { self.codes.contains(code) }
+    }
+
+    pub fn skips_files(&self) -> bool {
+        self.action == WarningAction::SkipFile
+    }
+
+    /// The first of the notes that this applies to.
+    pub fn first_of<'a>(&self, notes: &'a [Note]) -> Option<&'a Note> {
+        notes.iter().find(|note| self.applies_to(&note.diagnostic.code))
+    }
+
+    /// # Errors
+    /// One of the notes aborts the load.
+    pub fn check(&self, notes: &[Note]) -> Result<()> {
+        let Some(note) = self.first_of(notes).filter(|_| self.action == WarningAction::Abort) else {
+            return Ok(());
+        };
+        let diagnostic = Diagnostic { code: Code::WARNING_ABORT, ..note.diagnostic.clone() };
+        Err(Error::bad_data(self.cause(note))
+            .diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
+            .hint("nothing was loaded; fix the cause, or list only the codes that matter after ON_WARNING = ABORT"))
+    }
+
+    /// The error message for a note that this applies to.
+    pub fn cause(&self, note: &Note) -> String {
+        format!("{} under ON_WARNING = {}: {note}", note.diagnostic.code.as_str(), self.action)
+    }
+}
+
+fn code_named(name: &str) -> Result<Code> {
+    let known = || WARNINGS.iter().chain(INFORMATION);
+    known().find(|code| code.as_str().eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
+        Error::invalid(format!("unknown code '{name}' in ON_WARNING"))
+            .hint(format!("the codes are {}", list(known())))
+    })
+}
+
+fn list<'a>(codes: impl IntoIterator<Item = &'a Code>) -> String {
+    codes.into_iter().map(Code::as_str).collect::<Vec<_>>().join(", ")
+}
+
+impl fmt::Display for WarningAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Continue => "CONTINUE",
+            Self::SkipFile => "SKIP_FILE",
+            Self::Abort => "ABORT",
+        })
+    }
+}
+
+/// The option's value in SQL.
+impl fmt::Display for OnWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.codes.as_slice() {
+            [] => write!(f, "{}", self.action),
+            codes => write!(f, "{} ({})", self.action, list(codes)),
+        }
+    }
+}
