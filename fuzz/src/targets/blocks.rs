@@ -46,6 +46,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
         skip_header: 0,
         parse_header: false,
         skip_footer: 0,
+        header_pattern: String::new(),
         footer_pattern: String::new(),
         ..knobs::format(&mut u, kind)?
     };

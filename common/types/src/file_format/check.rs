@@ -33,9 +33,11 @@ impl FileFormat {
         }
         self.check_layout()?;
         self.check_number_symbols()?;
-        for (option, pattern) in
-            [("MEMBER_PATTERN", &self.member_pattern), ("FOOTER_PATTERN", &self.footer_pattern)]
-        {
+        for (option, pattern) in [
+            ("MEMBER_PATTERN", &self.member_pattern),
+            ("FOOTER_PATTERN", &self.footer_pattern),
+            ("HEADER_PATTERN", &self.header_pattern),
+        ] {
             if !pattern.is_empty() {
                 path_pattern::compile(option, pattern)?;
             }
@@ -73,6 +75,8 @@ impl FileFormat {
             ("option SKIP_REPEATED_HEADERS needs a header", "add PARSE_HEADER = TRUE or SKIP_HEADER = 1")
         } else if !self.header_prefix.is_empty() && !self.parse_header {
             ("option HEADER_PREFIX needs a header", "set PARSE_HEADER = TRUE")
+        } else if !self.header_pattern.is_empty() && !self.parse_header {
+            ("option HEADER_PATTERN needs a header", "set PARSE_HEADER = TRUE")
         } else if self.field_count > 0 && !self.error_on_column_count_mismatch {
             ("option FIELD_COUNT contradicts ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE", "remove one of them")
         } else if self.header_prefix.contains(['\r', '\n']) {

@@ -56,6 +56,7 @@ impl FileFormat {
             "FIELD_GAP" => self.field_gap.to_string(),
             "BRACKET_QUOTES" => self.bracket_quotes.to_string(),
             "SKIP_RULE_LINES" => self.skip_rule_lines.to_string(),
+            "HEADER_PATTERN" => quoted(&self.header_pattern),
             "FOOTER_PATTERN" => quoted(&self.footer_pattern),
             "SKIP_FOOTER" => self.skip_footer.to_string(),
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers.to_string(),

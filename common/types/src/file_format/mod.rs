@@ -143,6 +143,10 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub field_count: usize,
+    /// HEADER_PATTERN: the first line with a match is the header, and the lines above it are skipped. May be empty.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub header_pattern: String,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -214,11 +218,13 @@ impl FileFormat {
             currency_symbol: _,
             skip_null_records,
             field_count,
+            header_pattern,
             explicit: _,
             warnings: _,
         } = self;
         // Older members cannot print an option that they do not know, even at its default.
-        if *skip_null_records || *field_count > 0 || self.is_explicit("SKIP_NULL_RECORDS") {
+        let is_named = self.is_explicit("SKIP_NULL_RECORDS") || self.is_explicit("HEADER_PATTERN");
+        if *skip_null_records || *field_count > 0 || !header_pattern.is_empty() || is_named {
             return 3;
         }
         if *epoch_unit != EpochUnit::Auto
@@ -267,6 +273,7 @@ impl FileFormat {
             ("CURRENCY_SYMBOL", !self.currency_symbol.is_empty()),
             ("SKIP_NULL_RECORDS", self.skip_null_records),
             ("FIELD_COUNT", self.field_count > 0),
+            ("HEADER_PATTERN", !self.header_pattern.is_empty()),
         ];
         options.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
     }
@@ -275,9 +282,15 @@ impl FileFormat {
     pub fn needs_whole_file(&self) -> bool {
         self.skip_footer > 0
             || self.skip_repeated_headers
-            || [&self.header_prefix, &self.footer_pattern, &self.record_path, &self.member_pattern]
-                .iter()
-                .any(|text| !text.is_empty())
+            || [
+                &self.header_prefix,
+                &self.header_pattern,
+                &self.footer_pattern,
+                &self.record_path,
+                &self.member_pattern,
+            ]
+            .iter()
+            .any(|text| !text.is_empty())
     }
 
     /// Whether the option with this canonical name was set, even if to its default.
@@ -343,6 +356,7 @@ impl FileFormat {
             currency_symbol: String::new(),
             skip_null_records: false,
             field_count: 0,
+            header_pattern: String::new(),
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

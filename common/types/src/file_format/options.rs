@@ -41,7 +41,8 @@ impl FileFormat {
         for (option, value) in snowflake::translate(kind, &given, &mut format.warnings)? {
             format.set(&option, &value)?;
         }
-        format.parse_header |= !format.header_prefix.is_empty() && !format.is_explicit("PARSE_HEADER");
+        let locates_header = !format.header_prefix.is_empty() || !format.header_pattern.is_empty();
+        format.parse_header |= locates_header && !format.is_explicit("PARSE_HEADER");
         format.check()?;
         Ok(format)
     }
@@ -158,6 +159,7 @@ impl FileFormat {
             "FIELD_GAP" => self.field_gap = width(option, value.as_text(option)?, 0)?,
             "BRACKET_QUOTES" => self.bracket_quotes = value.as_bool(option)?,
             "SKIP_RULE_LINES" => self.skip_rule_lines = value.as_bool(option)?,
+            "HEADER_PATTERN" => self.header_pattern = value.as_text(option)?.to_owned(),
             "FOOTER_PATTERN" => self.footer_pattern = value.as_text(option)?.to_owned(),
             "SKIP_FOOTER" => self.skip_footer = value.as_u64(option)?,
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers = value.as_bool(option)?,

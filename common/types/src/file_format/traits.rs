@@ -58,7 +58,7 @@ macro_rules! with_value_options {
 macro_rules! with_field_options {
     ($($option:literal),* $(,)?) => {
         with_value_options![
-            $($option,)* "SKIP_HEADER", "PARSE_HEADER", "SKIP_FOOTER", "SKIP_REPEATED_HEADERS", "FOOTER_PATTERN",
+            $($option,)* "SKIP_HEADER", "PARSE_HEADER", "SKIP_FOOTER", "SKIP_REPEATED_HEADERS", "FOOTER_PATTERN", "HEADER_PATTERN",
             "MISSING_FIELD_AS", "TRIM_SPACE", "NULL_IF", "EMPTY_FIELD_AS", "ERROR_ON_COLUMN_COUNT_MISMATCH", "DECIMAL_SEPARATOR",
         ]
     };
