@@ -22,6 +22,8 @@ pub mod file_identity;
 #[doc(hidden)]
 pub mod file_selector;
 pub mod ids;
+#[doc(hidden)]
+pub mod load_rules;
 pub mod location;
 pub mod manifest;
 pub mod merged_type;

@@ -18,7 +18,7 @@ use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
 use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::storage_type::StorageType;
-use stevedore_types::{connection_options, scan_optimizations};
+use stevedore_types::{connection_options, load_rules, scan_optimizations};
 
 use crate::null_order;
 
@@ -78,7 +78,10 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         Some(Source::Ingest(_)) | None => 0,
     };
     let of_warehouse = highest(target.iter().flat_map(|target| &target.warehouse).map(of_warehouse));
-    of_source.max(of_warehouse).max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
+    of_source
+        .max(of_warehouse)
+        .max(load_rules::level(settings.get(load_rules::SETTING)))
+        .max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
 
 /// The level of a query, or of a request that is sent as one.
@@ -110,6 +113,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .chain(check.iter().map(of_check))
             .chain(portion.iter().map(of_portion))
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
+            .chain([load_rules::level(settings.get(load_rules::SETTING))])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
     )
 }

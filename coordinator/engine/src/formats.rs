@@ -63,7 +63,9 @@ pub(crate) fn require_known_options(replica: &Replica, options: &CopyOptions) ->
         ("SETTLE_TIME", 2, options.settle_time_ms.is_some()),
         ("MARKER_FILE", 2, options.marker_file.is_some()),
         ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
+        ("ON_ERROR = SKIP_DELIVERY", 3, options.skips_deliveries),
     ];
+    options.rule_pairs().try_for_each(|(name, _)| replica.require_level(3, name))?;
     new.iter()
         .filter(|(.., is_set)| *is_set)
         .try_for_each(|(name, level, _)| replica.require_level(*level, name))

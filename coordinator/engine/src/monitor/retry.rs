@@ -94,6 +94,7 @@ fn retry_copy(rights: &Rights, job: &Job, spec: &JobSpec, session: LoadSession) 
     }
     let mut settings = plan.settings().clone();
     settings.remove(IDEMPOTENCY_KEY);
+    settings.remove(stevedore_types::load_rules::SETTING);
     Ok(Ok(Statement { sql, database: Some(session.database), settings }))
 }
 

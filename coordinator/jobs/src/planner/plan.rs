@@ -18,6 +18,7 @@ use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -57,6 +58,13 @@ pub struct CopyPlan {
     /// regardless of `field_ids`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evolution: Option<EvolutionPlan>,
+}
+
+impl CopyPlan {
+    #[doc(hidden)]
+    pub fn rules(&self) -> Result<LoadRules> {
+        LoadRules::from_settings(&self.settings)
+    }
 }
 
 /// Sampling limits for finding the new columns of a load. Files that have a schema are always all inspected.

@@ -183,7 +183,7 @@ pub(crate) fn copy_plan(
         lossless: options.lossless(),
         on_error: on_error_of(options.on_error()),
         return_failed_only: options.return_failed_only(),
-        settings: handle.settings.clone(),
+        settings: options.rules().added_to(handle.settings.clone()),
         traceparent: stevedore_server::telemetry::current_traceparent(),
         evolution: None,
     }

@@ -154,7 +154,10 @@ impl Engine {
         if let Some(format) = format.as_ref().filter(|_| is_said) {
             report.fact("file format", None, Some(format.kind.to_string()));
         }
-        report.fact("on_error", None, Some(options.on_error().to_string()));
+        report.fact("on_error", None, Some(options.on_error_text()));
+        for (name, value) in options.rule_pairs() {
+            report.fact(&name.to_ascii_lowercase(), None, Some(value));
+        }
         if let Some(on_change) = options.on_change {
             report.fact("on_change", None, Some(on_change.as_str().to_owned()));
         }

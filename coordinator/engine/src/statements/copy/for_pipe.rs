@@ -187,7 +187,9 @@ async fn pipe_copy(engine: &Engine, handle: &StatementHandle) -> Result<(Box<Cop
 pub(crate) fn override_options(replica: &Replica, copy: &mut CopyInto) -> Result<()> {
     let of_stage =
         stage_of_copy(replica, copy)?.map(|stage| copy_options_of(&stage.copy_options)).transpose()?;
-    copy.options.on_error = Some(match copy.options.or(&of_stage.unwrap_or_default()).on_error() {
+    let options = copy.options.or(&of_stage.unwrap_or_default());
+    copy.options.skips_deliveries = options.skips_deliveries;
+    copy.options.on_error = Some(match options.on_error() {
         OnError::Abort => OnError::SkipFile,
         OnError::AbortAfter(errors) => OnError::SkipFileCount(errors),
         other => other,

@@ -70,6 +70,10 @@ impl Engine {
                 Error::invalid("MANIFEST and MARKER_FILE are mutually exclusive").hint("remove MARKER_FILE")
             );
         }
+        if options.skips_deliveries && !options.manifest() && options.marker_file.is_none() {
+            return Err(Error::invalid("ON_ERROR = SKIP_DELIVERY requires MARKER_FILE or MANIFEST")
+                .hint("add MARKER_FILE = '_SUCCESS' or MANIFEST = TRUE, or use ON_ERROR = SKIP_FILE"));
+        }
         let replaces = options.on_change == Some(OnChange::Replace);
         let restricted = [
             replaces.then_some(("ON_CHANGE = REPLACE", copy.options.on_change.is_some())),

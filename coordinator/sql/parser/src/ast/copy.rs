@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::{LoadRules, OnWarning, SKIP_DELIVERY};
+use stevedore_types::quote;
 
 use super::{AnalyzedTransform, FileFormatRef, LocationRef, ObjectRef};
 
@@ -104,6 +106,20 @@ pub struct CopyOptions {
     /// MANIFEST: the selected files list the files to load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<bool>,
+    /// ON_ERROR = SKIP_DELIVERY, for which `on_error` is `SkipFile`.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_deliveries: bool,
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_warning: Option<OnWarning>,
+    /// The column's name as written. Empty means none.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rescued_data_column: Option<String>,
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allow_unrelated_files: Option<bool>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -131,6 +147,10 @@ impl CopyOptions {
             marker_file,
             match_by_column_name,
             manifest,
+            skips_deliveries,
+            on_warning,
+            rescued_data_column,
+            allow_unrelated_files,
             warnings,
         } = self;
         Self {
@@ -152,6 +172,13 @@ impl CopyOptions {
             marker_file: marker_file.as_ref().or(fallback.marker_file.as_ref()).cloned(),
             match_by_column_name: match_by_column_name.or(fallback.match_by_column_name),
             manifest: manifest.or(fallback.manifest),
+            skips_deliveries: if on_error.is_some() { *skips_deliveries } else { fallback.skips_deliveries },
+            on_warning: on_warning.as_ref().or(fallback.on_warning.as_ref()).cloned(),
+            rescued_data_column: rescued_data_column
+                .as_ref()
+                .or(fallback.rescued_data_column.as_ref())
+                .cloned(),
+            allow_unrelated_files: allow_unrelated_files.or(fallback.allow_unrelated_files),
             warnings: warnings.iter().chain(&fallback.warnings).cloned().collect(),
         }
     }
@@ -159,6 +186,35 @@ impl CopyOptions {
     /// Defaults to abort.
     pub fn on_error(&self) -> OnError {
         self.on_error.unwrap_or_default()
+    }
+
+    /// The value of ON_ERROR in SQL.
+    #[doc(hidden)]
+    pub fn on_error_text(&self) -> String {
+        if self.skips_deliveries { SKIP_DELIVERY.to_owned() } else { self.on_error().to_string() }
+    }
+
+    #[doc(hidden)]
+    pub fn rules(&self) -> LoadRules {
+        LoadRules {
+            on_warning: self.on_warning.clone().unwrap_or_default(),
+            rescued_data_column: self.rescued_data_column.clone().filter(|name| !name.is_empty()),
+            allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
+            skips_deliveries: self.skips_deliveries,
+        }
+    }
+
+    /// Those of [`Self::to_pairs`] that set [`Self::rules`], except for ON_ERROR.
+    #[doc(hidden)]
+    pub fn rule_pairs(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let column = |name: &str| if name.is_empty() { "''".to_owned() } else { quote::identifier(name) };
+        [
+            ("ON_WARNING", self.on_warning.as_ref().map(OnWarning::to_string)),
+            ("RESCUED_DATA_COLUMN", self.rescued_data_column.as_deref().map(column)),
+            ("ALLOW_UNRELATED_FILES", self.allow_unrelated_files.map(|v| v.to_string())),
+        ]
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
     }
 
     /// Defaults to false.
@@ -215,7 +271,7 @@ impl CopyOptions {
     pub fn to_pairs(&self) -> Vec<(&'static str, String)> {
         let mut pairs = Vec::new();
         let mut push = |name, value: Option<String>| pairs.extend(value.map(|value| (name, value)));
-        push("ON_ERROR", self.on_error.map(|v| v.to_string()));
+        push("ON_ERROR", self.on_error.map(|_| self.on_error_text()));
         push("FORCE", self.force.map(|v| v.to_string()));
         push("PURGE", self.purge.map(|v| v.to_string()));
         push("MAX_FILES", self.max_files.map(|v| v.to_string()));
@@ -232,6 +288,7 @@ impl CopyOptions {
         push("MANIFEST", self.manifest.map(|v| v.to_string()));
         push("SETTLE_TIME", self.settle_time_ms.map(duration_text));
         push("MARKER_FILE", self.marker_file.as_deref().map(crate::quote::literal));
+        pairs.extend(self.rule_pairs());
         pairs
     }
 }

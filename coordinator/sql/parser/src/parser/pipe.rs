@@ -242,7 +242,16 @@ fn unknown_option(name: &str) -> Error {
             "subscribe an SQS queue to the topic, create a notification integration of TYPE = SQS for it, \
              and name that in INTEGRATION",
         ),
-        "SETTLE_TIME" | "MARKER_FILE" | "PATTERN" | "FILE_FORMAT" | "ON_ERROR" | "ON_CHANGE" | "REJECTS"
+        "SETTLE_TIME"
+        | "MARKER_FILE"
+        | "PATTERN"
+        | "FILE_FORMAT"
+        | "ON_ERROR"
+        | "ON_CHANGE"
+        | "REJECTS"
+        | "ON_WARNING"
+        | "RESCUED_DATA_COLUMN"
+        | "ALLOW_UNRELATED_FILES"
         | "PURGE" => Error::invalid(format!("{name} is an option of the COPY, not of the pipe"))
             .hint(format!("write CREATE [OR REPLACE] PIPE … AS COPY INTO … {name} = …")),
         _ => Error::invalid(format!("a pipe has no option {name}"))

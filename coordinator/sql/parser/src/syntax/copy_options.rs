@@ -2,6 +2,7 @@
 
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY, WarningAction};
 use stevedore_types::location::is_marker_name;
 use stevedore_types::option_names::{self, no_effect};
 use stevedore_types::{Error, Result};
@@ -22,7 +23,7 @@ const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 const COPY_OPTIONS: &str = "FILES, PATTERN, FILE_FORMAT, CONNECTION, VALIDATION_MODE, ON_ERROR, FORCE, PURGE, MAX_FILES, \
                             RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, MATCH_BY_COLUMN_NAME, DISABLE_VARIANT_CHECK, LOSSLESS, \
                             SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, REJECTS, REJECTS_LIMIT, SETTLE_TIME, MARKER_FILE, \
-                            MANIFEST";
+                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES";
 
 /// Options of Databend and Snowflake, and the values with which they describe what always happens here.
 const IMPLIED: &[(&str, &str)] = &[
@@ -102,7 +103,16 @@ impl<'a> Parser<'a> {
                 let table = self.object_ref("the name of a table")?;
                 return self.once(&mut options.rejects, table, name, token);
             }
+            "ON_WARNING" => {
+                let rule = self.on_warning()?;
+                return self.once(&mut options.on_warning, rule, name, token);
+            }
+            "RESCUED_DATA_COLUMN" => {
+                let column = self.name_or_string("the name of a column")?;
+                return self.once(&mut options.rescued_data_column, column, name, token);
+            }
             "ON_ERROR"
+            | "ALLOW_UNRELATED_FILES"
             | "FORCE"
             | "PURGE"
             | "MAX_FILES"
@@ -124,9 +134,16 @@ impl<'a> Parser<'a> {
         let wrong = |error: Error| self.at_token(error, value_token);
         match name {
             "ON_ERROR" => {
-                let mode = on_error(value.as_text(name).map_err(wrong)?).map_err(wrong)?;
-                self.once(&mut options.on_error, mode, name, token)
+                let text = value.as_text(name).map_err(wrong)?;
+                options.skips_deliveries = text.eq_ignore_ascii_case(SKIP_DELIVERY);
+                self.once(&mut options.on_error, on_error(text).map_err(wrong)?, name, token)
             }
+            "ALLOW_UNRELATED_FILES" => self.once(
+                &mut options.allow_unrelated_files,
+                value.as_bool(name).map_err(wrong)?,
+                name,
+                token,
+            ),
             "FORCE" => self.once(&mut options.force, value.as_bool(name).map_err(wrong)?, name, token),
             "PURGE" => self.once(&mut options.purge, value.as_bool(name).map_err(wrong)?, name, token),
             "RETURN_FAILED_ONLY" => {
@@ -170,6 +187,30 @@ impl<'a> Parser<'a> {
                 self.once(&mut options.column_match_mode, mode, name, token)
             }
         }
+    }
+
+    /// `CONTINUE | SKIP_FILE | ABORT [(code, …)]`.
+    fn on_warning(&mut self) -> Result<OnWarning> {
+        let actions = [
+            ("CONTINUE", WarningAction::Continue),
+            ("SKIP_FILE", WarningAction::SkipFile),
+            ("ABORT", WarningAction::Abort),
+        ];
+        let action = self.choice("ON_WARNING", &actions)?;
+        let token = self.peek();
+        let mut codes = Vec::new();
+        if self.is_sym("(") {
+            codes = self.list_of(|parser| parser.name_or_string("the code of a warning"))?;
+            if codes.is_empty() {
+                let error = Error::invalid("the list of codes of ON_WARNING is empty");
+                return Err(self.at_token(error.hint("omit the list to cover all warnings"), token));
+            }
+        }
+        OnWarning::new(action, &codes).map_err(|error| self.at_token(error, token))
+    }
+
+    fn name_or_string(&mut self, what: &str) -> Result<String> {
+        self.name(what).map(|name| name.text).or_else(|_| self.string(what))
     }
 
     fn marker_file(&mut self) -> Result<String> {
@@ -267,7 +308,7 @@ fn on_error(text: &str) -> Result<OnError> {
     let wrong = || {
         Error::invalid(format!(
             "option ON_ERROR is '{text}'; allowed: abort, abort_N, continue, skip_file, skip_file_N, \
-             skip_file_N%, with N at least 1 and N% from 0 to 100"
+             skip_file_N%, skip_delivery, with N at least 1 and N% from 0 to 100"
         ))
     };
     let count = |digits: &str| -> Result<u64> {
@@ -279,7 +320,7 @@ fn on_error(text: &str) -> Result<OnError> {
     match lower.as_str() {
         "abort" | "abort_statement" => Ok(OnError::Abort),
         "continue" => Ok(OnError::Continue),
-        "skip_file" => Ok(OnError::SkipFile),
+        "skip_file" | SKIP_DELIVERY => Ok(OnError::SkipFile),
         _ => {
             if let Some(digits) = lower.strip_prefix("abort_") {
                 return count(digits).map(OnError::AbortAfter);

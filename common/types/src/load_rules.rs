@@ -1,0 +1,52 @@
+//! The options of a COPY from feature level 3 on.
+//!
+//! The released types of a plan cannot gain fields, so these options are stored in its settings, under a key that users cannot
+//! set. Every message to a worker includes the settings.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
+use crate::{Error, Result};
+
+pub const SETTING: &str = "__load_rules";
+pub const LEVEL: u32 = 3;
+/// The value of ON_ERROR.
+pub const SKIP_DELIVERY: &str = "skip_delivery";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoadRules {
+    pub on_warning: OnWarning,
+    /// The column that receives the fields that match no other column, as written.
+    pub rescued_data_column: Option<String>,
+    /// Schema evolution also accepts a file that shares no column with the table.
+    pub allows_unrelated_files: bool,
+    /// ON_ERROR = SKIP_DELIVERY. The plan's error mode is SKIP_FILE.
+    pub skips_deliveries: bool,
+}
+
+impl LoadRules {
+    pub fn from_settings<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<Self> {
+        let Some((_, json)) = settings.into_iter().find(|(name, _)| *name == SETTING) else {
+            return Ok(Self::default());
+        };
+        serde_json::from_str(json)
+            .map_err(|error| Error::internal(format!("the options of a COPY cannot be read: {error}")))
+    }
+
+    /// The defaults are omitted, so that older members can run the plan.
+    pub fn added_to(&self, mut settings: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        settings.remove(SETTING);
+        if *self != Self::default() {
+            settings.insert(SETTING.to_owned(), serde_json::json!(self).to_string());
+        }
+        settings
+    }
+}
+
+/// The feature level that a value of [`SETTING`] requires.
+pub fn level(setting: Option<&String>) -> u32 {
+    setting.map_or(0, |_| LEVEL)
+}
