@@ -330,7 +330,7 @@ fn report(slice: &v1::SliceRef) -> v1::ReportChunk {
         data_files: vec!["{\"file_path\":\"none\"}".to_owned()],
         last: true,
         totals: Some(totals),
-        removed_files: Vec::new(),
+        ..Default::default()
     }
 }
 

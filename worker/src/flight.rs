@@ -8,6 +8,7 @@
 //!
 //! Only coordinators are meant to call this service. Specs contain credentials and are never logged.
 
+use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -28,7 +29,7 @@ use prost::Message;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_files::messages::TARGET_MESSAGE_BYTES;
 pub use stevedore_proto::MAX_MESSAGE_BYTES;
-use stevedore_proto::v1::{Progress, PutCommand, QuerySpec};
+use stevedore_proto::v1::{Progress, PutCommand, QueryNotes, QuerySpec};
 use stevedore_query::QueryEngine;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_status::{error_of_status, status_of};
@@ -98,6 +99,15 @@ fn with_progress(
     }))
 }
 
+/// Ends a result with the notes of its scans. `chain` first drops the query, and with it the scans that a LIMIT has cut short.
+fn with_notes(data: ResponseStream<FlightData>, progress: Arc<ScanProgress>) -> ResponseStream<FlightData> {
+    let message = |notes: QueryNotes| Ok(FlightData::new().with_app_metadata(notes.encode_to_vec()));
+    data.chain(
+        futures::stream::iter([progress]).filter_map(move |progress| ready(progress.notes().map(message))),
+    )
+    .boxed()
+}
+
 fn no_rows(what: &str) -> Status {
     status_of(
         Error::invalid(what).hint("connect to a coordinator; workers accept rows only from coordinators"),
@@ -153,7 +163,7 @@ impl FlightService for WorkerFlight {
                 other => status_of(Error::internal(format!("a result could not be encoded: {other}"))),
             });
         Ok(Response::new(if spec.tell_progress {
-            with_progress(data.boxed(), progress)
+            with_notes(with_progress(data.boxed(), Arc::clone(&progress)), progress)
         } else {
             data.boxed()
         }))

@@ -8,12 +8,14 @@ mod compat;
 mod dial;
 pub mod port;
 pub mod progress;
+#[doc(hidden)]
+pub mod query_notes;
 mod token;
 
 pub use dial::{Dialer, dial};
 use prost::Message;
 use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
-use stevedore_types::diagnostic::{Diagnostic, older_releases};
+use stevedore_types::diagnostic::{Diagnostic, Note, older_releases};
 use stevedore_types::{Error, ErrorKind};
 pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
@@ -35,6 +37,16 @@ pub fn diagnostic_message(diagnostic: &Diagnostic) -> v1::Diagnostic {
 pub fn diagnostic_of(message: &v1::Diagnostic) -> Diagnostic {
     let v1::Diagnostic { code, file, line, column, value, option } = message.clone();
     Diagnostic { code: code.into(), file, line, column, value, option, cast: None }
+}
+
+#[doc(hidden)]
+pub fn note_message(note: &Note) -> v1::Note {
+    v1::Note { diagnostic: Some(diagnostic_message(&note.diagnostic)), text: note.text.clone() }
+}
+
+#[doc(hidden)]
+pub fn note_of(message: &v1::Note) -> Note {
+    Note::new(message.diagnostic.as_ref().map(diagnostic_of).unwrap_or_default(), &message.text)
 }
 
 /// The message that accompanies [`error_info`]. It is empty if the error has no diagnostic.

@@ -4,6 +4,8 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
 /// Maximum number of example names in a note.
 const EXAMPLES: usize = 3;
+/// Maximum number of files that get a warning of their own.
+const NAMED_FILES: usize = 100;
 /// Example names are truncated to this many characters.
 const EXAMPLE_CHARS: usize = 40;
 
@@ -27,7 +29,7 @@ pub struct FileTally {
 impl FileTally {
     pub fn add(&mut self, path: &str) {
         self.files += 1;
-        if self.first.len() < EXAMPLES {
+        if self.first.len() < NAMED_FILES {
             self.first.push(path.to_owned());
         }
     }
@@ -60,7 +62,9 @@ impl FileTally {
         what: &str,
         name_of: impl Fn(&str) -> String,
     ) -> Option<Note> {
-        Some(Note::new(diagnostic.into().with_file(name_of(self.first()?)), self.note(what, name_of)?))
+        let note = Note::new(diagnostic.into().with_file(name_of(self.first()?)), self.note(what, &name_of)?);
+        let files = self.first.iter().map(|path| (name_of(path), what.to_owned())).collect();
+        Some(Note { files, unnamed_files: (self.files - self.first.len()) as u64, ..note })
     }
 
     pub(crate) fn diagnostic(&self, code: Code, name_of: impl Fn(&str) -> String) -> Diagnostic {
@@ -74,8 +78,8 @@ impl FileTally {
             let cut = if name.chars().nth(EXAMPLE_CHARS).is_some() { "…" } else { "" };
             format!("'{}{cut}'", name.chars().take(EXAMPLE_CHARS).collect::<String>())
         };
-        let mut examples: Vec<String> = self.first.iter().map(quoted).collect();
-        examples.extend((self.files > self.first.len()).then(|| "…".to_owned()));
+        let mut examples: Vec<String> = self.first.iter().take(EXAMPLES).map(quoted).collect();
+        examples.extend((self.files > EXAMPLES).then(|| "…".to_owned()));
         examples.join(", ")
     }
 }

@@ -172,11 +172,17 @@ impl From<Code> for Diagnostic {
 pub struct Note {
     pub diagnostic: Diagnostic,
     pub text: String,
+    /// If the note summarizes several files: their names, each with its own text. They do not leave the process.
+    #[serde(skip)]
+    pub files: Vec<(String, String)>,
+    /// The number of its files that `files` lacks.
+    #[serde(skip)]
+    pub unnamed_files: u64,
 }
 
 impl Note {
     pub fn new(diagnostic: impl Into<Diagnostic>, text: impl Into<String>) -> Self {
-        Self { diagnostic: diagnostic.into(), text: text.into() }
+        Self { diagnostic: diagnostic.into(), text: text.into(), files: Vec::new(), unnamed_files: 0 }
     }
 
     /// A note whose text suggests `option`.
@@ -187,6 +193,12 @@ impl Note {
     #[must_use]
     pub fn with_option(self, option: impl Into<String>) -> Self {
         Self { diagnostic: self.diagnostic.with_option(option), ..self }
+    }
+
+    /// The name and the text for each file, or else those of the note.
+    pub fn by_file(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
+        let whole = self.files.is_empty().then_some((self.diagnostic.file.as_deref(), self.text.as_str()));
+        self.files.iter().map(|(name, text)| (Some(name.as_str()), text.as_str())).chain(whole)
     }
 
     pub fn texts(notes: impl IntoIterator<Item = Self>) -> Vec<String> {

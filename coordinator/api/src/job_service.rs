@@ -18,8 +18,7 @@ use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
-use stevedore_status::{diagnostic_message, error_diagnostic, error_info, status_of};
-use stevedore_types::diagnostic::Note;
+use stevedore_status::{error_diagnostic, error_info, note_message, note_of, status_of};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 use tokio::time::{sleep, timeout};
@@ -111,11 +110,9 @@ impl Jobs {
         let id = requested_job(&rights, &request)?;
         let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
         let (job, _) = redacted(&rights, &job)?;
-        let message =
-            |note: Note| v1::Note { diagnostic: Some(diagnostic_message(&note.diagnostic)), text: note.text };
         Ok(v1::JobDiagnostics {
             error: jobs::job_error(&job).as_ref().map(error_diagnostic),
-            notes: jobs::job_notes(&**rights.view(), &job)?.into_iter().map(message).collect(),
+            notes: jobs::job_notes(&**rights.view(), &job)?.iter().map(note_message).collect(),
         })
     }
 
@@ -373,6 +370,17 @@ impl JobService for Jobs {
 
 #[tonic::async_trait]
 impl DiagnosticService for Jobs {
+    async fn add_plan_notes(
+        &self,
+        request: Request<v1::AddPlanNotesRequest>,
+    ) -> std::result::Result<Response<v1::AddPlanNotesResponse>, Status> {
+        let (who, request) = (caller_of(request.extensions()).who(), request.into_inner());
+        let (job, notes) =
+            (request.job_id.parse().map_err(status_of)?, request.notes.iter().map(note_of).collect());
+        crate::notes::add_of_plan(&self.engine, &who, job, notes).await.map_err(status_of)?;
+        Ok(Response::new(v1::AddPlanNotesResponse {}))
+    }
+
     async fn get_job_diagnostics(
         &self,
         request: Request<v1::GetJobRequest>,

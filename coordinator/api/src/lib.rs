@@ -14,6 +14,7 @@ pub mod iceberg;
 pub mod job_service;
 #[doc(hidden)]
 pub mod ledger_service;
+mod notes;
 #[doc(hidden)]
 pub mod pipes;
 pub mod probes;

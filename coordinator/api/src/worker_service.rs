@@ -24,8 +24,9 @@ use stevedore_proto::v1::{coordinator_message, worker_message};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
 use stevedore_state::ledger::{Checksums, LedgerChange};
+use stevedore_state::warnings::{Finding, Findings};
 use stevedore_state::worker_groups::worker_group;
-use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, status_of};
+use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, query_notes, status_of};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
@@ -277,6 +278,7 @@ impl WorkerSessions {
             rows_deleted: totals.rows_deleted,
             removed_files: totals.removed_files,
         });
+        let diagnostics = diagnostics_of(job, &chunk.files, &chunk.query_notes.unwrap_or_default());
         let command = Command::StageReport {
             attempt,
             sequence: chunk.sequence,
@@ -286,7 +288,7 @@ impl WorkerSessions {
             last: chunk.last,
             totals,
         };
-        let command = command.diagnosed(diagnostics_of(job, &chunk.files));
+        let command = command.diagnosed(diagnostics);
         // Proposed in this order, so that the job cannot commit first, and together, so that they share a write to the log.
         let ((), staged) =
             futures::join!(self.record_checksums(job, &chunk.files), self.replica.propose_for(command));
@@ -349,7 +351,7 @@ fn check_data_file(file: &str) -> Result<()> {
         .map_err(|error| Error::invalid(format!("a data file in a report is not a JSON object: {error}")))
 }
 
-fn diagnostics_of(job: JobId, files: &[v1::FileReport]) -> jobs::JobDiagnostics {
+fn diagnostics_of(job: JobId, files: &[v1::FileReport], of_query: &v1::QueryNotes) -> jobs::JobDiagnostics {
     let mut notes: Vec<Note> = Vec::new();
     for file in files {
         if let Some(diagnostic) = &file.note_diagnostic
@@ -359,10 +361,27 @@ fn diagnostics_of(job: JobId, files: &[v1::FileReport]) -> jobs::JobDiagnostics 
             notes.push(Note::new(diagnostic_of(diagnostic), &file.note));
         }
     }
+    let mut unreported = query_notes::by_file(of_query);
+    let reported =
+        || files.iter().flat_map(|file| &file.warnings).filter_map(|warning| warning.diagnostic.as_ref());
+    unreported.extend(
+        notes
+            .iter()
+            .filter(|note| reported().all(|known| known.code != note.diagnostic.code.as_str()))
+            .cloned(),
+    );
+    let mut findings = Findings::of_notes(&unreported);
+    for file in files {
+        for v1::FileNote { diagnostic, text } in &file.warnings {
+            let code = diagnostic.as_ref().map(diagnostic_of).unwrap_or_default().code;
+            findings.push(Finding::of_file(FileIndex(file.file), code, text));
+        }
+    }
+    notes.extend(query_notes::shown(of_query));
     let error = |file: &v1::FileReport| {
         Some((FileIndex(file.file), file.part, diagnostic_of(file.error_diagnostic.as_ref()?)))
     };
-    jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect() }
+    jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect(), findings }
 }
 
 fn file_report(file: &v1::FileReport) -> Result<FileReport> {

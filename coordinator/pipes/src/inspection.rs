@@ -105,7 +105,7 @@ impl Inspection {
                 name_of,
             ),
         ];
-        warn(replica, &self.pipe, notes.into_iter().flatten()).await?;
+        warn(replica, &self.pipe, &self.bound, notes.into_iter().flatten()).await?;
         propose_all(replica, &self.pipe, removals, PipeChange::UpdateFiles).await?;
         Ok(batch)
     }

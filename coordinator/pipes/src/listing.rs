@@ -11,7 +11,6 @@ use stevedore_state::view::ReadView;
 use stevedore_storage::{DataFiles, ListOptions};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 
 use crate::baseline::ExistingFiles;
@@ -21,7 +20,7 @@ use crate::labels;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::{Selection, compiled};
 use crate::transitions::is_given_up;
-use crate::warnings::warn;
+use crate::warnings::warn_of_listing;
 
 /// Files that are looked up at a time.
 const PAGE: usize = 1_000;
@@ -96,11 +95,8 @@ impl FileSearch {
                 }
             }
             if is_last {
-                if listed.queued > 0 {
-                    let mut notes = files.typed_notes(|path| search.bound.scope.name_of(path).to_owned());
-                    notes.retain(|note| note.diagnostic.code == Code::PREFIX_MATCH);
-                    warn(replica, &search.pipe, notes).await?;
-                }
+                let notes = files.typed_notes(|path| search.bound.scope.name_of(path).to_owned());
+                warn_of_listing(replica, &search.pipe, &search.bound, notes, listed.queued > 0).await?;
                 return Ok(listed);
             }
         }

@@ -28,7 +28,7 @@ use crate::intake::{chunks, propose_all};
 use crate::labels;
 use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
-use crate::warnings::warn;
+use crate::warnings::{show_in_status, warn};
 
 /// How often the statement of an idle pipe is bound, to notice a dropped table or a changed stage. For an external table,
 /// that is a request to its catalog.
@@ -130,7 +130,7 @@ impl Loader {
         };
         if bound.scope != self.pipe.scope {
             let missing = self.missing_purged_rows(&bound, &progress)?;
-            warn(&self.replica, &self.pipe, missing).await?;
+            warn(&self.replica, &self.pipe, &bound, missing).await?;
             // The driver restarts the loader with the new scope.
             self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
             return std::future::pending().await;
@@ -214,7 +214,7 @@ impl Loader {
         self.record_empty(id, std::mem::take(&mut result.empty)).await?;
         if job.phase.is_committed() {
             let notes = jobs::job_notes(&*self.replica.local(), &job)?;
-            warn(&self.replica, &self.pipe, notes).await?;
+            show_in_status(&self.replica, &self.pipe, notes).await?;
         }
         propose_all(&self.replica, &self.pipe, std::mem::take(&mut result.updates), PipeChange::UpdateFiles)
             .await?;

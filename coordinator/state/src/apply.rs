@@ -156,11 +156,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
             run(writes, command)
         }
         Command::Sponsored { changes, command } => accounts::sponsors::run(writes, changes, command),
-        Command::Diagnosed { diagnostics, command } => {
-            let result = run(writes, command)?;
-            jobs::diagnostics::record(writes, diagnostics)?;
-            Ok(result)
-        }
+        Command::Diagnosed { diagnostics, command } => jobs::diagnostics::run(writes, diagnostics, command),
         Command::NoteWorkerGroup { group } => worker_groups::note(writes, group),
         Command::ForgetWorkerGroup { group, unseen_since_ms } => {
             worker_groups::forget(writes, group, *unseen_since_ms)

@@ -35,6 +35,8 @@ pub mod streams;
 pub mod tasks;
 pub mod transactions;
 pub mod view;
+#[doc(hidden)]
+pub mod warnings;
 pub mod worker_groups;
 #[doc(hidden)]
 pub mod worker_level;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
-use stevedore_proto::v1::{ReportChunk, SliceFailed, SliceRef, SliceSpec, WorkerMessage};
+use stevedore_proto::v1::{QueryNotes, ReportChunk, SliceFailed, SliceRef, SliceSpec, WorkerMessage};
 use stevedore_status::{error_diagnostic, error_info};
 use stevedore_types::Error;
 use tokio::sync::{mpsc, watch};
@@ -66,6 +66,23 @@ impl Link {
     }
 }
 
+/// The notes get a chunk of their own, because the last one may be full.
+fn with_notes(mut chunks: Vec<ReportChunk>, query_notes: Option<QueryNotes>) -> Vec<ReportChunk> {
+    if let Some(last) = chunks.last_mut().filter(|_| query_notes.is_some()) {
+        last.last = false;
+        let (slice, sequence, totals) = (last.slice.clone(), last.sequence + 1, last.totals.take());
+        chunks.push(ReportChunk {
+            slice,
+            sequence,
+            last: true,
+            totals,
+            query_notes,
+            ..ReportChunk::default()
+        });
+    }
+    chunks
+}
+
 /// Runs a slice and delivers its report or failure to the coordinator.
 pub(super) async fn deliver(
     spec: SliceSpec,
@@ -77,7 +94,7 @@ pub(super) async fn deliver(
     shutdown: &CancellationToken,
 ) {
     let SliceTask { cancel, counters, mut answers } = task;
-    let level = spec.feature_level;
+    let (level, scanned) = (spec.feature_level, Arc::clone(&counters.scanned));
     let outcome = async {
         // The semaphore is never closed.
         let _slot = tokio::select! {
@@ -105,7 +122,7 @@ pub(super) async fn deliver(
     }
     match outcome {
         Ok(report) => {
-            for chunk in report.chunks(&slice, level) {
+            for chunk in with_notes(report.chunks(&slice, level), scanned.notes()) {
                 if !send_chunk(chunk, link, &mut answers, &cancel).await {
                     return;
                 }

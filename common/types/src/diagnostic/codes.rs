@@ -14,6 +14,7 @@ impl Code {
     pub const EXPRESSION_ERROR: Self = Self::new("expression_error");
 
     // Files.
+    pub const FAILED_DELIVERY: Self = Self::new("failed_delivery");
     pub const FILE_ERROR: Self = Self::new("file_error");
     pub const CONTAINER_ERROR: Self = Self::new("container_error");
     pub const UNREADABLE_FILE: Self = Self::new("unreadable_file");
@@ -43,6 +44,10 @@ impl Code {
     pub const WARNING_ABORT: Self = Self::new("warning_abort");
 
     // Notes of loads.
+    pub const REJECTED_ROWS: Self = Self::new("rejected_rows");
+    pub const SKIPPED_FILE: Self = Self::new("skipped_file");
+    pub const SCHEMA_CHANGED: Self = Self::new("schema_changed");
+    pub const WARNINGS_OMITTED: Self = Self::new("warnings_omitted");
     pub const SKIPPED_PARTIAL: Self = Self::new("skipped_partial");
     pub const SKIPPED_REJECTED: Self = Self::new("skipped_rejected");
     pub const SKIPPED_REVERTED: Self = Self::new("skipped_reverted");

@@ -261,7 +261,7 @@ impl PipeStatus {
         let source = integration.map(|name| event_sources::status(view, name)).transpose()?;
         let (files_per_minute, rows_per_minute) = progress.last_minute(now_ms);
         let time_of = |last: &Option<(UnixMillis, String)>| last.as_ref().map(|(ms, _)| Timestamp(*ms));
-        let warning = |(on_ms, Note { diagnostic, text })| Warning {
+        let warning = |(on_ms, Note { diagnostic, text, .. })| Warning {
             timestamp: Timestamp(on_ms),
             code: diagnostic.code,
             file: diagnostic.file,

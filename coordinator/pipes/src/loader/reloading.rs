@@ -33,7 +33,7 @@ impl Loader {
                 self.stopped_by = Some((reload.file, self.replica.now_ms()));
                 return Ok(true);
             }
-            warn(&self.replica, &self.pipe, [reload.warning(&self.pipe)]).await?;
+            warn(&self.replica, &self.pipe, bound, [reload.warning(&self.pipe)]).await?;
             if reload.needs_decision {
                 self.allow_reload().await?;
             }

@@ -7,8 +7,10 @@ use stevedore_types::{Error, Result};
 
 use super::{FilePart, Job, MAX_NOTES, notes};
 use crate::command::Command;
+use crate::result::CommandResult;
 use crate::view::ReadView;
-use crate::write_set::WriteSet;
+use crate::warnings::{self, Findings, pending};
+use crate::write_set::{Outcome, WriteSet};
 use crate::{jobs, keys};
 
 /// What [`Command::Diagnosed`] adds to the texts in its command.
@@ -16,39 +18,100 @@ use crate::{jobs, keys};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobDiagnostics {
     pub job: JobId,
+    /// For the statement's client.
     pub notes: Vec<Note>,
     /// The first errors of file reports, by file and part.
     pub errors: Vec<(FileIndex, u32, Diagnostic)>,
+    /// For `system.load_warnings`.
+    #[serde(default, skip_serializing_if = "Findings::is_empty")]
+    pub findings: Findings,
 }
 
 impl Command {
     /// The command that `build` makes from the texts of a job's notes, with their diagnostics.
     #[doc(hidden)]
     pub fn with_notes(job: JobId, mut notes: Vec<Note>, build: impl FnOnce(Vec<String>) -> Self) -> Self {
+        let findings = Findings::of_notes(&notes);
         notes.truncate(MAX_NOTES);
-        build(Note::texts(notes.clone())).diagnosed(JobDiagnostics { job, notes, errors: Vec::new() })
+        build(Note::texts(notes.clone())).diagnosed(JobDiagnostics {
+            job,
+            notes,
+            errors: Vec::new(),
+            findings,
+        })
+    }
+
+    /// Adds notes to a job in any phase.
+    #[doc(hidden)]
+    pub fn add_notes(job: JobId, notes: Vec<Note>) -> Self {
+        Self::with_notes(job, notes, |_| Self::Noop)
+    }
+
+    /// Adds notes that the client has already shown to a job's warnings.
+    #[doc(hidden)]
+    pub fn add_warnings(job: JobId, notes: &[Note]) -> Self {
+        let findings = Findings::of_notes(notes);
+        Self::Noop.diagnosed(JobDiagnostics { job, notes: Vec::new(), errors: Vec::new(), findings })
     }
 
     #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(self, diagnostics: JobDiagnostics) -> Self {
-        if diagnostics.notes.is_empty() && diagnostics.errors.is_empty() {
+        if diagnostics.notes.is_empty() && diagnostics.errors.is_empty() && diagnostics.findings.is_empty() {
             return self;
         }
         Self::Diagnosed { diagnostics, command: Box::new(self) }
     }
 }
 
-/// Runs after the wrapped command was accepted.
-pub(crate) fn record(writes: &mut WriteSet<'_>, diagnostics: &JobDiagnostics) -> Result<()> {
-    let Some(job) = jobs::job(writes.view(), diagnostics.job)? else { return Ok(()) };
-    for note in &diagnostics.notes {
+/// Runs a [`Command::Diagnosed`].
+pub(crate) fn run(
+    writes: &mut WriteSet<'_>,
+    diagnostics: &JobDiagnostics,
+    command: &Command,
+) -> Outcome<CommandResult> {
+    // First, because the command may end the job.
+    add_findings(writes, diagnostics, command)?;
+    let result = crate::apply::run(writes, command)?;
+    let Some(mut job) = jobs::job(writes.view(), diagnostics.job)? else { return Ok(result) };
+    let shown = job.notes.len();
+    show(writes, &mut job, &diagnostics.notes)?;
+    // The notes of a slice reach the job only with its last chunk.
+    if job.notes.len() > shown && !matches!(command, Command::StageReport { last: false, .. }) {
+        jobs::create::put(writes, &job)?;
+    }
+    record_errors(writes, &job, diagnostics)?;
+    if job.phase.is_committed() {
+        warnings::publish_late(writes, &job)?;
+    }
+    Ok(result)
+}
+
+fn add_findings(writes: &mut WriteSet<'_>, diagnostics: &JobDiagnostics, command: &Command) -> Result<()> {
+    let JobDiagnostics { job, findings, .. } = diagnostics;
+    let (by, is_new) = match command {
+        Command::StageReport { attempt, sequence, .. } => {
+            let slice = jobs::slice(writes.view(), *job, attempt.slice.slice)?;
+            (Some(*attempt), slice.is_some_and(|slice| slice.staged_chunks == *sequence))
+        }
+        _ => (None, jobs::job(writes.view(), *job)?.is_some()),
+    };
+    if is_new { pending::add(writes, *job, by, findings) } else { Ok(()) }
+}
+
+/// Adds notes for a job's client. The caller writes the job.
+pub(crate) fn show(writes: &mut WriteSet<'_>, job: &mut Job, new: &[Note]) -> Result<()> {
+    for note in new {
+        notes::add(&mut job.notes, &note.text);
         let text = notes::shortened(&note.text);
-        // The notes of a slice reach the job only with its last chunk.
-        if job.notes.len() < MAX_NOTES || job.notes.contains(&text) {
+        if job.notes.contains(&text) {
             writes.put(keys::job_note(job.id, &text), &note.diagnostic)?;
         }
     }
+    Ok(())
+}
+
+fn record_errors(writes: &mut WriteSet<'_>, job: &Job, diagnostics: &JobDiagnostics) -> Result<()> {
     for (file, part, diagnostic) in &diagnostics.errors {
         let key = keys::file_part(job.id, *file, *part);
         if let Some(part) = writes.read::<FilePart>(&key)? {

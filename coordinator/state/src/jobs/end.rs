@@ -10,7 +10,7 @@ use crate::jobs::create::{put, require};
 use crate::jobs::{self, Job, JobKind, JobPhase};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
-use crate::{activity, keys, transactions};
+use crate::{activity, keys, transactions, warnings};
 
 const MAX_ERROR_CHARS: usize = 4000;
 
@@ -67,6 +67,7 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
         jobs::summary::record(writes, job)?;
         activity::record(writes, job)?;
     }
+    warnings::publish_at_end(writes, job)?;
     if job.files == 0 {
         job.settled = true;
     } else {

@@ -21,7 +21,7 @@ mod history;
 mod history_index;
 pub(crate) mod lease;
 pub(crate) mod load_options;
-mod notes;
+pub(crate) mod notes;
 pub(crate) mod plan;
 pub(crate) mod purge;
 mod read;

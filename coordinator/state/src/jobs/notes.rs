@@ -1,7 +1,7 @@
 //! Notes: non-fatal information about a load for its user.
 //!
 //! Workers add notes about files that loaded, which count once their slice is accepted. The leader adds notes while listing.
-//! Only the first few are kept, truncated and without duplicates.
+//! Only the first few are kept, truncated and without duplicates. [`crate::warnings`] has them for each file.
 
 /// Maximum number of notes per job.
 pub const MAX_NOTES: usize = 8;
@@ -19,10 +19,14 @@ pub(crate) fn add(notes: &mut Vec<String>, note: &str) {
 
 /// The text as it is stored.
 pub(crate) fn shortened(note: &str) -> String {
+    one_line(note, MAX_NOTE_CHARS)
+}
+
+pub(crate) fn one_line(note: &str, max_chars: usize) -> String {
     let note = note.trim();
     let plain = |c: char| if c.is_control() { ' ' } else { c };
-    let mut short: String = note.chars().take(MAX_NOTE_CHARS).map(plain).collect();
-    if note.chars().nth(MAX_NOTE_CHARS).is_some() {
+    let mut short: String = note.chars().take(max_chars).map(plain).collect();
+    if note.chars().nth(max_chars).is_some() {
         short.pop();
         short.push('…');
     }

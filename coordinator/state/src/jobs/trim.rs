@@ -17,6 +17,7 @@ const KEPT_COMPACTIONS: usize = 100;
 
 pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32) -> Outcome<CommandResult> {
     let limit = usize::try_from(limit).unwrap_or(MAX_LIMIT).clamp(1, MAX_LIMIT);
+    crate::warnings::trim(writes, before_ms)?;
     let mut deleted = 0;
     let mut passed: Option<Vec<u8>> = None;
     while deleted < limit {

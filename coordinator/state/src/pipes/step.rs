@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::progress::Changes;
@@ -11,6 +12,7 @@ use crate::command::Command;
 use crate::keys::read;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::warnings::{Findings, publish_of_pipe};
 use crate::write_set::{Outcome, WriteSet, refuse};
 use stevedore_types::clock::UnixMillis;
 
@@ -20,16 +22,14 @@ const MAX_WARNINGS: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PipeStep {
+    /// For the pipe's status.
     Warn(Vec<Note>),
+    /// Adds what the pipe has found outside its jobs to `system.load_warnings`.
+    StoreWarnings { table: TableId, findings: Findings },
     /// These files have no records for the statement with this digest.
-    RecordEmpty {
-        digest: String,
-        files: Vec<FileEntry>,
-    },
+    RecordEmpty { digest: String, files: Vec<FileEntry> },
     /// Stalls the pipe, because it would load files again.
-    Stop {
-        reason: String,
-    },
+    Stop { reason: String },
     /// The pipe may load all files that its ledger lacks, as long as it has this scope.
     AllowReload(Box<Scope>),
     /// The store has announced that these files are being written.
@@ -77,6 +77,9 @@ pub(crate) fn run_step(
             kept.extend(notes.iter().map(|note| (changes.writes.now_ms, note.clone())));
             kept.drain(..kept.len().saturating_sub(MAX_WARNINGS));
             changes.writes.put(keys::warnings(id), &kept)?;
+        }
+        PipeStep::StoreWarnings { table, findings } => {
+            publish_of_pipe(changes.writes, &changes.pipe, *table, findings)?;
         }
         PipeStep::RecordEmpty { digest, files } => {
             for file in files {

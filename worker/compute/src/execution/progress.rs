@@ -3,16 +3,20 @@
 //! This is an estimate. Work after the scans (sorting, joining) is not counted, and a LIMIT may end them early.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use datafusion::catalog::Session;
+use stevedore_proto::v1::QueryNotes;
+use stevedore_status::query_notes;
+use stevedore_types::diagnostic::Note;
 
-/// The combined progress of all scans of a query.
+/// The combined progress of all scans of a query, and their notes.
 #[derive(Debug, Default)]
 pub struct ScanProgress {
     total: AtomicU64,
     done: AtomicU64,
+    notes: Mutex<QueryNotes>,
 }
 
 impl ScanProgress {
@@ -38,6 +42,19 @@ impl ScanProgress {
     #[doc(hidden)]
     pub fn begin(self: &Arc<Self>, left: Range<u64>) -> ScanCursor {
         ScanCursor { progress: Arc::clone(self), left }
+    }
+
+    /// A scan must call this before its stream ends.
+    #[doc(hidden)]
+    pub fn add_notes(&self, notes: impl IntoIterator<Item = Note>) {
+        let mut all = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.into_iter().for_each(|note| query_notes::add(&mut all, &note));
+    }
+
+    #[doc(hidden)]
+    pub fn notes(&self) -> Option<QueryNotes> {
+        Some(self.notes.lock().unwrap_or_else(PoisonError::into_inner).clone())
+            .filter(|all| !all.notes.is_empty())
     }
 
     /// The progress from 0 to 1, or `None` if no file is scanned.

@@ -1,0 +1,236 @@
+//! Decides which warnings a job leaves: its findings, its rejected rows and its failed files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use stevedore_types::diagnostic::{self, Code, Note};
+use stevedore_types::ids::{FileIndex, JobId, TableId};
+use stevedore_types::{Error, Result};
+
+use super::pending::{self, Finding, Findings};
+use super::store::{self, OncePer};
+use super::{MAX_PER_JOB, Warning};
+use crate::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase, MAX_NOTES};
+use crate::keys;
+use crate::pipes::{self, Pipe, PipeId};
+use crate::view::ReadView;
+use crate::write_set::WriteSet;
+
+/// Files with errors that one command reads in full, and further ones that it only counts.
+const READ_FILES: usize = 1_000;
+const COUNTED_FILES: usize = 100_000;
+
+/// Runs in the command with which a job stops loading. The caller writes the job.
+pub(crate) fn publish_at_end(writes: &mut WriteSet<'_>, job: &mut Job) -> Result<()> {
+    let Some(table) = job.table.filter(|_| job.phase != JobPhase::Cancelled) else { return Ok(()) };
+    if writes.level()? < diagnostic::LEVEL {
+        return Ok(());
+    }
+    let (mut draft, findings) = (Draft::of_job(writes, table, job), pending::take(writes, job.id)?);
+    draft.add_findings(writes.view(), job, findings)?;
+    let texts: BTreeSet<_> = draft.warnings.iter().map(|(warning, _)| &warning.message).collect();
+    if job.notes.len() == MAX_NOTES && texts.len() > MAX_NOTES {
+        job.notes.pop();
+        let note = Note::new(Code::WARNINGS_OMITTED, "there are more notes: system.load_warnings has them");
+        jobs::diagnostics::show(writes, job, &[note])?;
+    }
+    draft.add_file_errors(writes.view(), job)?;
+    if let Some(error) = job.error.as_ref().filter(|_| job.phase == JobPhase::Aborted) {
+        draft.add_error(error);
+    }
+    draft.store_for(writes, job.id)
+}
+
+/// Publishes the findings that a job got after its commit, such as those of PURGE.
+pub(crate) fn publish_late(writes: &mut WriteSet<'_>, job: &Job) -> Result<()> {
+    let Some(table) = job.table else { return Ok(()) };
+    let (mut draft, findings) = (Draft::of_job(writes, table, job), pending::take(writes, job.id)?);
+    draft.add_findings(writes.view(), job, findings)?;
+    draft.store_for(writes, job.id)
+}
+
+pub(crate) fn publish_of_pipe(
+    writes: &mut WriteSet<'_>,
+    pipe: &Pipe,
+    table: TableId,
+    findings: &Findings,
+) -> Result<()> {
+    let mut draft = Draft::new(writes, table);
+    draft.cut.omitted.clone_from(&findings.omitted);
+    for finding in &findings.kept {
+        draft.push(finding.clone(), 0, OncePer::Period);
+    }
+    draft.store(writes, Some(&(pipe.id, pipe.name.clone())))
+}
+
+struct Draft {
+    /// Has the fields that all of the warnings share.
+    blank: Warning,
+    /// For the warnings that are not about a file of the job.
+    once: OncePer,
+    warnings: Vec<(Warning, OncePer)>,
+    cut: Findings,
+    /// The rejected rows of the files whose warnings were cut.
+    cut_rows: u64,
+}
+
+impl Draft {
+    fn new(writes: &WriteSet<'_>, table: TableId) -> Self {
+        let blank = Warning {
+            number: 0,
+            time_ms: writes.now_ms,
+            table,
+            pipe: None,
+            job: None,
+            code: Code::default(),
+            file: None,
+            message: String::new(),
+            rejected_rows: 0,
+            omitted: 0,
+        };
+        Self { blank, once: OncePer::Period, warnings: Vec::new(), cut: Findings::default(), cut_rows: 0 }
+    }
+
+    fn of_job(writes: &WriteSet<'_>, table: TableId, job: &Job) -> Self {
+        let mut draft = Self::new(writes, table);
+        draft.blank.job = Some(job.id);
+        if job.phase.is_committed() && [job.rows, job.rows_updated, job.rows_deleted] != [0; 3] {
+            draft.once = OncePer::Job;
+        }
+        draft
+    }
+
+    fn push(&mut self, Finding { code, text, file, index: _ }: Finding, rejected_rows: u64, once: OncePer) {
+        self.warnings
+            .push((Warning { code, file, message: text, rejected_rows, ..self.blank.clone() }, once));
+    }
+
+    /// Without a commit, only the findings about failed files remain true.
+    fn add_findings(&mut self, view: &dyn ReadView, job: &Job, findings: Findings) -> Result<()> {
+        let is_committed = job.phase.is_committed();
+        if is_committed {
+            self.cut.omitted = findings.omitted;
+        }
+        let (of_files, others): (Vec<_>, Vec<_>) =
+            findings.kept.into_iter().partition(|finding| finding.index.is_some());
+        let mut reported = BTreeSet::new();
+        for finding in of_files.into_iter().chain(others) {
+            let code = finding.code.as_str().to_owned();
+            match finding.index.map_or(Ok(None), |index| jobs::file_status(view, job, index))? {
+                Some(file) if is_committed || file.status == FileStatusKind::Failed => {
+                    reported.extend([(code.clone(), None), (code, Some(file.name.clone()))]);
+                    let once = once_for(&file, &finding.text);
+                    self.push(Finding { file: Some(file.name), ..finding }, 0, once);
+                }
+                // Otherwise it summarizes what the files have reported.
+                None if is_committed && !reported.contains(&(code, finding.file.clone())) => {
+                    self.push(finding, 0, self.once.clone());
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add_file_errors(&mut self, view: &dyn ReadView, job: &Job) -> Result<()> {
+        let (files, more) = jobs::files_with_errors(view, job, None, READ_FILES)?;
+        let mut counts = BTreeMap::new();
+        for file in &files {
+            let (code, rows) = match file.status {
+                FileStatusKind::Failed => (Code::SKIPPED_FILE, 0),
+                _ if job.phase.is_committed() => (Code::REJECTED_ROWS, file.errors),
+                _ => continue,
+            };
+            if pending::take_place(&mut counts, &code).is_none() {
+                self.cut.omit(code.as_str(), 1);
+                self.cut_rows += rows;
+                continue;
+            }
+            // The messages of a store differ from one request to the next.
+            let cause = if jobs::is_unreadable(view, job.id, file.file)? { "" } else { &file.first_error };
+            self.push(
+                Finding::new(code, Some(file.name.clone()), &error_text(file)),
+                rows,
+                once_for(file, cause),
+            );
+        }
+        if let Some(last) = more.filter(|_| job.phase.is_committed()) {
+            let (failed, partial) = count_files_with_errors(view, job.id, last)?;
+            self.cut.omit(Code::SKIPPED_FILE.as_str(), failed);
+            self.cut.omit(Code::REJECTED_ROWS.as_str(), partial);
+            self.cut_rows +=
+                job.errors.saturating_sub(files.iter().map(|file| file.errors).sum::<u64>() + failed);
+        }
+        Ok(())
+    }
+
+    /// Adds the warning that has aborted a job, or the file that has done so without a report.
+    fn add_error(&mut self, error: &Error) {
+        let file = error.file().map(str::to_owned);
+        let code = match error.diagnostic().and_then(|diagnostic| diagnostic.value.clone()) {
+            Some(code) if error.has_code(&Code::WARNING_ABORT) => code.into(),
+            _ if file.is_some() => Code::SKIPPED_FILE,
+            _ => return,
+        };
+        if !self.warnings.iter().any(|(known, _)| known.code == code && known.file == file) {
+            let text = format!("the load failed: {}", error.message_with_context());
+            self.push(Finding::new(code, file, &text), 0, OncePer::Period);
+        }
+    }
+
+    fn store_for(self, writes: &mut WriteSet<'_>, job: JobId) -> Result<()> {
+        if self.warnings.is_empty() && self.cut.is_empty() {
+            return Ok(());
+        }
+        let pipe = match jobs::load_options(writes.view(), job)?.pipe {
+            Some(id) => pipes::pipes(writes.view())?.into_iter().find(|pipe| pipe.id == id),
+            None => None,
+        };
+        self.store(writes, pipe.map(|pipe| (pipe.id, pipe.name)).as_ref())
+    }
+
+    fn store(mut self, writes: &mut WriteSet<'_>, pipe: Option<&(PipeId, String)>) -> Result<()> {
+        for (code, omitted) in self.cut.omitted {
+            let message = format!(
+                "more '{code}' warnings were not stored ({omitted}): a load keeps at most {MAX_PER_JOB} of each code"
+            );
+            let code = Code::from(code);
+            let rejected_rows = if code == Code::REJECTED_ROWS { self.cut_rows } else { 0 };
+            self.warnings.push((
+                Warning { code, message, rejected_rows, omitted, ..self.blank.clone() },
+                self.once.clone(),
+            ));
+        }
+        for (warning, _) in &mut self.warnings {
+            warning.pipe = pipe.cloned();
+        }
+        store::add(writes, self.warnings)
+    }
+}
+
+fn once_for(file: &FileStatus, cause: &str) -> OncePer {
+    match file.status {
+        FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => OncePer::Job,
+        _ => OncePer::Version { version: file.version.clone(), cause: cause.to_owned() },
+    }
+}
+
+fn error_text(file: &FileStatus) -> String {
+    let FileStatus { rows, errors, first_error, first_error_line: line, .. } = file;
+    let place = if *line > 0 { format!("line {line}: ") } else { String::new() };
+    match (file.status, errors) {
+        (FileStatusKind::Failed, _) => format!("the file was not loaded: {place}{first_error}"),
+        (_, 1) => format!("1 row was rejected and {rows} loaded: {place}{first_error}"),
+        _ => format!("{errors} rows were rejected and {rows} loaded; the first: {place}{first_error}"),
+    }
+}
+
+/// The numbers of failed and of partially loaded files, according to the index alone.
+fn count_files_with_errors(view: &dyn ReadView, job: JobId, after: FileIndex) -> Result<(u64, u64)> {
+    let index =
+        view.scan(&keys::files_with_errors(job), Some(&keys::file_with_errors(job, after)), COUNTED_FILES)?;
+    let mut failed = 0;
+    for (key, failed_parts) in &index {
+        failed += u64::from(keys::decode::<u32>(key, failed_parts)? > 0);
+    }
+    Ok((failed, index.len() as u64 - failed))
+}

@@ -1,0 +1,141 @@
+//! The warnings of loads, from feature level 3 on.
+//!
+//! A job collects its notes while it runs (`pending`). The command that ends it turns them into warnings (`job`), so attempts
+//! that were not accepted and jobs that did not commit leave none about rows. Warnings belong to the table and outlive their job
+//! (`store`). Nothing here checks privileges, and messages can quote values.
+
+mod job;
+mod keys;
+pub(crate) mod pending;
+mod store;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::ids::{JobId, TableId};
+
+pub(crate) use self::job::{publish_at_end, publish_late, publish_of_pipe};
+pub use self::pending::{Finding, Findings};
+use self::store::Tally;
+pub(crate) use self::store::trim;
+use crate::keys::{decode, last_u64, read, read_all, scan_all};
+use crate::pipes::PipeId;
+use crate::view::ReadView;
+
+/// The limit for each code. Further warnings are only counted.
+pub const MAX_PER_JOB: usize = 100;
+/// The limit for each code. The oldest warning makes room.
+pub const MAX_PER_TABLE: usize = 1_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// Counts the warnings of the cluster, from 1.
+    pub number: u64,
+    pub time_ms: UnixMillis,
+    pub table: TableId,
+    pub pipe: Option<(PipeId, String)>,
+    /// `None` for what a pipe found outside its batches.
+    pub job: Option<JobId>,
+    pub code: Code,
+    pub file: Option<String>,
+    pub message: String,
+    /// Only those of files that loaded.
+    pub rejected_rows: u64,
+    /// If not 0, this stands for that many warnings with its code, which a limit has cut.
+    pub omitted: u64,
+}
+
+impl Warning {
+    pub fn count(&self) -> u64 {
+        self.omitted.max(1)
+    }
+
+    /// The code in `system.load_warnings`.
+    pub fn shown_code(&self) -> Code {
+        if self.omitted > 0 { Code::WARNINGS_OMITTED } else { self.code.clone() }
+    }
+}
+
+/// The warnings of one table with one code.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Summary {
+    pub count: u64,
+    pub rejected_rows: u64,
+    /// The newest one, unless it only stands for omitted ones.
+    pub last: Warning,
+}
+
+pub fn last_number(view: &dyn ReadView) -> Result<u64> {
+    Ok(read(view, &keys::last_number())?.unwrap_or_default())
+}
+
+pub fn warning(view: &dyn ReadView, number: u64) -> Result<Option<Warning>> {
+    Ok(store::stored(view, number)?.map(|stored| stored.warning))
+}
+
+/// Oldest first.
+pub fn after(view: &dyn ReadView, number: u64, limit: usize) -> Result<Vec<Warning>> {
+    let page = view.scan(&keys::warnings(), Some(&keys::warning(number)), limit)?;
+    page.iter().map(|(key, value)| Ok(decode::<store::Stored>(key, value)?.warning)).collect()
+}
+
+/// Whether `TrimJobs` would delete warnings.
+pub fn has_before(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
+    Ok(after(view, 0, 1)?.iter().any(|oldest| oldest.time_ms < before_ms))
+}
+
+/// Newest first.
+pub fn numbers_of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<u64>> {
+    let index = scan_all(view, &keys::of_table(table))?;
+    let mut numbers = index.iter().map(|(key, _)| last_u64(key)).collect::<Result<Vec<_>>>()?;
+    numbers.sort_unstable_by_key(|number| Reverse(*number));
+    Ok(numbers)
+}
+
+/// For each code, a warning that stands for those that [`MAX_PER_TABLE`] has evicted.
+pub fn evicted(view: &dyn ReadView, table: TableId) -> Result<Vec<Warning>> {
+    Ok(read_all::<Tally>(view, &keys::tallies(table))?
+        .into_iter()
+        .filter_map(|tally| tally.evicted)
+        .collect())
+}
+
+/// Newest first. Reads every warning since that time, so it must not run on an async thread.
+pub fn recent(view: &dyn ReadView, since_ms: UnixMillis) -> Result<Vec<Summary>> {
+    const PAGE: usize = 1_000;
+    let mut summaries = BTreeMap::new();
+    let mut page = after(view, last_before(view, since_ms)?, PAGE)?;
+    while let Some(last) = page.last().map(|last| last.number) {
+        for warning in page {
+            let summary = summaries
+                .entry((warning.table, warning.code.as_str().to_owned()))
+                .or_insert_with(|| Summary { count: 0, rejected_rows: 0, last: warning.clone() });
+            summary.count += warning.count();
+            summary.rejected_rows += warning.rejected_rows;
+            if warning.omitted == 0 {
+                summary.last = warning;
+            }
+        }
+        page = after(view, last, PAGE)?;
+    }
+    let mut summaries: Vec<Summary> = summaries.into_values().collect();
+    summaries.sort_by_key(|summary| Reverse(summary.last.number));
+    Ok(summaries)
+}
+
+/// The number of the last warning before a time, or 0.
+fn last_before(view: &dyn ReadView, time_ms: UnixMillis) -> Result<u64> {
+    let (mut low, mut high) = (0, last_number(view)?);
+    while low < high {
+        let middle = u64::midpoint(low, high);
+        match after(view, middle, 1)?.pop() {
+            Some(next) if next.time_ms < time_ms => low = next.number,
+            _ => high = middle,
+        }
+    }
+    Ok(low)
+}
