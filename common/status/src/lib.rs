@@ -6,6 +6,7 @@
 
 mod compat;
 mod dial;
+mod file_note;
 pub mod port;
 pub mod progress;
 #[doc(hidden)]
@@ -13,6 +14,8 @@ pub mod query_notes;
 mod token;
 
 pub use dial::{Dialer, dial};
+#[doc(hidden)]
+pub use file_note::file_note;
 use prost::Message;
 use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
 use stevedore_types::diagnostic::{Diagnostic, Note, older_releases};

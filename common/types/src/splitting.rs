@@ -25,7 +25,7 @@ pub fn work_factor(format: &FileFormat, path: &str) -> u64 {
 #[derive(Debug, Clone, Copy)]
 pub struct SplitRule<'a> {
     pub format: &'a FileFormat,
-    /// ON_ERROR skips whole files.
+    /// ON_ERROR or ON_WARNING skips whole files.
     pub skips_files: bool,
     /// The SELECT of the COPY, or empty.
     pub transform: &'a str,
@@ -39,7 +39,7 @@ impl SplitRule<'_> {
         if format.kind.traits().parts == Parts::None && format.kind != FormatKind::Csv {
             Some("files of this format are not split")
         } else if self.skips_files {
-            Some("files are not split under ON_ERROR = SKIP_FILE")
+            Some("files are not split under ON_WARNING or ON_ERROR = SKIP_FILE")
         } else if is_text && format.compression.resolve(path) != Compression::None {
             Some("compressed files are not split")
         } else if is_text

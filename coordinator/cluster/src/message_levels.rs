@@ -146,7 +146,7 @@ fn of_copy(copy: &CopySource) -> u32 {
         skips_unreadable: _,
         // Older workers sample their own files.
         sample_files: _,
-        // Older workers do not report them. ON_WARNING has its own level.
+        // Only with ON_WARNING, which has its own level.
         listing_notes: _,
     } = copy;
     let of_options = if rejects.is_some() || *needs_checksums { 2 } else { u32::from(*lossless) };

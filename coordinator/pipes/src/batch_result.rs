@@ -84,11 +84,11 @@ impl BatchResult {
                     Some(error) if result.size == 1 => transition.failed(&error.clone().retryable(true)),
                     _ => continue,
                 },
-                (Some(_), _) => {
+                _ if status.is_some() || entry.version.size == 0 => {
                     result.empty.push(entry);
                     transition.done()
                 }
-                (None, Some((bound, ledger))) => {
+                (_, Some((bound, ledger))) => {
                     let FileEntry { path, version } = &entry;
                     transition.not_claimed(
                         ledger.status(path, version)?,
@@ -97,7 +97,7 @@ impl BatchResult {
                         bound.purges,
                     )
                 }
-                (None, None) => continue,
+                (_, None) => continue,
             };
             result.updates.push(update);
         }

@@ -61,7 +61,14 @@ impl<'a> PipeLedger<'a> {
             // With a SELECT, the file may be in a partition that the pipe does not load.
             let is_empty = version.size == 0 || self.bound.transform.is_none();
             let keeps_old_rows = is_empty && is_changed && on_change == Some(OnChange::Replace);
-            if keeps_old_rows { LedgerStatus::Emptied } else { LedgerStatus::Done }
+            if keeps_old_rows {
+                LedgerStatus::Emptied
+            } else if self.level >= 3 && version.size == 0 && !self.was_empty(path, version)? {
+                // A job reports it, and applies ON_WARNING.
+                LedgerStatus::New
+            } else {
+                LedgerStatus::Done
+            }
         } else if let Some(claim) = verdict.entry.claims.first() {
             LedgerStatus::ClaimedBy(claim.job)
         } else if is_changed && !on_change.is_some_and(OnChange::loads) {

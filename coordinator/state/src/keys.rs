@@ -332,6 +332,14 @@ pub(crate) fn job_files(job: JobId) -> Key {
 pub(crate) fn job_file(job: JobId, file: FileIndex) -> Key {
     job_files(job).u32(file.0)
 }
+/// Why ON_WARNING skips files without reading them, by path.
+pub(crate) fn listing_notes(job: JobId) -> Key {
+    job_details(job).u8(b'G')
+}
+/// The number of files that ON_WARNING has skipped. Their indexes follow.
+pub(crate) fn skipped_for_warnings(job: JobId) -> Key {
+    job_details(job).u8(b'K')
+}
 pub(crate) fn file_parts(job: JobId, file: FileIndex) -> Key {
     job_details(job).u8(b'o').u32(file.0)
 }
@@ -523,6 +531,10 @@ pub(crate) fn first_query_job(table: TableId, generation: u64) -> Key {
 /// Exists while all rows of the table are from the locations of pipes.
 pub(crate) fn filled_by_pipes(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'p')
+}
+/// Paths by the size and digest of their content, and their store.
+pub(crate) fn contents(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'i')
 }
 /// The checksums of a job's files, in pages.
 pub(crate) fn checksums(table: TableId, generation: u64, job: JobId) -> Key {

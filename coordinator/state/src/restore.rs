@@ -343,7 +343,9 @@ pub(crate) fn put_loads(
     let store = jobs::create::intern_store(writes, load.store)?;
     let commit_number = writes.count(|counters| next(&mut counters.commits))?;
     for file in files {
-        TableLedger::of(&table).add_load(writes, (store, &file.path), load.of_file(&file, commit_number))?;
+        let (ledger, by) = (TableLedger::of(&table), load.of_file(&file, commit_number));
+        ledger.index_restored(writes, store, &file.path, &by)?;
+        ledger.add_load(writes, (store, &file.path), by)?;
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ async fn purge_keeps_an_archive_with_other_members() {
         let copy = format!(
             "COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV MEMBER_PATTERN = '{member}') PURGE = TRUE"
         );
-        assert_contains(codes(&site, &copy).await.concat(), "unread_parts");
+        assert_contains(codes(&site, &copy).await.concat(), "unselected_parts");
     }
     site.restore().await;
     assert!(site.has_file("a.zip"));

@@ -1,19 +1,30 @@
-//! Collects warnings that reject no row but that the user should see: dropped fields and lost precision.
+//! Collects what readers discard or change without rejecting a row.
+//!
+//! A statement has one [`Findings`]. Each reader of a file gets its own from it, and ends the file there, which keeps the file's
+//! notes and adds them to the statement's summary. Decoders report once per block, never per row.
 
-use std::collections::HashSet;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::MissingFieldAs;
 
 use crate::errors::{cut, some_names};
+use crate::spec::{ColumnSource, DecodeSpec};
 
 /// The maximum number of names kept per kind. JSON keys can be data, so their number is unbounded.
 const MAX_NAMES: usize = 1000;
+/// The maximum number of complete notes kept per code.
+const MAX_NOTES: usize = 3;
 
 /// A way in which the loaded values differ from those in the file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Finding {
     UnmatchedField,
+    MissingColumn,
+    OtherArrays,
+    OtherElements,
+    ParentValues,
     CutNanoseconds,
     RoundedIntegers,
     GarbledUtf8,
@@ -24,51 +35,118 @@ pub(crate) enum Finding {
     RuleOrHeader,
     RowsInQuotes,
     ExtraFields,
+    Metadata,
 }
 
 impl Finding {
-    const ALL: [Self; 11] = [
-        Self::UnmatchedField,
-        Self::CutNanoseconds,
-        Self::RoundedIntegers,
-        Self::GarbledUtf8,
-        Self::FieldsByPosition,
-        Self::WholeRecords,
-        Self::CommentLikeRow,
-        Self::Footer,
-        Self::RuleOrHeader,
-        Self::RowsInQuotes,
-        Self::ExtraFields,
-    ];
-
-    fn text(self) -> &'static str {
+    fn describe(self) -> (Code, &'static str) {
         match self {
-            Self::UnmatchedField => "fields that match no column of the table were not loaded",
-            Self::CutNanoseconds => "nanoseconds were truncated to microseconds in",
-            Self::RoundedIntegers => "integers beyond 2^53 were rounded to DOUBLE in",
-            Self::GarbledUtf8 => "ENCODING garbled the text of UTF-8 files",
-            Self::FieldsByPosition => "no field name matched, so fields were loaded by position in",
-            Self::WholeRecords => "no field matched the VARIANT column, so it got the whole records of",
-            Self::CommentLikeRow => "COMMENT_PREFIX skipped lines that have as many fields as a row, such as",
-            Self::Footer => "footer lines were skipped",
-            Self::RuleOrHeader => "rules or repeated headers were skipped, such as",
-            Self::RowsInQuotes => {
-                "quotes joined lines that each look like a row (QUOTE = NONE separates them)"
+            Self::UnmatchedField => {
+                (Code::UNMATCHED_FIELDS, "fields that match no column of the table were not loaded")
             }
-            Self::ExtraFields => "some lines have more fields than the table; they were loaded up to",
+            Self::MissingColumn => (Code::MISSING_COLUMNS, "columns of the table are missing from a file"),
+            Self::OtherArrays => (Code::UNREAD_RECORDS, "records outside RECORD_PATH were not read"),
+            Self::OtherElements => (Code::UNREAD_RECORDS, "records other than ROW_TAG were not read"),
+            Self::ParentValues => {
+                (Code::PARENT_ATTRIBUTES, "values of the elements around the rows were not read")
+            }
+            Self::CutNanoseconds => (Code::LOST_PRECISION, "nanoseconds were truncated to microseconds in"),
+            Self::RoundedIntegers => (Code::LOST_PRECISION, "integers beyond 2^53 were rounded to DOUBLE in"),
+            Self::GarbledUtf8 => (Code::GARBLED_TEXT, "ENCODING garbled the text of UTF-8 files"),
+            Self::FieldsByPosition => {
+                (Code::FIELDS_BY_POSITION, "no field name matched, so fields were loaded by position in")
+            }
+            Self::WholeRecords => {
+                (Code::WHOLE_RECORDS, "no field matched the VARIANT column, so it got the whole records of")
+            }
+            Self::CommentLikeRow => (
+                Code::SKIPPED_ROWS,
+                "COMMENT_PREFIX skipped lines that have as many fields as a row, such as",
+            ),
+            Self::Footer => (Code::SKIPPED_LINES, "footer lines were skipped"),
+            Self::RuleOrHeader => (Code::SKIPPED_LINES, "rules or repeated headers were skipped, such as"),
+            Self::RowsInQuotes => (
+                Code::JOINED_ROWS,
+                "quotes joined lines that each look like a row (QUOTE = NONE separates them)",
+            ),
+            Self::ExtraFields => {
+                (Code::EXTRA_FIELDS, "some lines have more fields than the table; they were loaded up to")
+            }
+            Self::Metadata => (Code::SKIPPED_METADATA, "values outside the records were not read"),
         }
+    }
+
+    fn note(self, names: &BTreeSet<String>) -> Note {
+        let (code, text) = self.describe();
+        let note = Note::new(code, format!("{text}: {}", some_names(names.iter().map(String::as_str))));
+        if self == Self::RowsInQuotes { note.with_option("QUOTE = NONE") } else { note }
     }
 }
 
-/// The findings of all decoders of a load. Equal only to itself.
+#[derive(Debug, Default)]
+struct Found {
+    names: BTreeMap<Finding, BTreeSet<String>>,
+    notes: Vec<Note>,
+    /// The positions of the columns that no JSON or XML record so far has; `None` before the first record.
+    absent: Option<Vec<usize>>,
+    has_unread_parts: bool,
+}
+
+impl Found {
+    fn add(&mut self, finding: Finding, name: &str) {
+        let names = self.names.entry(finding).or_default();
+        if names.len() < MAX_NAMES && !names.contains(name) {
+            names.insert(name.to_owned());
+        }
+    }
+
+    fn add_note(&mut self, note: &Note) {
+        let alike = self.notes.iter().filter(|known| known.diagnostic.code == note.diagnostic.code);
+        if alike.count() < MAX_NOTES && !self.notes.contains(note) {
+            self.notes.push(note.clone());
+        }
+    }
+
+    /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, or if the format
+    /// does not expect missing fields.
+    fn conclude_absent(&mut self, spec: &DecodeSpec) {
+        let counts = spec.expects_all_fields() || self.names.contains_key(&Finding::UnmatchedField);
+        for column in self.absent.take().filter(|_| counts).unwrap_or_default() {
+            self.add(Finding::MissingColumn, &cut(&spec.columns[column].name));
+        }
+    }
+
+    /// Warnings come first.
+    fn to_notes(&self) -> Vec<Note> {
+        let mut notes = self.notes.clone();
+        notes.extend(self.names.iter().map(|(finding, names)| finding.note(names)));
+        notes.sort_by_key(|note| !note.diagnostic.code.is_warning());
+        notes
+    }
+}
+
+/// A file's number in its statement, and the offset at which the part that is read begins.
+#[doc(hidden)]
+pub type FileKey = (u32, u64);
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct FileFindings {
+    pub notes: Vec<Note>,
+    /// It has archive members or sheets with data that were not selected.
+    pub has_unread_parts: bool,
+}
+
+/// The findings of a statement, or of one of its readers. Equal only to itself.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// Sorted names, for each kind.
-    names: Mutex<[Vec<String>; Finding::ALL.len()]>,
-    /// The note on the first footer that was read as rows.
-    unskipped_footer: OnceLock<Note>,
-    /// The files with archive members or sheets that have data and were not selected.
-    with_unread_parts: Mutex<HashSet<String>>,
+    found: Mutex<Found>,
+    /// Only files with findings have an entry.
+    files: Mutex<HashMap<FileKey, FileFindings>>,
+    /// The columns that files need not supply.
+    optional_columns: HashSet<String>,
+    /// Set for a reader.
+    statement: Option<Arc<Findings>>,
 }
 
 impl PartialEq for Findings {
@@ -79,19 +157,22 @@ impl PartialEq for Findings {
 
 impl Eq for Findings {}
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Findings {
-    fn names(&self) -> MutexGuard<'_, [Vec<String>; Finding::ALL.len()]> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    #[doc(hidden)]
+    pub fn with_optional_columns(optional_columns: HashSet<String>) -> Self {
+        Self { optional_columns, ..Self::default() }
+    }
+
+    fn is_optional(&self, column: &str) -> bool {
+        self.statement.as_deref().unwrap_or(self).optional_columns.contains(column)
     }
 
     pub(crate) fn add(&self, finding: Finding, name: &str) {
-        let name = cut(name);
-        let names = &mut self.names()[finding as usize];
-        if names.len() < MAX_NAMES
-            && let Err(place) = names.binary_search_by(|known| known.as_str().cmp(&name))
-        {
-            names.insert(place, name.into_owned());
-        }
+        lock(&self.found).add(finding, &cut(name));
     }
 
     /// Adds a line of a file, in quotes.
@@ -99,9 +180,15 @@ impl Findings {
         self.add(finding, &format!("'{}'", String::from_utf8_lossy(line).trim_end()));
     }
 
+    /// The text must not name the file, so that equal notes of several files become one.
+    #[doc(hidden)]
+    pub fn add_note(&self, note: Note) {
+        lock(&self.found).add_note(&note);
+    }
+
     /// Reports a line at the end of a file, and the option that would skip it.
     pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
-        self.unskipped_footer.get_or_init(|| Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
+        self.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
                 "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
                  load again with FORCE = TRUE ON_CHANGE = REPLACE")));
     }
@@ -111,34 +198,129 @@ impl Findings {
         self.add(Finding::WholeRecords, file);
     }
 
+    pub(crate) fn add_unread_parts(&self) {
+        lock(&self.found).has_unread_parts = true;
+    }
+
+    /// Takes the sorted positions of the columns that no record of a block has.
+    pub(crate) fn add_absent(&self, columns: &[usize]) {
+        let mut found = lock(&self.found);
+        found
+            .absent
+            .get_or_insert_with(|| columns.to_vec())
+            .retain(|column| columns.binary_search(column).is_ok());
+    }
+
     /// Returns one note for each kind of finding.
     pub fn notes(&self) -> Vec<String> {
         Note::texts(self.typed_notes())
     }
 
-    pub(crate) fn add_unread_parts(&self, file: &str) {
-        self.with_unread_parts.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_owned());
-    }
-
-    #[doc(hidden)]
-    pub fn has_unread_parts(&self, file: &str) -> bool {
-        self.with_unread_parts.lock().unwrap_or_else(PoisonError::into_inner).contains(file)
-    }
-
     #[doc(hidden)]
     pub fn typed_notes(&self) -> Vec<Note> {
-        let names = self.names();
-        let found = Finding::ALL.iter().zip(names.iter()).filter(|(_, names)| !names.is_empty());
-        found
-            .map(|(finding, names)| {
-                let text = format!("{}: {}", finding.text(), some_names(names.iter().map(String::as_str)));
-                match finding {
-                    Finding::UnmatchedField => Note::new(Code::UNMATCHED_FIELDS, text),
-                    Finding::RowsInQuotes => Note::suggesting(Code::FILE_CONTENT, "QUOTE = NONE", text),
-                    _ => Note::new(Code::FILE_CONTENT, text),
+        lock(&self.found).to_notes()
+    }
+
+    /// Complete once the file has ended.
+    #[doc(hidden)]
+    pub fn of_file(&self, file: FileKey) -> FileFindings {
+        lock(&self.files).get(&file).cloned().unwrap_or_default()
+    }
+
+    fn add_files(&self, found: &Found, keys: &[FileKey]) {
+        let notes = found.to_notes();
+        if notes.is_empty() && !found.has_unread_parts {
+            return;
+        }
+        let (mut files, mut summary) = (lock(&self.files), lock(&self.found));
+        for key in keys {
+            let file = files.entry(*key).or_default();
+            file.has_unread_parts |= found.has_unread_parts;
+            file.notes.retain(|known| !notes.contains(known));
+            file.notes.extend_from_slice(&notes);
+        }
+        for (finding, names) in &found.names {
+            names.iter().for_each(|name| summary.add(*finding, name));
+        }
+        // The statement itself says what it selects.
+        let is_news = |note: &&Note| note.diagnostic.code != Code::UNSELECTED_PARTS;
+        found.notes.iter().filter(is_news).for_each(|note| summary.add_note(note));
+    }
+}
+
+#[doc(hidden)]
+impl DecodeSpec {
+    /// The spec for a reader that decodes one file at a time, and calls [`Self::end_files`] after each.
+    pub fn for_reader(self: &Arc<Self>) -> Arc<Self> {
+        let Some(findings) = &self.findings else { return Arc::clone(self) };
+        let statement = Some(Arc::clone(findings.statement.as_ref().unwrap_or(findings)));
+        Arc::new(Self {
+            findings: Some(Arc::new(Findings { statement, ..Findings::default() })),
+            ..Self::clone(self)
+        })
+    }
+
+    /// Attributes what the reader has found since the last call to each of these files. Without files, discards it.
+    pub fn end_files(&self, files: &[FileKey]) {
+        let Some(Findings { found, statement: Some(statement), .. }) = self.findings.as_deref() else {
+            return;
+        };
+        let mut found = std::mem::take(&mut *lock(found));
+        if !files.is_empty() {
+            found.conclude_absent(self);
+            statement.add_files(&found, files);
+        }
+    }
+
+    /// Whether the reader's findings all follow from a header or schema, and so hold for every file that has the same one.
+    pub fn has_only_findings_of_columns(&self) -> bool {
+        let Some(findings) = &self.findings else { return true };
+        let found = lock(&findings.found);
+        found.notes.is_empty()
+            && found.names.iter().all(|(finding, names)| match finding {
+                Finding::MissingColumn | Finding::FieldsByPosition => true,
+                // A nested field may come from a JSON string.
+                Finding::UnmatchedField => {
+                    self.format.kind.says_columns() && names.iter().all(|name| !name.contains('.'))
                 }
+                _ => false,
             })
-            .chain(self.unskipped_footer.get().cloned())
-            .collect()
+    }
+
+    pub fn report_note(&self, note: Note) {
+        if let Some(findings) = &self.findings {
+            findings.add_note(note);
+        }
+    }
+
+    /// Reports a last record that is malformed and has no line break.
+    pub(crate) fn report_cut_off(&self) {
+        self.report_note(Note::new(
+            Code::INCOMPLETE_FILE,
+            "a file ends within a record, so it may be truncated",
+        ));
+    }
+
+    /// The positions of the columns that a file is allowed to lack, but not expected to.
+    pub(crate) fn expected_columns(&self) -> impl Iterator<Item = usize> {
+        let columns = if self.of_table { self.columns.len() } else { 0 };
+        (0..columns).filter(|index| {
+            let column = &self.columns[*index];
+            matches!(column.source, ColumnSource::Name(_))
+                && !self.is_required(column)
+                && self.findings.as_ref().is_some_and(|findings| !findings.is_optional(&column.name))
+                && !self.said_elsewhere.contains(&column.name)
+        })
+    }
+
+    pub(crate) fn expects_all_fields(&self) -> bool {
+        self.format.missing_field_as == MissingFieldAs::Error
+    }
+
+    /// Reports the columns that a header or schema lacks.
+    pub(crate) fn report_missing(&self, is_missing: impl Fn(usize) -> bool) {
+        for column in self.expected_columns().filter(|column| is_missing(*column)) {
+            self.report(Finding::MissingColumn, &self.columns[column].name);
+        }
     }
 }

@@ -204,7 +204,13 @@ fn name(source: &CopySource, file: usize) -> &str {
     source.scan.as_ref().and_then(|scan| scan.files.get(file)).map_or("", |file| file.name.as_str())
 }
 
-/// The rows that would be rejected, and the files that cannot be read.
+/// Why ON_WARNING would stop a file that has ended.
+fn warning_error(input: &Input, index: usize, records: u64) -> Option<Error> {
+    let note = input.stopping_note(index, records == 0)?;
+    Some(Error::bad_data(input.on_warning.cause(&note)).diagnosed(note.diagnostic))
+}
+
+/// The rows that would be rejected, and the files that cannot be read or that ON_WARNING stops.
 fn errors_of(input: Input, as_rejects: bool) -> BoxStream<'static, Result<RecordBatch>> {
     let ready = input.read_all(ReadOptions::default());
     ready
@@ -219,6 +225,8 @@ fn errors_of(input: Input, as_rejects: bool) -> BoxStream<'static, Result<Record
                     Some(errors_batch([(file, RejectedRow::of_file(&error))], as_rejects))
                 }
                 Ok(Ready::Other(FileEvent::Failed(error))) => Some(Err(error.in_file(file))),
+                Ok(Ready::Other(FileEvent::Finished(totals))) => warning_error(&input, index, totals.rows)
+                    .map(|error| errors_batch([(file, RejectedRow::of_file(&error))], as_rejects)),
                 Ok(Ready::Other(_)) => None,
                 Err(error) => Some(Err(error)),
             };
@@ -258,6 +266,11 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
                 }
                 Ok(Ready::Other(FileEvent::Failed(error))) => {
                     return Some((Err(error.in_file(file)), None));
+                }
+                Ok(Ready::Other(FileEvent::Finished(totals))) => {
+                    if let Some(error) = warning_error(&input, index, totals.rows) {
+                        return Some((Err(error.in_file(file)), None));
+                    }
                 }
                 Ok(Ready::Other(_)) => {}
                 Err(error) => return Some((Err(error), None)),

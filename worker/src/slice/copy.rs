@@ -9,6 +9,7 @@ mod aliased_fields;
 mod epoch_sample;
 mod epoch_units;
 mod expansion;
+mod notes;
 mod partition_fields;
 
 use std::collections::HashMap;
@@ -26,19 +27,19 @@ use stevedore_files::read::{
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
-use stevedore_proto::v1::{CopySource, FileOutcome, FileReport, FileTask, StageScan, TableTarget, TaskEnd};
+use stevedore_proto::v1::{CopySource, FileOutcome, FileTask, StageScan, TableTarget, TaskEnd};
 use stevedore_query::scans::hive_partitions::columns_of;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_query::session::QueryEngine;
 use stevedore_storage::Store;
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, load_rules};
 
 use super::advice::FormatAdvisor;
-use super::errors::{ErrorPolicy, FileState, SkipRule, set_note};
+use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::load_sink::LoadSink;
 use super::unreadable::for_load;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
@@ -66,6 +67,7 @@ pub(super) struct Input {
     /// Compiles transforms for files whose columns differ from those that `transform` expects.
     transforms: Option<Arc<Transforms>>,
     checksums: Checksums,
+    pub(super) on_warning: OnWarning,
     pub(super) resources: WorkerResources,
 }
 
@@ -440,29 +442,25 @@ impl SliceRunner {
                 return Ok(end_of(&states, &scan.files));
             }
         };
-        match SkipRule::of(source.on_error.as_ref()) {
+        match SkipRule::of(source.on_error.as_ref())
+            .or(input.on_warning.skips_files().then_some(SkipRule::Never))
+        {
             Some(rule) => whole_files::load(&input, rule, &mut policy, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
         sink.flush().await?;
         let mut end = end_of(&states, &scan.files);
-        if let Some(transforms) = &input.transforms {
-            for (index, (report, task)) in end.files.iter_mut().zip(&scan.files).enumerate() {
-                report.is_pruned = task.size > 0
-                    && report.rows + report.errors == 0
-                    && states[index].whole
-                    && !source.takes_all
-                    && (input.files[index].size == 0 || input.transform.excludes_path(&input.names[index]));
-                if report.is_pruned {
-                    report.set_outcome(FileOutcome::Empty);
-                }
-                report.has_unread_parts = transforms.rules.has_unread_parts(&task.name);
-                if report.has_unread_parts && !report.is_incomplete && !report.note.is_empty() {
-                    set_note(report, Note::new(Code::UNREAD_PARTS, report.note.clone()));
-                }
+        for (index, (report, task)) in end.files.iter_mut().zip(&scan.files).enumerate() {
+            report.is_pruned = task.size > 0
+                && report.rows + report.errors == 0
+                && states[index].whole
+                && !source.takes_all
+                && (input.files[index].size == 0 || input.transform.excludes_path(&input.names[index]));
+            if report.is_pruned {
+                report.set_outcome(FileOutcome::Empty);
             }
-            add_notes(&mut end.files, transforms.rules.notes());
         }
+        input.add_notes(&mut end.files, &states);
         Ok(end)
     }
 
@@ -522,7 +520,14 @@ impl SliceRunner {
         if !source.takes_all {
             input.skip_unwanted_files();
         }
-        Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), ..input })))
+        for task in Arc::make_mut(&mut input.files)
+            .iter_mut()
+            .filter(|task| source.listing_notes.contains_key(&task.file))
+        {
+            task.size = 0;
+        }
+        let on_warning = load_rules::LoadRules::from_settings(settings)?.on_warning;
+        Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), on_warning, ..input })))
     }
 
     pub(super) fn input(&self, scan: &StageScan, store: Store, transform: Arc<Transform>) -> Input {
@@ -535,6 +540,7 @@ impl SliceRunner {
             transform,
             transforms: None,
             checksums: Checksums::Never,
+            on_warning: OnWarning::default(),
             resources: self.resources.clone(),
         }
     }
@@ -607,19 +613,6 @@ impl SliceRunner {
 fn end_of(states: &[FileState], tasks: &[FileTask]) -> TaskEnd {
     let part = states.first().zip(tasks.first()).map(|(state, task)| state.part_end(task.range_start));
     TaskEnd { files: states.iter().map(FileState::report).collect(), part, ..TaskEnd::default() }
-}
-
-/// Adds slice-wide notes to the file reports. A report has a single note field, so each note goes to the report whose note is
-/// currently shortest. Joined notes have the diagnostic of the first.
-fn add_notes(reports: &mut [FileReport], notes: Vec<Note>) {
-    for note in notes {
-        let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
-        if report.note.is_empty() {
-            set_note(report, note);
-        } else {
-            report.note += &format!("; {note}");
-        }
-    }
 }
 
 /// Loads files row by row. Valid rows go to the writer immediately.

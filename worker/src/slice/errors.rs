@@ -2,14 +2,16 @@
 
 use stevedore_files::read::{FileTotals, is_fault_of_file};
 use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError, PartEnd};
-use stevedore_status::diagnostic_message;
+use stevedore_status::{diagnostic_message, file_note};
 use stevedore_types::Error;
+use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
 use super::copy::try_again;
 use super::unreadable::{discard_attempt, is_unreadable, store_code};
+use super::warnings::code_of;
 use crate::transform::BadRow;
 
 /// Counts errors across the files of a slice, and fails the slice when there are too many.
@@ -134,6 +136,8 @@ pub(super) enum SkipRule {
     Errors(u64),
     /// When errors reach this percentage of the file's loaded and rejected rows. A file without errors is never skipped.
     Percent(u64),
+    /// Only ON_WARNING skips files.
+    Never,
 }
 
 impl SkipRule {
@@ -151,6 +155,7 @@ impl SkipRule {
     /// Whether the errors so far suffice to skip the file, regardless of its remaining content.
     pub(super) fn is_out_already(self, file: &FileState) -> bool {
         match self {
+            Self::Never => false,
             _ if file.has_swallowed_rows => true,
             Self::Errors(limit) => file.errors >= limit,
             Self::Percent(0) => file.errors > 0,
@@ -162,7 +167,7 @@ impl SkipRule {
     pub(super) fn is_out(self, file: &FileState) -> bool {
         match self {
             _ if self.is_out_already(file) => true,
-            Self::Errors(_) => false,
+            Self::Errors(_) | Self::Never => false,
             Self::Percent(percent) => {
                 let (rows, errors) = (u128::from(file.rows), u128::from(file.errors));
                 errors > 0 && errors * 100 >= u128::from(percent) * (rows + errors)
@@ -196,7 +201,7 @@ pub(super) struct FileState {
     is_in_other_slices: bool,
     /// Why the file could not be read completely.
     read_error: Option<String>,
-    note: String,
+    is_skipped_for_warning: bool,
     checksum: Option<u64>,
 }
 
@@ -218,7 +223,7 @@ impl FileState {
             is_part: task.range_end > 0,
             is_in_other_slices: task.parts > 1,
             read_error: None,
-            note: String::new(),
+            is_skipped_for_warning: false,
             checksum: None,
         }
     }
@@ -246,7 +251,7 @@ impl FileState {
     /// Records that the file was read completely.
     pub(super) fn finished(&mut self, totals: FileTotals) {
         (self.lines, self.records, self.whole) = (totals.lines, totals.rows, true);
-        (self.bytes, self.note, self.checksum) = (totals.bytes, totals.note, totals.checksum);
+        (self.bytes, self.checksum) = (totals.bytes, totals.checksum);
     }
 
     /// How the read ended, if it began at offset `start`.
@@ -273,6 +278,30 @@ impl FileState {
     /// Marks the file as skipped. None of its rows may have been sent to the writer.
     pub(super) fn mark_skipped(&mut self) {
         (self.left_out, self.rows) = (true, 0);
+    }
+
+    /// Like [`Self::mark_skipped`], with the note as the file's error.
+    pub(super) fn skip_for(&mut self, on_warning: &OnWarning, note: Note) {
+        self.mark_skipped();
+        (self.errors, self.is_skipped_for_warning) = (self.errors + 1, true);
+        self.first_error =
+            Some(FileError { line: 0, message: on_warning.cause(&note), diagnostic: note.diagnostic });
+    }
+
+    pub(super) fn has_no_records(&self) -> bool {
+        self.whole && self.records == 0
+    }
+
+    /// The note on a file of which only some rows could be read.
+    pub(super) fn incomplete_note(&self) -> Option<Note> {
+        (self.read_error.is_some() || self.has_swallowed_rows)
+            .then(|| incomplete_note(self.read_error.as_deref()))
+    }
+
+    /// Counts the error that ended the reading.
+    pub(super) fn broke_off(&mut self, error: &Error) {
+        self.count(|| FileError::of_file(error));
+        self.read_error = Some(error.message().to_owned());
     }
 
     pub(super) fn is_skipped(&self) -> bool {
@@ -302,11 +331,9 @@ impl FileState {
             lines: self.lines,
             part: self.part,
             checksum: self.checksum,
+            is_skipped_for_warning: self.is_skipped_for_warning,
             ..FileReport::default()
         };
-        if !self.note.is_empty() {
-            set_note(&mut report, Note::new(Code::FILE_CONTENT, &self.note));
-        }
         // The other parts of the file may have rows.
         if (self.read_error.is_some() || self.has_swallowed_rows)
             && (outcome == FileOutcome::Loaded || self.is_part)
@@ -330,7 +357,14 @@ pub(super) fn mark_incomplete(report: &mut FileReport, name: &str, read_error: O
     };
     let diagnostic = Diagnostic::from(Code::INCOMPLETE_FILE).with_file(name);
     set_note(report, Note::new(diagnostic, format!("file '{name}' is partially loaded: {cause}")));
+    report.warnings.retain(|note| code_of(note) != Code::INCOMPLETE_FILE.as_str());
+    report.warnings.insert(0, file_note(&incomplete_note(read_error)));
     report.is_incomplete = true;
+}
+
+fn incomplete_note(read_error: Option<&str>) -> Note {
+    let cause = read_error.unwrap_or("the lines after an unclosed quote were rejected as one row");
+    Note::new(Code::INCOMPLETE_FILE, format!("only a part of the file could be read: {cause}"))
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ mod standby;
 #[cfg(test)]
 mod tests;
 mod unreadable;
+mod warnings;
 mod whole_files;
 mod writers;
 

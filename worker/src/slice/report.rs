@@ -1,6 +1,6 @@
 //! A slice report, and how it is split into chunks that fit in a replicated command.
 
-use stevedore_proto::v1::{Diagnostic, FileReport, ReportChunk, SliceRef, SliceTotals};
+use stevedore_proto::v1::{Diagnostic, FileNote, FileReport, ReportChunk, SliceRef, SliceTotals};
 
 /// The size limit of a chunk as JSON in the replicated command, which must stay under 64 KiB.
 const CHUNK_BYTES: usize = 44 << 10;
@@ -65,6 +65,7 @@ impl SliceReport {
             let is_good =
                 file.part == 0 && file.errors == 0 && file.first_error.is_empty() && file.note.is_empty();
             let size = if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts };
+            let size = size + bound_notes(&mut file.warnings);
             make_room(&mut chunk, &mut bytes, size + file.checksum.map_or(0, |_| CHECKSUM_BYTES));
             chunk.files.push(file);
         }
@@ -84,6 +85,18 @@ impl SliceReport {
         }
         chunks
     }
+}
+
+/// Returns the JSON size of what is kept.
+fn bound_notes(notes: &mut Vec<FileNote>) -> usize {
+    const MAX_NOTES: usize = 8;
+    const NAMES_AND_NUMBERS: usize = 48;
+    notes.truncate(MAX_NOTES);
+    notes.iter_mut().for_each(|note| shorten(&mut note.text, NOTE_LENGTH));
+    let bytes = |note: &FileNote| {
+        NAMES_AND_NUMBERS + json_bytes(&note.text) + note.diagnostic.as_ref().map_or(0, diagnostic_bytes)
+    };
+    notes.iter().map(bytes).sum()
 }
 
 fn shorten(text: &mut String, characters: usize) {

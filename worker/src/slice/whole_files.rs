@@ -1,4 +1,4 @@
-//! ON_ERROR = skip_file, skip_file_N and skip_file_N%: a file is either loaded or skipped as a whole.
+//! ON_ERROR = skip_file, skip_file_N and skip_file_N%, and ON_WARNING = SKIP_FILE: a file is either loaded or skipped as a whole.
 //!
 //! Takes file events in order, and writes the rows of accepted files to the sink. The sink cannot undo a write, so rows reach
 //! it only once their file is accepted. Until then the file's batches are buffered, within `held_bytes` and the memory budget.
@@ -8,7 +8,7 @@
 //!
 //! Rejected rows come from the first read. With REJECTS, it continues in a skipped file until the limit is exceeded.
 //!
-//! Never loads part of a file, or waits for memory while holding some.
+//! Never waits for memory while holding some. Loads part of a file only if ON_ERROR and ON_WARNING both accept that.
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
@@ -16,6 +16,7 @@ use stevedore_files::read::{
     FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, unrequested_rows,
 };
 use stevedore_types::Error;
+use stevedore_types::diagnostic::Note;
 
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{ErrorPolicy, FileState, SkipRule};
@@ -55,7 +56,7 @@ pub(super) async fn load(
                 sink.reject_rows(index, &loaded).await?;
                 for error in &loaded.errors {
                     SliceCounters::add(&counters.errors, 1);
-                    file.count_row(error);
+                    policy.row(file, error)?;
                     if can_stop(file) {
                         break;
                     }
@@ -74,29 +75,22 @@ pub(super) async fn load(
             }
             Ready::Other(FileEvent::Finished(totals)) => {
                 file.finished(totals);
-                match std::mem::take(&mut held) {
-                    _ if rule.is_out(file) => file.mark_skipped(),
-                    Held { too_much: true, .. } => {
-                        *file = load_again(input, index, rule, file, sink, counters).await?;
-                    }
-                    Held { batches, .. } => {
-                        for (batch, _memory) in batches {
-                            let rows = batch.num_rows() as u64;
-                            sink.write(batch).await?;
-                            SliceCounters::add(&counters.rows, rows);
-                        }
-                    }
-                }
+                conclude(input, index, rule, file, std::mem::take(&mut held), sink, counters).await?;
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Failed(error)) => {
                 let has_output = file.errors > 0 && rejects_limit.is_some();
-                if policy.file(file, &error, has_output)? {
+                let is_of_content = policy.file(file, &error, has_output)?;
+                if is_of_content {
                     sink.reject_file(index, &error).await?;
                 }
                 SliceCounters::add(&counters.errors, 1);
-                file.mark_skipped();
-                held = Held::default();
+                let held = std::mem::take(&mut held);
+                if rule == SkipRule::Never && is_of_content && file.rows > 0 {
+                    conclude(input, index, rule, file, held, sink, counters).await?;
+                } else {
+                    file.mark_skipped();
+                }
                 SliceCounters::add(&counters.files_done, 1);
             }
             Ready::Other(FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_)) => {
@@ -106,6 +100,39 @@ pub(super) async fn load(
         }
     }
     Ok(())
+}
+
+/// Skips or loads a file that has ended.
+async fn conclude(
+    input: &Input,
+    index: usize,
+    rule: SkipRule,
+    file: &mut FileState,
+    held: Held,
+    sink: &mut LoadSink<'_>,
+    counters: &SliceCounters,
+) -> Result<(), SliceFailure> {
+    if rule.is_out(file) {
+        file.mark_skipped();
+    } else if let Some(note) = skipping_note(input, index, file) {
+        file.skip_for(&input.on_warning, note);
+        SliceCounters::add(&counters.errors, 1);
+    } else if held.too_much {
+        *file = load_again(input, index, rule, file, sink, counters).await?;
+    } else {
+        for (batch, _memory) in held.batches {
+            let rows = batch.num_rows() as u64;
+            sink.write(batch).await?;
+            SliceCounters::add(&counters.rows, rows);
+        }
+    }
+    Ok(())
+}
+
+fn skipping_note(input: &Input, index: usize, file: &FileState) -> Option<Note> {
+    let on_warning = Some(&input.on_warning).filter(|on_warning| on_warning.skips_files())?;
+    let incomplete = file.incomplete_note().filter(|note| on_warning.applies_to(&note.diagnostic.code));
+    incomplete.or_else(|| input.stopping_note(index, file.has_no_records()))
 }
 
 /// Reads a validated file a second time, now into the sink.
@@ -142,6 +169,11 @@ pub(super) async fn load_again(
                 SliceCounters::add(&counters.rows, rows);
             }
             Ready::Other(FileEvent::Finished(totals)) => file.finished(totals),
+            Ready::Other(FileEvent::Failed(error))
+                if rule == SkipRule::Never && !validated.whole && file.rows == validated.rows =>
+            {
+                file.broke_off(&error);
+            }
             Ready::Other(FileEvent::Failed(error)) => {
                 if input.skips_unreadable() && is_unreadable(&error) {
                     return Err(SliceFailure { permanent: true, ..try_again(&file, error) });
@@ -154,8 +186,9 @@ pub(super) async fn load_again(
             Ready::Other(FileEvent::Started) => {}
         }
     }
-    let has_other_rejects = sink.rejects_limit().is_some() && file.errors != validated.errors;
-    if rule.is_out(&file) || has_other_rejects {
+    let has_other_rejects =
+        (sink.rejects_limit().is_some() || rule == SkipRule::Never) && file.errors != validated.errors;
+    if rule.is_out(&file) || has_other_rejects || skipping_note(input, index, &file).is_some() {
         return Err(try_again(&file, otherwise()));
     }
     Ok(file)

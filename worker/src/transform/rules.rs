@@ -49,11 +49,16 @@ impl LoadRules {
             unit: (stated.is_none() && !has_fields(&column.ty)).then(Arc::default),
         };
         let columns = table.columns.iter().map(rules).collect();
+        // That some files brought a column is no promise that all have it.
+        let is_optional = |column: &&Column| {
+            column.default.is_some() || properties.contains_key(&inferred_type_property(column.id))
+        };
+        let optional = table.columns.iter().filter(is_optional).map(|column| column.name.clone()).collect();
         Self {
             columns,
             places: table.columns.iter().map(|column| column.id).zip(0..).collect(),
             stated: stated.unwrap_or_default(),
-            findings: Some(Arc::default()),
+            findings: Some(Arc::new(Findings::with_optional_columns(optional))),
             ..Self::default()
         }
     }
@@ -94,16 +99,16 @@ impl LoadRules {
         self.columns.iter().filter_map(|rules| Some((rules.name.as_str(), rules.unit.as_ref()?)))
     }
 
-    pub(crate) fn has_unread_parts(&self, file: &str) -> bool {
-        self.findings.as_ref().is_some_and(|findings| findings.has_unread_parts(file))
+    pub(crate) fn findings(&self) -> Option<&Findings> {
+        self.findings.as_deref()
     }
 
-    /// Notes for the user about the files read so far.
+    /// The notes so far that are not about particular files.
     pub(crate) fn notes(&self) -> Vec<Note> {
-        let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.typed_notes());
+        let mut notes = Vec::new();
         if self.has_empty_expansions.load(Ordering::Relaxed) {
             notes.push(Note::new(
-                Code::FILE_CONTENT,
+                Code::EMPTY_EXPANSION,
                 "values without elements produced no rows; FLATTEN with OUTER => TRUE keeps them",
             ));
         }
@@ -111,7 +116,7 @@ impl LoadRules {
             self.units().filter_map(|(name, unit)| Some(format!("{name} in {}", unit.names()?))).collect();
         if !units.is_empty() {
             notes.push(Note::new(
-                Code::FILE_CONTENT,
+                Code::EPOCH_UNIT,
                 format!("epoch units were inferred (EPOCH_UNIT overrides this): {}", units.join(", ")),
             ));
         }

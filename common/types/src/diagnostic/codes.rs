@@ -71,7 +71,7 @@ impl Code {
     pub const TEMPORARY_NAME: Self = Self::new("temporary_name");
     pub const UNREAD_PARTS: Self = Self::new("unread_parts");
     pub const UNMATCHED_FIELDS: Self = Self::new("unmatched_fields");
-    pub const FILE_CONTENT: Self = Self::new("file_content");
+    pub const SKIPPED_CHANGE: Self = Self::new("skipped_change");
     pub const MISSING_COLUMNS: Self = Self::new("missing_columns");
     pub const EXTRA_FIELDS: Self = Self::new("extra_fields");
     pub const FIELDS_BY_POSITION: Self = Self::new("fields_by_position");

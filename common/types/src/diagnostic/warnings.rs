@@ -40,6 +40,7 @@ const INFORMATION: &[Code] = &[
     Code::NO_MATCHING_FILE,
     Code::NOT_READY,
     Code::RELOADED_FILE,
+    Code::SKIPPED_CHANGE,
     Code::SKIPPED_LINES,
     Code::SKIPPED_LINK,
     Code::SKIPPED_METADATA,

@@ -17,19 +17,24 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
-use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
-use stevedore_state::ledger::{Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger};
+use stevedore_state::jobs::{self, ClaimRule, Job, JobFile, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
+use stevedore_state::ledger::{
+    Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger, TableLedger,
+};
 use stevedore_state::pipes::{BatchFile, batch_files};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
-use stevedore_storage::DataFiles;
+use stevedore_storage::{DataFiles, FileTally};
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
+use super::duplicates::Duplicates;
+use super::other_routes;
 use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
 
@@ -61,7 +66,7 @@ impl Claimed {
 /// # Errors
 /// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
-    claim_files(replica, source, job, async { Ok(None) }).await
+    claim_files(replica, source, job, &OnWarning::default(), async { Ok(None) }).await
 }
 
 /// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
@@ -69,15 +74,55 @@ pub(crate) async fn claim_files(
     replica: &Replica,
     source: &ResolvedSource,
     job: JobId,
+    on_warning: &OnWarning,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
-    let mut notes = claim(replica, job, source, fingerprint).await?;
-    notes.extend(super::other_routes::check(replica, job, source).await?);
+    let mut notes = claim(replica, job, source, on_warning, fingerprint).await?;
+    notes.extend(check_contents(replica, job, source, on_warning).await?);
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
     Ok(Claimed { files, took: started.elapsed(), notes })
+}
+
+/// Applies ON_WARNING to the claimed files that are copies of others, and returns the notes on them.
+async fn check_contents(
+    replica: &Replica,
+    job: JobId,
+    source: &ResolvedSource,
+    on_warning: &OnWarning,
+) -> Result<Vec<Note>> {
+    const PAGE: usize = 1_000;
+    let of_other_routes = other_routes::check(replica, job, source).await?;
+    let is_forced = jobs::job_spec(&*replica.local(), job)?.is_some_and(|spec| spec.force);
+    let Some(ledger) = TableLedger::of_job(&record_of(&*replica.local(), job)?).filter(|_| !is_forced) else {
+        return Ok(Vec::new());
+    };
+    let on_change = jobs::load_options(&*replica.local(), job)?.on_change;
+    let mut duplicates = Duplicates::open(replica, ledger, source, on_change, on_warning)?;
+    let (mut copies, mut findings, mut after) = (FileTally::default(), Findings::default(), None);
+    loop {
+        let page = jobs::job_files(&*replica.local(), job, after, PAGE)?;
+        let Some((last, _)) = page.last() else { break };
+        after = Some(*last);
+        for (_, JobFile { path, name, version }) in page {
+            let file = FileEntry { path, version };
+            let note = if of_other_routes.contains(&file.path) {
+                copies.add(&file.path);
+                Some(Note::new(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE))
+            } else {
+                duplicates.check(&file).await?
+            };
+            findings.apply(on_warning, (&file.path, &name), note.as_slice())?;
+            findings.propose_if_full(replica, job).await?;
+        }
+        tokio::task::yield_now().await;
+    }
+    findings.propose(replica, job).await?;
+    let of_copies = copies
+        .noted(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE, |path| source.name_of(path).to_owned());
+    Ok(of_copies.into_iter().chain(duplicates.notes()).collect())
 }
 
 pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
@@ -155,6 +200,8 @@ pub(super) struct Findings {
     loads: Vec<(String, LoadedBy)>,
     comparisons: Vec<(LoadId, Comparison)>,
     superseded: Vec<(String, LoadId)>,
+    /// The paths that ON_WARNING skips.
+    skipped: Vec<(String, Note)>,
     bytes: usize,
 }
 
@@ -168,6 +215,15 @@ impl Findings {
         self.comparisons.extend(comparisons);
     }
 
+    /// Applies ON_WARNING to the notes on a file that is to be loaded. Returns whether it is skipped.
+    fn apply(&mut self, on_warning: &OnWarning, (path, name): (&str, &str), notes: &[Note]) -> Result<bool> {
+        on_warning.check(notes).map_err(|error| error.in_file(name))?;
+        let Some(note) = on_warning.first_of(notes) else { return Ok(false) };
+        self.bytes += path.len() + note.text.len() + 100;
+        self.skipped.push((path.to_owned(), Note::new(note.diagnostic.code.clone(), &note.text)));
+        Ok(true)
+    }
+
     pub(super) fn add_load(&mut self, path: &str, load: LoadedBy) {
         self.bytes += path.len() + 400;
         self.loads.push((path.to_owned(), load));
@@ -178,7 +234,10 @@ impl Findings {
     }
 
     pub(super) async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
-        let Self { loads, comparisons, superseded, .. } = std::mem::take(self);
+        let Self { loads, comparisons, superseded, skipped, .. } = std::mem::take(self);
+        if !skipped.is_empty() {
+            replica.propose(Command::LoadStep { job, step: LoadStep::SkipListed(skipped) }).await?;
+        }
         if !superseded.is_empty() {
             replica.propose(Command::LoadStep { job, step: LoadStep::Supersede(superseded) }).await?;
         }
@@ -220,6 +279,7 @@ async fn claim(
     replica: &Replica,
     job: JobId,
     source: &ResolvedSource,
+    on_warning: &OnWarning,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Vec<Note>> {
     let (table, rule) = {
@@ -265,8 +325,12 @@ async fn claim(
             if screening.holds_back(&file).await? {
                 continue;
             }
-            let screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
+            let mut screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
             let skip = screened.skip;
+            if findings.apply(on_warning, (&file.path, name), &screened.notes)? {
+                // Otherwise the next COPY would load it without the warning.
+                screened.superseded = None;
+            }
             findings.add(&file.path, screened);
             findings.propose_if_full(replica, job).await?;
             match skip {

@@ -1,8 +1,11 @@
 //! Builds the worker messages that describe the files of a COPY.
 
+use std::collections::HashMap;
+
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, ErrorMode, OnError};
 use stevedore_state::view::ReadView;
+use stevedore_status::file_note;
 use stevedore_tables::stores::{ResolvedSource, Stores};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileVersion;
@@ -20,10 +23,14 @@ pub(super) fn copy_source(
 ) -> Result<v1::CopySource> {
     let source = stores.resolve(view, &plan.source)?;
     let mut files = Vec::new();
+    let (skips_files, mut listing_notes) = (plan.rules()?.on_warning.skips_files(), HashMap::new());
     for task in jobs::slice_files(view, key)? {
         let file = jobs::job_file(view, key.job, task.file)?.ok_or_else(|| {
             Error::internal(format!("file {} of job {} is not recorded", task.file, key.job))
         })?;
+        if skips_files && let Some(note) = jobs::on_warning::listing_note(view, key.job, &file.path)? {
+            listing_notes.insert(task.file.0, file_note(&note));
+        }
         files.push(v1::FileTask {
             range_start: task.range_start,
             range_end: task.range_end,
@@ -37,7 +44,7 @@ pub(super) fn copy_source(
         let Some(file) = jobs::job_file(view, key.job, FileIndex(index))? else { break };
         sample_files.push(file_task(index, &file.path, &file.name, &file.version));
     }
-    Ok(v1::CopySource { sample_files, ..copy_files(&source, plan, files)? })
+    Ok(v1::CopySource { sample_files, listing_notes, ..copy_files(&source, plan, files)? })
 }
 
 /// The positions of the files from which a load infers epoch units: the first 16 and, in case those have no numbers, later ones

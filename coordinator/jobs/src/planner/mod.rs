@@ -8,6 +8,7 @@ mod content;
 pub mod copy;
 mod copy_files;
 pub mod copy_questions;
+mod duplicates;
 mod earlier_uploads;
 pub mod evolution;
 pub mod level;
@@ -30,3 +31,5 @@ pub mod splitting;
 #[doc(hidden)]
 pub mod spread;
 mod symlinks;
+#[doc(hidden)]
+pub mod validation;

@@ -12,11 +12,9 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs;
 use stevedore_state::ledger::{FileLoad, StoreLedger, known_stores};
 use stevedore_state::view::ReadView;
-use stevedore_storage::FileTally;
 use stevedore_tables::file_versions::{local_store, prefix_of_uploads};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::checksum::Checksum;
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
 use stevedore_types::ids::JobId;
 use stevedore_types::location::internal_identity;
@@ -41,17 +39,20 @@ struct Candidate {
     is_same_file: bool,
 }
 
-/// Returns a note about copies of loaded files.
+pub(super) const COPY_NOTE: &str =
+    "counted as new, although the same content was loaded from another location (REVERT undoes a load)";
+
+/// Returns the paths of the copies of loaded files.
 ///
 /// # Errors
 /// A retryable conflict if another job has claimed or loaded one of the local files by the other route.
-pub(super) async fn check(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result<Option<Note>> {
+pub(super) async fn check(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result<HashSet<String>> {
     if !source.is_internal() && source.identity != local_store()? {
-        return Ok(None);
+        return Ok(HashSet::new());
     }
     let (view, store) = (replica.read().await?, source.identity.clone());
     let candidates = blocking(move || candidates(&*view, job, &store)).await??;
-    let (mut copies, mut bytes) = (FileTally::default(), 0);
+    let (mut copies, mut bytes) = (HashSet::new(), 0);
     for of_file in candidates.chunk_by(|a, b| a.file.path == b.file.path) {
         let (file, mut checksum) = (&of_file[0].file, None);
         if of_file.iter().any(|other| {
@@ -69,13 +70,11 @@ pub(super) async fn check(replica: &Replica, job: JobId, source: &ResolvedSource
         let equal = of_file.iter().filter(|other| other.checksum.is_none() || other.checksum == checksum);
         match equal.map(|other| other.is_same_file).max() {
             Some(true) => return Err(conflict(&file.path)),
-            Some(false) => copies.add(&file.path),
+            Some(false) => copies.extend([file.path.clone()]),
             None => {}
         }
     }
-    let what =
-        "counted as new, although the same content was loaded from another location (REVERT undoes a load)";
-    Ok(copies.noted(Code::POSSIBLE_DUPLICATE, what, |path| source.name_of(path).to_owned()))
+    Ok(copies)
 }
 
 fn conflict(path: &str) -> Error {

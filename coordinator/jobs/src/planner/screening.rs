@@ -25,7 +25,7 @@ use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{Error, Result};
 
-use self::tallies::Tallies;
+use self::tallies::{DELIVERED_AGAIN, FORCED, OF_REPLACED_TABLE, SIGNED_AGAIN, Tallies};
 use super::content;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
@@ -105,6 +105,8 @@ pub struct Screened {
     pub comparisons: Vec<(LoadId, Comparison)>,
     /// The load whose file PURGE had left, and this one has overwritten. The ledger does not record that yet.
     pub superseded: Option<LoadId>,
+    /// The notes on a file that is to be loaded, for ON_WARNING.
+    pub(super) notes: Vec<Note>,
 }
 
 /// Screens the files of one listing.
@@ -229,8 +231,9 @@ impl<'a> Screening<'a> {
         let status = if superseded.is_some() { VersionStatus::New } else { verdict.status };
         let outcome =
             self.rule.decide(self.options.on_change, status, &verdict.entry.claims, &file.version, taken);
+        let mut notes = Vec::new();
         let skip = match outcome {
-            ClaimOutcome::Claimed(_) => self.screen_new(file)?,
+            ClaimOutcome::Claimed(_) => self.screen_new(file, &mut notes)?,
             ClaimOutcome::AlreadyLoaded => Some(SkipReason::AlreadyLoaded),
             ClaimOutcome::Changed => Some(SkipReason::Changed),
             ClaimOutcome::ClaimedBy(_) => Some(SkipReason::Claimed),
@@ -238,8 +241,8 @@ impl<'a> Screening<'a> {
             ClaimOutcome::Empty => Some(SkipReason::Empty),
             ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
         };
-        let screened = Screened { outcome, skip, earlier_load, status, comparisons, superseded };
-        self.tally(&file.path, &screened, verdict.current())?;
+        let mut screened = Screened { outcome, skip, earlier_load, status, comparisons, superseded, notes };
+        self.tally(&file.path, &mut screened, verdict.current())?;
         Ok(screened)
     }
 
@@ -295,16 +298,23 @@ impl<'a> Screening<'a> {
         Ok(self.table.had_purge(view, load)? && self.verdicts.ledger().has_read(view, path, load.job)?)
     }
 
-    fn tally(&mut self, path: &str, screened: &Screened, current: Option<&FileLoad>) -> Result<()> {
+    fn tally(&mut self, path: &str, screened: &mut Screened, current: Option<&FileLoad>) -> Result<()> {
         let changed = current.filter(|_| screened.skip == Some(SkipReason::Changed));
         let had_purge = changed.map_or(Ok(false), |load| self.was_left_by_purge(path, &load.by))?;
         let (tallies, replaces) = (&mut self.tallies, self.options.on_change == Some(OnChange::Replace));
         match (screened.skip, screened.status) {
-            (None, _) if screened.superseded.is_some() => tallies.delivered_again.add(path),
-            (None, VersionStatus::Loaded) if !replaces => tallies.forced.add(path),
+            (None, _) if screened.superseded.is_some() => {
+                tallies.delivered_again.add(path);
+                screened.notes.push(Note::new(Code::REUSED_NAME, DELIVERED_AGAIN));
+            }
+            (None, VersionStatus::Loaded) if !replaces => {
+                tallies.forced.add(path);
+                screened.notes.push(Note::new(Code::RELOADED_FILE, FORCED));
+            }
             (Some(SkipReason::Rejected), _) => tallies.rejected.add(path),
             (Some(SkipReason::Reverted), _) => tallies.reverted.add(path),
             (Some(SkipReason::Empty), VersionStatus::Changed) if replaces => tallies.emptied.add(path),
+            (Some(SkipReason::Empty), _) => tallies.empty.add(path),
             // An upload's path includes a hash of its content: only the time of the upload has changed.
             (Some(SkipReason::Changed), _) if path.starts_with(UPLOAD_FOLDER) => {}
             (Some(SkipReason::Changed), _) if had_purge => tallies.changed_under_purge.add(path),
@@ -357,7 +367,7 @@ impl<'a> Screening<'a> {
         }
     }
 
-    fn screen_new(&mut self, file: &FileEntry) -> Result<Option<SkipReason>> {
+    fn screen_new(&mut self, file: &FileEntry, notes: &mut Vec<Note>) -> Result<Option<SkipReason>> {
         let ledger = self.verdicts.ledger();
         if let Some(fingerprint) = &self.fingerprint
             && ledger.was_rejected(&*self.replica.local(), &file.path, &file.version, fingerprint)?
@@ -373,16 +383,22 @@ impl<'a> Screening<'a> {
                 .is_some_and(|loaded| !self.rule.force && loaded.version.same_content(&file.version))
         {
             self.tallies.signed_again.add(&file.path);
+            notes.push(Note::new(Code::POSSIBLE_DUPLICATE, SIGNED_AGAIN));
         }
         if let Some(replaced) = &self.replaced
             && replaced.of(&*self.replica.local(), &file.path, &file.version)?.status == VersionStatus::Loaded
         {
             self.tallies.of_replaced_table.add(&file.path);
+            notes.push(Note::new(Code::POSSIBLE_DUPLICATE, OF_REPLACED_TABLE));
         }
         for namesake in &mut self.namesakes {
             let theirs = namesake.verdicts.of(&*self.replica.local(), &file.path, &file.version)?;
             if theirs.original_of(&file.version).is_some() {
                 namesake.matches.add(&file.path);
+                notes.push(Note::new(
+                    Code::POSSIBLE_DUPLICATE,
+                    "loaded before from another endpoint or revision",
+                ));
             }
         }
         Ok(None)

@@ -15,7 +15,9 @@ pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> 
 #[doc(hidden)]
 pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
     let transform = plan.transform.as_ref().map_or("", |transform| &transform.sql);
-    SplitRule { format: &plan.format, skips_files: plan.on_error.mode.takes_whole_files(), transform }
+    let skips_files = plan.on_error.mode.takes_whole_files()
+        || plan.rules().map_or(true, |rules| rules.on_warning.skips_files());
+    SplitRule { format: &plan.format, skips_files, transform }
 }
 
 #[doc(hidden)]

@@ -40,7 +40,9 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 return Ok(());
             }
             let fingerprint = rejected_files::fingerprint(context, job, &plan);
-            let mut claimed = copy::claim_files(&context.replica, &source, job, fingerprint).await?;
+            let on_warning = plan.rules()?.on_warning;
+            let mut claimed =
+                copy::claim_files(&context.replica, &source, job, &on_warning, fingerprint).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
@@ -52,6 +54,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 Ok(note) => claimed.notes.extend(note),
                 Err(error) => tracing::debug!(%job, %error, "the table was not checked for rollbacks"),
             }
+            on_warning.check(&claimed.notes)?;
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)

@@ -49,7 +49,10 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
         let page = jobs::file_statuses(&*context.replica.local(), job, after, PAGE)?;
         let mut files: Vec<FileIndex> = Vec::new();
         for file in page.iter().filter(is_rejected) {
-            if !jobs::is_unreadable(&*context.replica.local(), job.id, file.file)? {
+            let view = &*context.replica.local();
+            // It has no rejected rows that another attempt would repeat.
+            let has_only_warning = file.errors == 1 && jobs::on_warning::is_skipped(view, job.id, file.file)?;
+            if !has_only_warning && !jobs::is_unreadable(view, job.id, file.file)? {
                 files.push(file.file);
             }
         }

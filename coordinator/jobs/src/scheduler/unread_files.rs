@@ -28,6 +28,11 @@ pub async fn record(replica: &Replica, job: JobId, reports: &[FileReport]) -> Re
     if !files.is_empty() && replica.level()? >= 3 {
         replica.propose(Command::LoadStep { job, step: LoadStep::RecordUnread(files) }).await?;
     }
+    let skipped = reports.iter().filter(|report| report.is_skipped_for_warning);
+    let skipped: Vec<_> = skipped.map(|report| FileIndex(report.file)).collect();
+    if !skipped.is_empty() {
+        replica.propose(Command::LoadStep { job, step: LoadStep::RecordSkipped(skipped) }).await?;
+    }
     Ok(())
 }
 
@@ -51,5 +56,5 @@ pub(super) fn purge_note(kept: &[FileStatus]) -> Option<Note> {
     let mut files = FileTally::default();
     kept.iter().for_each(|file| files.add(&file.name));
     let what = "not purged because some members or sheets were not loaded (REMOVE deletes files)";
-    files.noted(Code::UNREAD_PARTS, what, str::to_owned)
+    files.noted(Code::UNSELECTED_PARTS, what, str::to_owned)
 }

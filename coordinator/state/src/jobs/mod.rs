@@ -22,6 +22,8 @@ mod history_index;
 pub(crate) mod lease;
 pub(crate) mod load_options;
 pub(crate) mod notes;
+#[doc(hidden)]
+pub mod on_warning;
 pub(crate) mod plan;
 pub(crate) mod purge;
 mod read;

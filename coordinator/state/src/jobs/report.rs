@@ -57,6 +57,8 @@ pub(crate) fn stage(
     for report in chunk.files {
         stage_file(writes, attempt, &mut slice, report)?;
     }
+    let loaded = chunk.files.iter().filter(|report| report.outcome == FileOutcome::Loaded);
+    crate::ledger::contents::index_listed(writes, &job, loaded.map(|report| report.file))?;
     for json in chunk.data_files {
         if json.len() > MAX_DATA_FILE_BYTES {
             return refuse(Error::exhausted(format!(
@@ -186,7 +188,7 @@ fn accept(
             ErrorMode::AbortN => on_error.limit.max(1),
             _ => u64::MAX,
         };
-        if job.errors >= limit {
+        if job.errors.saturating_sub(jobs::on_warning::skipped_files(writes.view(), job.id)?) >= limit {
             let error = too_many_errors(writes, attempt, job, limit)?;
             return abort(writes, job, error);
         }

@@ -52,7 +52,10 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
     let ledger = TableLedger { table, generation: job.ledger_generation };
     match change {
         LedgerChange::DropSources => writes.put(keys::drops_sources(id), &())?,
-        LedgerChange::RecordChecksums(checksums) => ledger.put_checksums(writes, id, checksums)?,
+        LedgerChange::RecordChecksums(checksums) => {
+            ledger.put_checksums(writes, id, checksums)?;
+            super::contents::index_checksums(writes, &job, checksums)?;
+        }
         LedgerChange::RecordComparisons(loads) => {
             for (load, compared) in loads {
                 ledger.mark(writes, *load, |marks| marks.compared = Some(compared.clone()))?;

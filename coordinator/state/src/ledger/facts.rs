@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{FileIndex, JobId};
 
 use super::adoption::{self, AdoptedFile, Adoption};
@@ -42,6 +43,10 @@ pub enum LoadStep {
     RecordUnread(Vec<(FileIndex, Unread)>),
     /// New deliveries have overwritten the files that PURGE had left at these paths. Those now count as purged.
     Supersede(Vec<(String, LoadId)>),
+    /// ON_WARNING skips the files at these paths for a note of the listing.
+    SkipListed(Vec<(String, Note)>),
+    /// Workers have left out these files because of ON_WARNING.
+    RecordSkipped(Vec<FileIndex>),
     /// Creates the job.
     CreateAdoption {
         spec: Box<JobSpec>,
@@ -65,6 +70,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outc
     };
     match step {
         LoadStep::RecordUnread(files) => ledger.put_unread(writes, id, files)?,
+        LoadStep::SkipListed(notes) => jobs::on_warning::put_listing_notes(writes, id, notes)?,
+        LoadStep::RecordSkipped(files) => jobs::on_warning::put_skipped(writes, id, files)?,
         LoadStep::Supersede(loads) => {
             let stores = StoreLedger::of_number(writes.view(), ledger, job.store)?;
             loads.iter().try_for_each(|(path, load)| stores.supersede(writes, path, *load))?;

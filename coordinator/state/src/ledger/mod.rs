@@ -13,6 +13,8 @@ mod adoption;
 #[doc(hidden)]
 pub mod aliases;
 pub(crate) mod command;
+#[doc(hidden)]
+pub mod contents;
 pub(crate) mod facts;
 mod file_links;
 pub(crate) mod finalize;

@@ -10,11 +10,15 @@
 //! than a comma between elements, or an unclosed array or element. The preceding elements are emitted first. Buffers at most
 //! one block and one element. An element larger than `max_record_bytes` fails the file.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use stevedore_types::{Error, Result};
 
+use super::skipped_values::SkippedValues;
 use crate::bits::{Chunk, escaped, prefix_xor};
 use crate::blocks::{LARGEST_BLOCK, PIECE, TextBlock, last_line};
+use crate::findings::Findings;
 use crate::json::outline::{Mismatch, Outline, Role};
 use crate::json::scan::skip_space;
 use crate::limits::TextLimits;
@@ -67,6 +71,7 @@ pub(crate) struct ElementSplitter {
     /// The number of elements in earlier blocks.
     before: u64,
     input_bytes: u64,
+    skipped: Option<SkippedValues>,
 }
 
 impl ElementSplitter {
@@ -87,12 +92,17 @@ impl ElementSplitter {
             elements: Vec::new(),
             before: 0,
             input_bytes: 0,
+            skipped: None,
         }
     }
 
     /// Reads the elements at this path of each top-level value.
     pub(crate) fn with_record_path(self, path: &str) -> Self {
         Self { outline: Outline::new(path), ..self }
+    }
+
+    pub(crate) fn reporting_to(self, findings: Option<Arc<Findings>>) -> Self {
+        Self { skipped: findings.map(SkippedValues::new), ..self }
     }
 
     /// Adds stored input bytes, which are attributed to the next block.
@@ -195,6 +205,9 @@ impl ElementSplitter {
         loop {
             if let Some(within) = self.within {
                 let ended = match within {
+                    Within::Nested { .. } if self.role == Role::Skipped => {
+                        self.skip_nested(rest != Rest::ToCome)
+                    }
                     Within::Nested { .. } => self.end_of_nested(rest != Rest::ToCome),
                     Within::Text => self.end_of_text(),
                     Within::Word => self.end_of_word(rest == Rest::End),
@@ -235,6 +248,18 @@ impl ElementSplitter {
     /// The offset of the first byte that must stay in the buffer.
     fn needed_from(&self) -> usize {
         if self.within.is_some() && self.role != Role::Skipped { self.start } else { self.at }
+    }
+
+    fn skip_nested(&mut self, is_all: bool) -> bool {
+        let start = self.at;
+        let ended = self.end_of_nested(is_all);
+        if let Some(skipped) = &mut self.skipped {
+            skipped.push(&self.buffer[start..self.at]);
+            if ended {
+                skipped.end(self.outline.latest_key());
+            }
+        }
+        ended
     }
 
     /// Advances to the end of an object or array, or to the end of the buffer.

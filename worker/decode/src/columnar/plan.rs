@@ -106,6 +106,7 @@ impl ColumnPlan {
         for (column, _) in columns.iter().zip(&is_read).filter(|(_, is_read)| !**is_read) {
             spec.report_unmatched(&column.name, &omitted);
         }
+        spec.report_missing(|column| matches!(outputs[column].source, ColumnOrigin::Missing));
         let read = (0..columns.len())
             .filter(|i| is_read[*i] || spec.keeps_records && columns[*i].natural_type().is_ok())
             .collect();

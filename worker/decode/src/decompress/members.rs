@@ -1,11 +1,12 @@
 //! Decides by name which members of an archive are data.
 
 use regex::Regex;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat};
 use stevedore_types::{Error, Result, path_pattern};
 
 use crate::errors::{cut, member, some_names};
+use crate::findings::Findings;
 
 /// The maximum number of names kept for a message.
 const MAX_NAMES: usize = 1000;
@@ -205,8 +206,26 @@ impl Selection {
     }
 
     /// Whether a member with content was not read. Side files count, because only their names say that they are not data.
-    pub(super) fn has_unread(&self) -> bool {
-        self.excluded > u64::from(self.is_doubtful_accepted)
+    pub(super) fn report_to(&self, findings: &Findings) {
+        if self.excluded > u64::from(self.is_doubtful_accepted) {
+            findings.add_unread_parts();
+        }
+        if let Some(text) = self.note() {
+            let is_table = |path: &String| {
+                let path = path.to_lowercase();
+                may_be_data(&path) && matches!(format_of(&path), Some("csv" | "tsv"))
+            };
+            let code =
+                if self.skipped.iter().any(is_table) { Code::UNREAD_PARTS } else { Code::SKIPPED_METADATA };
+            findings.add_note(Note::new(code, text));
+        }
+        if !self.unmatched.is_empty() {
+            let names = some_names(self.unmatched.iter().map(String::as_str));
+            findings.add_note(Note::new(
+                Code::UNSELECTED_PARTS,
+                format!("MEMBER_PATTERN does not select: {names}"),
+            ));
+        }
     }
 
     pub(super) fn skip(&mut self, path: &str) {

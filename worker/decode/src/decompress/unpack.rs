@@ -16,6 +16,7 @@ use super::tar::{self, TarParser};
 use super::zip::ZipParser;
 use super::{Decompressor, EXTRACT, PIECE};
 use crate::errors::member;
+use crate::findings::Findings;
 use crate::limits::DecompressLimits;
 
 /// The maximum number of nested codecs and archives. Each has its own buffers, and an archive can contain itself.
@@ -355,7 +356,7 @@ impl Unpacker {
         self.shared.selection.note()
     }
 
-    pub(crate) fn has_unread_members(&self) -> bool {
-        self.shared.selection.has_unread()
+    pub(crate) fn report_to(&self, findings: &Findings) {
+        self.shared.selection.report_to(findings);
     }
 }

@@ -63,6 +63,10 @@ impl Outline {
         self.path.strip_suffix('.').unwrap_or_default()
     }
 
+    pub(crate) fn latest_key(&self) -> &[u8] {
+        self.key.strip_suffix(b".").unwrap_or_default()
+    }
+
     /// The kind of the outermost open container.
     pub(crate) fn unclosed(&self) -> Option<&'static str> {
         self.open.first().map(|outer| if outer.is_object { "object" } else { "array" })

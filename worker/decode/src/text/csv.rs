@@ -100,6 +100,18 @@ impl CsvDecoder {
         }
     }
 
+    /// Whether the last of the records lacks its end.
+    fn is_cut_off(&self, tokens: &Tokens, bytes: &[u8], layout: &Layout) -> bool {
+        let is_short = match tokens.problems.last().filter(|(row, _)| row + 1 == tokens.rows()) {
+            Some((_, Problem::FieldCount(found))) => {
+                layout.expected.is_some_and(|expected| *found < expected.fields)
+            }
+            Some((_, Problem::UnclosedQuote(_))) => true,
+            _ => false,
+        };
+        is_short && bytes.last() != Some(&self.dialect.record_end)
+    }
+
     /// Appends the n-th column, which the file does not have.
     fn append_missing(&self, n: usize, rows: usize, builder: &mut dyn Builder, marks: &mut Marks<'_>) {
         let spec = &self.plan.spec;
@@ -122,6 +134,9 @@ impl BlockDecoder for CsvDecoder {
             return Ok(None);
         };
 
+        if !bytes.is_empty() {
+            self.plan.spec.report_missing(|column| layout.positions[column].is_none());
+        }
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields)
@@ -140,6 +155,9 @@ impl BlockDecoder for CsvDecoder {
             self.report(&mut tokens, bytes, &layout, tokeniser.line());
             if tokens.rows() == 0 {
                 break;
+            }
+            if tokeniser.position() >= bytes.len() && self.is_cut_off(&tokens, bytes, &layout) {
+                self.plan.spec.report_cut_off();
             }
             for (row, problem) in &tokens.problems {
                 batches.reject(*row, || match problem {

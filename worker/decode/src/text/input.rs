@@ -193,11 +193,8 @@ impl TextInput {
             }
             Ok(())
         })?;
-        if is_last
-            && self.unpacker.has_unread_members()
-            && let Some(findings) = &self.spec.findings
-        {
-            findings.add_unread_parts(&self.name);
+        if let Some(findings) = self.spec.findings.as_ref().filter(|_| is_last) {
+            self.unpacker.report_to(findings);
         }
         // After the last member, this accounts for the remaining input bytes.
         self.text.push(&[], is_last, each)

@@ -12,7 +12,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use super::{BlockDecoder, TextInput};
 use crate::blocks::TextBlock;
 use crate::csv::header::Header;
-use crate::spec::{DecodedBatch, JoinedRows};
+use crate::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 
 impl TextInput {
     /// Returns the records of a whole file, if it is readable, fits in one block and needs no note.
@@ -53,6 +53,26 @@ pub fn decode_joined(
     first_rows.push(before);
     let rows = first_rows.windows(2).map(|pair| pair[1] - pair[0]).collect();
     first_lines.next().is_none().then_some(JoinedRows { batches, rows })
+}
+
+impl JoinedRows {
+    /// Whether one of the files may lack a column in all of its records, which only decoding it alone can tell.
+    #[doc(hidden)]
+    pub fn may_lack_columns(&self, spec: &DecodeSpec) -> bool {
+        spec.format.kind.is_json()
+            && spec.expects_all_fields()
+            && spec.expected_columns().any(|column| self.has_file_of_nulls(column))
+    }
+
+    fn has_file_of_nulls(&self, column: usize) -> bool {
+        let arrays = || self.batches.iter().map(|decoded| decoded.batch.column(column));
+        let mut nulls = arrays().flat_map(|array| (0..array.len()).map(|row| array.is_null(row)));
+        arrays().any(|array| array.null_count() > 0)
+            && self
+                .rows
+                .iter()
+                .any(|rows| nulls.by_ref().take(*rows as usize).filter(|is_null| !is_null).count() == 0)
+    }
 }
 
 /// Concatenates the files into one block, and also returns the line on which each file starts.

@@ -76,6 +76,17 @@ impl NdjsonDecoder {
 }
 
 impl NdjsonDecoder {
+    /// Removes the columns that one of the records has from `absent`, and reports the rest if that is news.
+    fn report_absent(&self, records: &Records<'_>, absent: &mut Vec<usize>, is_first_run: bool) {
+        let Some(findings) = self.plan.spec.findings.as_ref().filter(|_| !absent.is_empty()) else { return };
+        let before = absent.len();
+        let is_absent = |slot| (0..records.rows()).all(|row| records.value(row, slot).is_none());
+        absent.retain(|column| self.slots[*column].is_some_and(is_absent));
+        if is_first_run || absent.len() < before {
+            findings.add_absent(absent);
+        }
+    }
+
     /// The fault of a record that lacks a required field.
     fn missing_field(&self, slot: usize) -> Fault {
         let spec = &self.plan.spec;
@@ -155,6 +166,8 @@ impl NdjsonDecoder {
         records.tell_unknown =
             expects_all || spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, block, self.names.len() * 4)?;
+        let mut absent: Vec<usize> = spec.expected_columns().collect();
+        let mut is_first_run = true;
         loop {
             records.fill(rows_at_once.min(batches.remaining_rows()));
             if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
@@ -169,6 +182,10 @@ impl NdjsonDecoder {
                 batches.reject(index - decoded, || reason.clone());
             }
             decoded += records.rows();
+            self.report_absent(&records, &mut absent, std::mem::take(&mut is_first_run));
+            if block.elements.is_none() && is_cut_off(&records, bytes) {
+                spec.report_cut_off();
+            }
             for (row, problem) in records.problems() {
                 batches.reject(*row, || match problem {
                     Problem::Invalid { column, reason } => {
@@ -225,6 +242,13 @@ impl NdjsonDecoder {
         batches.finish_block(each)?;
         Ok(None)
     }
+}
+
+/// Whether the text ends in an invalid record, without a line break.
+fn is_cut_off(records: &Records<'_>, bytes: &[u8]) -> bool {
+    matches!(records.problems().last(), Some((row, Problem::Invalid { .. })) if row + 1 == records.rows())
+        && records.position() >= bytes.len()
+        && bytes.last() != Some(&b'\n')
 }
 
 /// Reports the fields that were dropped from accepted rows.

@@ -39,10 +39,12 @@ pub(crate) trait Splitter: std::fmt::Debug + Send + Sync {
 pub(super) fn splitter(spec: &DecodeSpec, limits: TextLimits) -> Box<dyn Splitter> {
     let format = &spec.format;
     match format.kind {
-        FormatKind::Xml => Box::new(XmlSplitter::new(format, limits)),
-        kind if kind == FormatKind::Json || !format.record_path.is_empty() => {
-            Box::new(ElementSplitter::new(limits).with_record_path(&format.record_path))
-        }
+        FormatKind::Xml => Box::new(XmlSplitter::new(format, limits, spec.findings.clone())),
+        kind if kind == FormatKind::Json || !format.record_path.is_empty() => Box::new(
+            ElementSplitter::new(limits)
+                .with_record_path(&format.record_path)
+                .reporting_to(spec.findings.clone()),
+        ),
         _ => {
             let mut splitter = Box::new(BlockSplitter::new(format, limits));
             splitter.report_to(spec.findings.clone());

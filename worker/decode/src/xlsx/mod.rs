@@ -14,6 +14,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 
 use self::lines::Layout;
@@ -30,17 +31,6 @@ use crate::text::{EachMemberBlock, MemberBlock};
 /// # Errors
 /// The sheet is missing or damaged, a limit is exceeded, or `each` fails. Earlier rows are emitted first.
 pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>) -> Result<Vec<String>> {
-    split_file(package, "", spec, each)
-}
-
-/// Like [`split`]. Findings call the file `name`.
-#[doc(hidden)]
-pub fn split_file(
-    package: Package,
-    name: &str,
-    spec: &DecodeSpec,
-    each: &mut EachMemberBlock<'_>,
-) -> Result<Vec<String>> {
     let format = &spec.format;
     let above = FileFormat { skip_header: lines::skipped_rows(format), ..format.clone() };
     let mut splitter = BlockSplitter::new(&above, package.limits.text);
@@ -61,11 +51,15 @@ pub fn split_file(
 
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);
-    if let Some(others) = workbook.other_sheets_note(&sheet) {
+    notes.iter().for_each(|text| spec.report_note(Note::new(Code::CELL_VALUES, text)));
+    if let Some(mut others) = workbook.other_sheets_note(&sheet) {
+        notes.extend(format.sheet.is_empty().then(|| others.text.clone()));
+        others.diagnostic.code =
+            if format.sheet.is_empty() { Code::UNREAD_PARTS } else { Code::UNSELECTED_PARTS };
         if let Some(findings) = &spec.findings {
-            findings.add_unread_parts(name);
+            findings.add_unread_parts();
+            findings.add_note(others);
         }
-        notes.extend(format.sheet.is_empty().then_some(others.text));
     }
     Ok(notes)
 }

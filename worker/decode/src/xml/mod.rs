@@ -8,6 +8,7 @@ pub(crate) mod coerce;
 mod convert;
 mod decoder;
 mod splitter;
+mod surroundings;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tokens;

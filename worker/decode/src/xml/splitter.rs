@@ -4,15 +4,18 @@
 //! unknown. Several top-level elements are allowed, as in logs and concatenated documents.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
 use super::MAX_DEPTH;
+use super::surroundings::Surroundings;
 use super::tokens::{Token, first_token};
 use crate::blocks::elements::lines;
 use crate::blocks::{LARGEST_BLOCK, PIECE, TextBlock, last_line};
 use crate::errors::cut;
+use crate::findings::Findings;
 use crate::limits::TextLimits;
 use crate::parse::lossy_head;
 use crate::text::splitter::{EachBlock, Splitter};
@@ -123,12 +126,15 @@ pub(crate) struct XmlSplitter {
     incomplete: usize,
     rows: Vec<(u32, u32)>,
     input_bytes: u64,
+    surroundings: Option<Surroundings>,
+    /// Whether `surroundings` gets the current token.
+    is_observed: bool,
 }
 
 impl XmlSplitter {
-    pub(crate) fn new(format: &FileFormat, limits: TextLimits) -> Self {
+    pub(crate) fn new(format: &FileFormat, limits: TextLimits, findings: Option<Arc<Findings>>) -> Self {
         let structure = Structure { row_tag: format.row_tag.clone(), ..Structure::default() };
-        Self { limits, structure, line: 1, ..Self::default() }
+        Self { limits, structure, line: 1, surroundings: findings.map(Surroundings::new), ..Self::default() }
     }
 
     /// Consumes the complete tokens in the buffer.
@@ -136,7 +142,17 @@ impl XmlSplitter {
         while let Some((token, length)) =
             first_token(&self.buffer[self.at..]).map_err(|reason| self.invalid(reason))?
         {
+            let was_outside = self.structure.row_depth.is_none();
             let ends_row = self.structure.step(token).map_err(|reason| self.invalid(reason))?;
+            if let Some(surroundings) = &mut self.surroundings {
+                let starts_row = was_outside && (ends_row || self.structure.row_depth.is_some());
+                if was_outside {
+                    self.is_observed = !starts_row || surroundings.wants_row();
+                }
+                if self.is_observed {
+                    surroundings.step(token, starts_row);
+                }
+            }
             self.at += length;
             if ends_row {
                 self.rows.push((self.needed_from as u32, self.at as u32));
@@ -224,6 +240,7 @@ impl Splitter for XmlSplitter {
 
     fn finish(&mut self, each: &mut EachBlock<'_>) -> Result<()> {
         let end = self.scan().and_then(|()| self.check_end());
+        self.surroundings.iter().for_each(Surroundings::report);
         self.emit(each).and(end)
     }
 

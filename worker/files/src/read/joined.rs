@@ -1,7 +1,8 @@
 //! Decodes a group of small files as one run of rows, for consumers that treat the rows of all files alike.
 //!
 //! Takes the jobs of a group, with their bytes already fetched. Returns the rows, if all are valid, and the totals of each
-//! file. Any other case falls back to [`super::small`], which decodes the files one by one.
+//! file. Any other case, such as a finding that may hold for only some of the files,
+//! falls back to [`super::small`], which decodes the files one by one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,14 +11,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use stevedore_decode::blocks::TextBlock;
+use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 use stevedore_decode::text::{self, BlockDecoder, TextInput};
 use stevedore_types::file_format::FormatKind;
 
 use super::text::{DECODED_FACTOR, whole_input};
-use super::text_totals::skipped_columns_note;
-use super::{FileJob, FileTotals};
+use super::text_totals::report_skipped_columns;
+use super::{FileJob, FileTotals, findings_key};
 
 /// In smaller groups, each file is large enough to fill batches alone.
 const MIN_FILES: usize = 8;
@@ -71,7 +73,10 @@ pub(super) async fn decode(
     let decode: Box<dyn FnOnce() -> Option<Decoded> + Send> = match spec.format.kind {
         FormatKind::Parquet => Box::new(move || decode_parquet(&files, &spec, room)),
         FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth | FormatKind::Ndjson => {
-            let inputs = jobs.iter().map(|job| whole_input(job).ok()).collect::<Option<_>>()?;
+            let inputs = jobs
+                .iter()
+                .map(|job| Some((whole_input(job).ok()?, findings_key(&job.task))))
+                .collect::<Option<_>>()?;
             let decoder = Arc::clone(text?);
             Box::new(move || decode_text(inputs, &files, decoder.as_ref(), &spec, room))
         }
@@ -86,6 +91,8 @@ pub(super) async fn decode(
         Some(JoinedFiles { batches: batches.iter().map(&consumer.as_rows).collect::<Option<_>>()?, totals })
     };
     let joined = first.resources.cpu.run(move || Ok(join())).await.ok().flatten();
+    let ended = jobs.iter().filter(|_| joined.is_some()).map(|job| findings_key(&job.task));
+    first.spec.end_files(&ended.collect::<Vec<_>>());
     if joined.is_none() {
         joining.failed.fetch_add(1, Ordering::Relaxed);
     }
@@ -93,26 +100,30 @@ pub(super) async fn decode(
 }
 
 fn decode_parquet(files: &[Bytes], spec: &DecodeSpec, room: usize) -> Option<Decoded> {
-    let JoinedRows { batches, rows } = parquet::decode_joined(files, spec, room)?;
+    let JoinedRows { batches, rows } =
+        parquet::decode_joined(files, spec, room).filter(|_| spec.has_only_findings_of_columns())?;
     Some((batches, files.iter().zip(rows).map(|(file, rows)| FileTotals::of_binary(file, rows)).collect()))
 }
 
 fn decode_text(
-    inputs: Vec<TextInput>,
+    inputs: Vec<(TextInput, FileKey)>,
     files: &[Bytes],
     decoder: &dyn BlockDecoder,
     spec: &DecodeSpec,
     room: usize,
 ) -> Option<Decoded> {
     let (mut blocks, mut text_room) = (Vec::with_capacity(files.len()), room / (1 + DECODED_FACTOR as usize));
-    for (input, file) in inputs.into_iter().zip(files) {
+    for ((input, key), file) in inputs.into_iter().zip(files) {
         let block = input.only_block(file)?;
+        spec.end_files(&[key]);
         text_room = text_room.checked_sub(block.bytes.len())?;
         blocks.push(block);
     }
-    let JoinedRows { batches, rows } = text::decode_joined(decoder, &spec.format, &blocks, room / 2)?;
+    let JoinedRows { batches, rows } = text::decode_joined(decoder, &spec.format, &blocks, room / 2)
+        .filter(|rows| spec.has_only_findings_of_columns() && !rows.may_lack_columns(spec))?;
     let header = blocks.first()?.header.as_ref();
-    let note = header.map(|header| skipped_columns_note(&decoder.left_out(header))).unwrap_or_default();
+    let note =
+        header.map(|header| report_skipped_columns(spec, &decoder.left_out(header))).unwrap_or_default();
     let totals = |(block, rows): (&TextBlock, u64)| FileTotals {
         lines: block.last_line,
         rows,

@@ -53,6 +53,7 @@ pub use resources::Reservation;
 use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 use shared_names::Shares;
+use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet::{ColumnDefaults, EncodedRowGroup, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, ExpectedColumns};
 use stevedore_proto::v1::FileTask;
@@ -142,7 +143,7 @@ pub struct FileTotals {
     pub rows: u64,
     /// Bytes as stored. A part of a CSV file extends to the end of its last record.
     pub bytes: u64,
-    /// A note for the user; usually empty.
+    /// A note for the user; usually empty. The spec's findings have more, with codes.
     pub note: String,
     /// The [checksum](stevedore_types::checksum) of those `bytes`, if [`ReadOptions::checksums`] asks for it.
     pub checksum: Option<u64>,
@@ -166,6 +167,12 @@ pub fn is_fault_of_file(error: &Error) -> bool {
             | ErrorKind::ResourceExhausted
             | ErrorKind::Unsupported
     ) && !error.is_retryable()
+}
+
+/// Where the findings of a statement keep those of a task.
+#[doc(hidden)]
+pub fn findings_key(task: &FileTask) -> FileKey {
+    (task.file, task.range_start)
 }
 
 /// Everything needed to read one file.
@@ -200,11 +207,13 @@ enum Item {
 }
 
 impl FileJob {
-    async fn run(self) {
+    async fn run(mut self) {
+        self.spec = self.spec.for_reader();
         let last = match self.read().await {
             Ok(totals) => Item::Finished(totals),
             Err(e) => Item::Failed(e),
         };
+        self.spec.end_files(&[findings_key(&self.task)]);
         // Ignore the error if the consumer is gone.
         let _ = self.out.send(last).await;
     }

@@ -19,7 +19,7 @@ use super::open::{part_of, version_of};
 use super::pieces::Decoder;
 use super::text::{DECODED_FACTOR, whole_input};
 use super::text_totals::{BlockInfo, TextTotals};
-use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, joined, orc};
+use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, findings_key, joined, orc};
 
 /// The maximum stored size of a small file.
 const SMALL_BYTES: u64 = 256 << 10;
@@ -98,8 +98,9 @@ struct Fetched {
 
 /// Returns `None` if all files must be read individually.
 async fn fetch_group(jobs: &mut [FileJob]) -> Option<Fetched> {
+    let spec = jobs.first()?.spec.for_reader();
+    jobs.iter_mut().for_each(|job| job.spec = Arc::clone(&spec));
     let first = jobs.first()?;
-    let spec = Arc::clone(&first.spec);
     let text = if spec.format.kind.is_text() { Some(text_decoder(spec).ok()?.into()) } else { None };
     let bytes: u64 = jobs.iter().map(|job| job.task.size).sum();
     let (decoded_bytes, room) = match text {
@@ -121,16 +122,17 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
     let spec = Arc::clone(&first.spec);
     let input = |job: &FileJob| {
         let front = text.as_ref().map(|_| whole_input(job)).transpose().ok()?;
-        Some((front, job.stored.clone(), job.fetched.clone()?))
+        Some((front, job.stored.clone(), job.fetched.clone()?, findings_key(&job.task)))
     };
     let inputs: Vec<_> = jobs.iter().map_while(input).collect();
     let checksums = first.checksums;
     let decode = move || {
-        let decoded = inputs.into_iter().map_while(|(front, stored, bytes)| {
+        let decoded = inputs.into_iter().map_while(|(front, stored, bytes, key)| {
             let Decoded { batches, end } = match front.zip(text.as_deref()) {
-                Some((front, decoder)) => decode_text(front, &bytes, decoder, &mut room),
+                Some((front, decoder)) => decode_text(front, &bytes, decoder, &spec, &mut room),
                 None => decode_binary(&spec, stored.as_ref(), &bytes, &mut room),
             }?;
+            spec.end_files(&[key]);
             let end = end.map(|totals| FileTotals { checksum: checksums.of(&bytes), ..totals });
             Some(Decoded { batches, end })
         });
@@ -169,6 +171,7 @@ fn decode_text(
     mut front: TextInput,
     bytes: &Bytes,
     decoder: &dyn BlockDecoder,
+    spec: &DecodeSpec,
     room: &mut usize,
 ) -> Option<Decoded> {
     let (mut batches, mut totals, mut is_too_large) = (Vec::new(), TextTotals::default(), false);
@@ -193,6 +196,6 @@ fn decode_text(
         }
     };
     let read = front.read(bytes, true, &mut each);
-    let totals = FileTotals { bytes: bytes.len() as u64, ..totals.finish().with_note(front.note()) };
+    let totals = FileTotals { bytes: bytes.len() as u64, ..totals.finish(spec).with_note(front.note()) };
     (!is_too_large).then_some(Decoded { batches, end: read.map(|()| totals) })
 }

@@ -302,5 +302,5 @@ pub(super) async fn decode_blocks(
             decoded = decode_some(&job.resources.cpu, &again, rest).await?;
         }
     }
-    Ok(totals.finish())
+    Ok(totals.finish(&job.spec))
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use stevedore_decode::errors::some_names;
 use stevedore_decode::header::Header;
-use stevedore_decode::spec::DecodedBatch;
+use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, MemberBlock, RowNumbering};
+use stevedore_types::diagnostic::{Code, Note};
 
 use super::FileTotals;
 
@@ -54,21 +55,21 @@ impl TextTotals {
         }
     }
 
-    pub(super) fn finish(self) -> FileTotals {
-        let note = skipped_columns_note(&self.left_out);
+    pub(super) fn finish(self, spec: &DecodeSpec) -> FileTotals {
+        let note = report_skipped_columns(spec, &self.left_out);
         FileTotals { lines: self.lines, rows: self.numbering.rows(), note, ..FileTotals::default() }
     }
 }
 
-/// The note on the columns of a header that the table lacks.
-pub(super) fn skipped_columns_note(names: &[String]) -> String {
+/// Reports the columns of a header that the table lacks, and returns the note's text.
+pub(super) fn report_skipped_columns(spec: &DecodeSpec, names: &[String]) -> String {
     if names.is_empty() {
         return String::new();
     }
-    format!(
-        "columns that are not in the table were skipped: {}",
-        some_names(names.iter().map(String::as_str))
-    )
+    let names = some_names(names.iter().map(String::as_str));
+    let text = format!("columns that are not in the table were skipped: {names}");
+    spec.report_note(Note::new(Code::UNMATCHED_FIELDS, &text));
+    text
 }
 
 impl FileTotals {

@@ -13,7 +13,7 @@ use stevedore_types::sql_type::SqlType;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Checksums, FileJob, Item, is_fault_of_file, read_jobs};
+use super::{Checksums, FileJob, Item, findings_key, is_fault_of_file, read_jobs};
 
 /// The number of records that are searched for a required field. An optional one may first appear anywhere.
 const REQUIRED_SAMPLE: u64 = 1000;
@@ -26,6 +26,7 @@ pub(super) async fn read(jobs: Vec<FileJob>) {
     let whole = OutputColumn { source: ColumnSource::WholeRow, ..spec.columns[0].clone() };
     let whole =
         Arc::new(DecodeSpec { columns: vec![whole], of_table: false, table: None, ..(*spec).clone() });
+    let spec = spec.for_reader();
     let found = find_field(&jobs, &spec).await;
     // The files of a group share a decoder.
     let mut group: Vec<FileJob> = Vec::new();
@@ -34,6 +35,7 @@ pub(super) async fn read(jobs: Vec<FileJob>) {
             job.spec = Arc::clone(&whole);
             if let Some(findings) = &spec.findings {
                 findings.add_whole_records(&job.task.name);
+                spec.end_files(&[findings_key(&job.task)]);
             }
         }
         if has_field.is_err() || group.last().is_some_and(|last| !Arc::ptr_eq(&last.spec, &job.spec)) {

@@ -59,10 +59,10 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let Fetched { package, checksum, memory } =
         fetch(&job.task, &job.store, &job.resources, &job.priority, job.checksums).await?;
     let (sender, blocks) = mpsc::channel::<MemberBlock>(1);
-    let (spec, name) = (Arc::clone(&job.spec), job.task.name.clone());
+    let spec = Arc::clone(&job.spec);
     let splitting = tokio::task::spawn_blocking(move || {
         let _memory = memory;
-        xlsx::split_file(package, &name, &spec, &mut |block| sender.blocking_send(block).map_err(|_| gone()))
+        xlsx::split(package, &spec, &mut |block| sender.blocking_send(block).map_err(|_| gone()))
     });
     let totals = decode_blocks(job, decoder.into(), blocks).await?;
     let notes = splitting.await.map_err(|e| match e.is_panic() {

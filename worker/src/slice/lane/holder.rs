@@ -15,7 +15,9 @@ use stevedore_proto::v1::{
     SliceSpec, StageScan, TableTarget, TaskEnd, lane_task,
 };
 use stevedore_status::error_of;
+use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, work_factor};
 use stevedore_types::{Error, Result};
@@ -33,7 +35,7 @@ use crate::slice::rejects::Offsets;
 use crate::slice::sources::segment_of;
 use crate::slice::unreadable::{discard_attempt, for_load};
 use crate::slice::writers::Writers;
-use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing};
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing, warnings};
 
 /// Retained rows are distributed into this many buckets per reader.
 const BUCKETS_A_READER: usize = 3;
@@ -109,7 +111,8 @@ impl SliceRunner {
             buckets: OnceLock::new(),
         };
         let reports = Reports::new(lane.tasks, &lane.format);
-        let holder = Holder { lane: &lane, writers, reports, round: Round::default() };
+        let on_warning = LoadRules::from_settings(&spec.settings)?.on_warning;
+        let holder = Holder { lane: &lane, on_warning, writers, reports, round: Round::default() };
         if !is_shared {
             *counters.lane.wanted.lock() = Some(0);
             return holder.load_all().await;
@@ -128,7 +131,8 @@ impl SliceRunner {
         scan: &StageScan,
     ) -> Result<Vec<LaneFile>> {
         let (store, format) = self.source_of(scan)?;
-        let skips_files = SkipRule::of(source.on_error.as_ref()).is_some();
+        let skips_files = SkipRule::of(source.on_error.as_ref()).is_some()
+            || LoadRules::from_settings(&spec.settings)?.on_warning.skips_files();
         let rule = SplitRule { format: &format, skips_files, transform: &source.transform };
         let split = if format.kind.is_text() { Split::Text } else { Split::Indexed };
         let file = |task: &FileTask| LaneFile {
@@ -225,6 +229,7 @@ struct Holder<'a> {
     writers: &'a mut Writers,
     reports: Reports<'a>,
     round: Round,
+    on_warning: OnWarning,
 }
 
 impl Holder<'_> {
@@ -315,11 +320,13 @@ impl Holder<'_> {
             self.reports.add(&whole, end);
         }
         self.lane.counters.files_done.store(self.reports.files_done() as u64, Ordering::Relaxed);
-        Ok(())
+        let mut done = self.reports.done_since(portion.first_file());
+        done.find_map(|(task, report)| warnings::abort_for(&self.on_warning, &task.name, report))
+            .map_or(Ok(()), Err)
     }
 
     fn reaches_error_limit(&self, end: &TaskEnd) -> bool {
-        let errors = self.reports.errors() + end.files.iter().map(|file| file.errors).sum::<u64>();
+        let errors = self.reports.errors() + warnings::counted_errors(&end.files);
         let is_reached = |on: OnError| on.mode() == ErrorMode::AbortN && errors >= on.limit.max(1);
         self.lane.source.on_error.is_some_and(is_reached)
     }

@@ -11,6 +11,7 @@ use stevedore_types::file_format::FileFormat;
 use super::portions::{Portion, range_of};
 use crate::slice::errors::mark_incomplete;
 use crate::slice::unreadable::is_reported_unreadable;
+use crate::slice::warnings;
 
 pub(super) struct Reports<'a> {
     tasks: &'a [FileTask],
@@ -57,6 +58,11 @@ impl<'a> Reports<'a> {
 
     pub(super) fn files_done(&self) -> usize {
         self.done.len()
+    }
+
+    /// The complete files from position `first` on.
+    pub(super) fn done_since(&self, first: usize) -> impl Iterator<Item = (&FileTask, &FileReport)> {
+        self.tasks.iter().zip(&self.done).skip(first)
     }
 
     /// The errors in all accepted portions.
@@ -122,7 +128,7 @@ impl<'a> Reports<'a> {
 
     /// Adds the result of a portion's [exact tasks](Self::exact_tasks).
     pub(super) fn add(&mut self, portion: &Portion, end: TaskEnd) {
-        self.errors += end.files.iter().map(|file| file.errors).sum::<u64>();
+        self.errors += warnings::counted_errors(&end.files);
         let Portion::Part { file, range } = portion else { return self.done.extend(end.files) };
         let (task, open) = (&self.tasks[*file], &mut self.open);
         if let (Some(part), Some(report)) = (end.part, end.files.into_iter().next()) {
@@ -131,6 +137,11 @@ impl<'a> Reports<'a> {
             if let Some(checksum) = report.checksum.filter(|_| part.start == self.checksum_end) {
                 self.checksum = Checksum::combine(self.checksum, checksum, part.end - part.start);
                 self.checksum_end = part.end;
+            }
+            warnings::add_part(open, &report);
+            // Older helpers have only this.
+            if open.note.is_empty() && report.warnings.is_empty() && !report.is_incomplete {
+                open.note.clone_from(&report.note);
             }
             (open.rows, open.errors) = (open.rows + report.rows, open.errors + report.errors);
             open.lines += report.lines;
@@ -144,9 +155,6 @@ impl<'a> Reports<'a> {
                 open.error_diagnostic = report.error_diagnostic;
                 (open.first_error, open.first_error_line) = (report.first_error, report.first_error_line);
             }
-            if open.note.is_empty() && !report.is_incomplete {
-                (open.note, open.note_diagnostic) = (report.note, report.note_diagnostic);
-            }
         }
         if range.end < range_of(task).end {
             return;
@@ -158,6 +166,7 @@ impl<'a> Reports<'a> {
             FileOutcome::Loaded => FileOutcome::Loaded,
             _ => FileOutcome::Empty,
         });
+        warnings::summarize(&mut report);
         if std::mem::take(&mut report.is_incomplete) && (report.rows > 0 || task.parts > 1) {
             mark_incomplete(&mut report, &task.name, Some(&*read_error).filter(|error| !error.is_empty()));
         }

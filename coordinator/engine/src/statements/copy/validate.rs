@@ -5,15 +5,13 @@
 
 use arrow::datatypes::SchemaRef;
 use stevedore_jobs::planner::copy_questions::{CopyQuestion, copy_check};
-use stevedore_jobs::planner::relations::MAX_QUERY_FILES;
-use stevedore_jobs::planner::screening::Screening;
+use stevedore_jobs::planner::validation::ValidatedFiles;
 use stevedore_parser::ast::{CopyInto, ValidationMode};
 use stevedore_proto::v1;
 use stevedore_state::jobs::{ClaimRule, LoadOptions};
-use stevedore_state::result::ClaimOutcome;
+use stevedore_types::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::schema::Column;
-use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
 use super::load_options::selection_options;
@@ -41,7 +39,7 @@ impl Engine {
         // The rows also include the columns that the COPY would add.
         let columns = match mode {
             ValidationMode::ReturnRows(_) if bound.plan.evolution.is_some() => {
-                self.new_columns(handle, &bound, &self.validated_files(&bound, false).await?).await?
+                self.new_columns(handle, &bound, &self.validated_files(&bound, false).await?.files).await?
             }
             _ => Vec::new(),
         };
@@ -52,9 +50,10 @@ impl Engine {
     pub(crate) async fn validate(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<Execution> {
         let bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
-        let files = self.validated_files(&bound, mode == ValidationMode::ReturnAllErrors).await?;
-        let columns = self.new_columns(handle, &bound, &files).await?;
-        self.relay(handle, &self.check_of(&bound, &files, &columns, question_of(mode)).await?).await
+        let selected = self.validated_files(&bound, mode == ValidationMode::ReturnAllErrors).await?;
+        let columns = self.new_columns(handle, &bound, &selected.files).await?;
+        let check = self.check_of(&bound, &selected.files, &columns, question_of(mode)).await?;
+        self.relay(handle, &selected.annotate(check)).await
     }
 
     /// Builds the worker query that checks `files` for a COPY that adds `columns`.
@@ -70,35 +69,15 @@ impl Engine {
         copy_check(&source, &metadata, &bound.table_name, &bound.plan, files, columns, question)
     }
 
-    async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<Vec<FileEntry>> {
+    async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<ValidatedFiles> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
         let options = LoadOptions {
             on_change: bound.options.on_change.filter(|_| !all),
+            manifest: bound.manifest,
             ..selection_options(&bound.options)
         };
-        // Files whose rows were all rejected are read, to show why.
-        let mut screening =
-            Screening::open(&self.replica, &bound.table, &source, rule, &options, async { Ok(None) }).await?;
-        let mut listing = source.files_to_load(bound.manifest)?;
-        let mut files = Vec::new();
-        while let Some(file) = listing.next().await? {
-            if screening.holds_back(&file).await? {
-                continue;
-            }
-            let taken = u32::try_from(files.len()).unwrap_or(u32::MAX);
-            match screening.screen(&file, taken).await?.outcome {
-                ClaimOutcome::Claimed(_) => {}
-                // No later file in the listing would be loaded either.
-                ClaimOutcome::OverMaxFiles => break,
-                _ => continue,
-            }
-            files.push(file);
-            if files.len() > MAX_QUERY_FILES {
-                return Err(Error::exhausted(format!("more than {MAX_QUERY_FILES} files match"))
-                    .hint("narrow the path, add PATTERN or FILES, or set MAX_FILES"));
-            }
-        }
-        Ok(files)
+        let on_warning = bound.plan.rules()?.on_warning;
+        ValidatedFiles::select(&self.replica, &bound.table, &source, rule, &options, &on_warning).await
     }
 }

@@ -3,13 +3,16 @@
 use stevedore_state::jobs::LoadOptions;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_identity::OnChange;
 
 use super::{CHANGED_UNDER_PURGE, NOW_EMPTY};
 
-const FORCED: &str =
+pub(super) const SIGNED_AGAIN: &str =
+    "counted as new, although loaded before with another signature or query in the URL";
+pub(super) const FORCED: &str =
     "loaded again because of FORCE, the default of INSERT from files (the earlier rows stay)";
-const OF_REPLACED_TABLE: &str = "counted as new, although loaded into the table that this one replaced (if its rows were copied, REVERT JOB removes the duplicates)";
-const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
+pub(super) const OF_REPLACED_TABLE: &str = "counted as new, although loaded into the table that this one replaced (if its rows were copied, REVERT JOB removes the duplicates)";
+pub(super) const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
                                REVERT FILE … OF JOB removes the earlier rows)";
 const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE loads another selection)";
 
@@ -20,6 +23,7 @@ pub(super) struct Tallies {
     pub(super) changed_under_purge: FileTally,
     pub(super) rejected: FileTally,
     pub(super) reverted: FileTally,
+    pub(super) empty: FileTally,
     pub(super) emptied: FileTally,
     pub(super) of_replaced_table: FileTally,
     pub(super) forced: FileTally,
@@ -39,26 +43,25 @@ impl Tallies {
             }
             None => rejected,
         };
-        let signed_again =
-            "counted as new, although loaded before with another signature or query in the URL";
+        let changed = match options.on_change {
+            Some(OnChange::Skip) => Code::SKIPPED_CHANGE,
+            _ => Code::CHANGED_FILE,
+        };
         let all = [
-            (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), signed_again),
+            (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), SIGNED_AGAIN),
             (&self.partial, Code::SKIPPED_PARTIAL.into(), SKIPPED_PARTIAL),
-            (
-                &self.changed,
-                Diagnostic::from(Code::CHANGED_FILE).with_option("ON_CHANGE = REPLACE"),
-                SKIPPED_CHANGED,
-            ),
+            (&self.changed, Diagnostic::from(changed).with_option("ON_CHANGE = REPLACE"), SKIPPED_CHANGED),
             (&self.changed_under_purge, Code::CHANGED_FILE.into(), CHANGED_UNDER_PURGE),
             (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
             (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
+            (&self.empty, Code::EMPTY_FILE.into(), "of 0 bytes"),
             (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
             (&self.of_replaced_table, Code::POSSIBLE_DUPLICATE.into(), OF_REPLACED_TABLE),
             (&self.forced, Code::RELOADED_FILE.into(), FORCED),
             (&self.delivered_again, Code::REUSED_NAME.into(), DELIVERED_AGAIN),
             (
                 &self.unread_parts,
-                Diagnostic::from(Code::UNREAD_PARTS).with_option("FORCE = TRUE"),
+                Diagnostic::from(Code::UNSELECTED_PARTS).with_option("FORCE = TRUE"),
                 UNREAD_PARTS,
             ),
         ];

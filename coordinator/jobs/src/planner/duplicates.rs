@@ -1,0 +1,171 @@
+//! Finds the files of a load that have the content of a loaded file, or of an earlier file of the same load, under another name.
+//!
+//! A file whose listing shows no hash is read, but only if another file has its size.
+
+use std::collections::HashMap;
+
+use stevedore_cluster::replica::Replica;
+use stevedore_state::ledger::TableLedger;
+use stevedore_state::ledger::contents::{Content, Original};
+use stevedore_storage::FileTally;
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::Result;
+use stevedore_types::checksum::Checksum;
+use stevedore_types::diagnostic::warnings::OnWarning;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_identity::{FileEntry, OnChange};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::uploaded_file::split_upload_path;
+
+use super::content::hash;
+
+/// Later files of a load are compared with the first ones and with the ledger, but not with each other.
+const MAX_REMEMBERED: usize = 200_000;
+/// What a load reads of local files if ON_WARNING does not depend on the result. A file counts as at least [`MIN_READ_BYTES`].
+const READ_BUDGET: u64 = 64 << 20;
+const MIN_READ_BYTES: u64 = 1 << 20;
+/// Further duplicates share one note, which does not name their originals.
+const MAX_OWN_NOTES: usize = 2;
+
+pub(super) struct Duplicates<'a> {
+    replica: &'a Replica,
+    source: &'a ResolvedSource,
+    /// `None` if it has no indexed file.
+    ledger: Option<TableLedger>,
+    replaces: bool,
+    read_budget: u64,
+    /// The paths of this load by content and partition.
+    seen: HashMap<(Content, String), String>,
+    /// The sizes of this load's files that have no listed hash, each with its only file while that is unread.
+    sizes: HashMap<u64, Option<FileEntry>>,
+    notes: Vec<Note>,
+    others: FileTally,
+}
+
+impl<'a> Duplicates<'a> {
+    pub(super) fn open(
+        replica: &'a Replica,
+        ledger: TableLedger,
+        source: &'a ResolvedSource,
+        on_change: Option<OnChange>,
+        on_warning: &OnWarning,
+    ) -> Result<Self> {
+        let is_local = source.is_internal() || source.identity.kind == StorageType::Fs.as_str();
+        Ok(Self {
+            replica,
+            source,
+            ledger: ledger.has_contents(&*replica.local())?.then_some(ledger),
+            replaces: on_change == Some(OnChange::Replace),
+            read_budget: match on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
+                true => u64::MAX,
+                false if is_local => READ_BUDGET,
+                false => 0,
+            },
+            seen: HashMap::new(),
+            sizes: HashMap::new(),
+            notes: Vec::new(),
+            others: FileTally::default(),
+        })
+    }
+
+    /// Takes the load's next file, and returns a note if it is a duplicate.
+    pub(super) async fn check(&mut self, file: &FileEntry) -> Result<Option<Note>> {
+        let Some(content) = self.content_of(file).await? else { return Ok(None) };
+        let original = match self.loaded_original(file, content)? {
+            Some(Original { path, load, .. }) => {
+                format!("'{}', which job {} loaded", self.shown(&path), load.job)
+            }
+            None => match self.remember(file, content) {
+                Some(path) => format!("'{}' in the same load", self.shown(&path)),
+                None => return Ok(None),
+            },
+        };
+        let diagnostic = Diagnostic::from(Code::DUPLICATE_CONTENT).with_file(self.source.name_of(&file.path));
+        let note =
+            Note::new(diagnostic, format!("'{}' has the same content as {original}", self.shown(&file.path)));
+        if self.notes.len() < MAX_OWN_NOTES {
+            self.notes.push(note.clone());
+        } else {
+            self.others.add(&file.path);
+        }
+        Ok(Some(note))
+    }
+
+    pub(super) fn notes(mut self) -> Vec<Note> {
+        let name_of = |path: &str| self.source.name_of(path).to_owned();
+        self.notes.extend(self.others.noted(
+            Code::DUPLICATE_CONTENT,
+            "more with the content of another file",
+            name_of,
+        ));
+        self.notes
+    }
+
+    fn shown<'p>(&self, path: &'p str) -> &'p str {
+        split_upload_path(path).map_or_else(|| address(self.source.name_of(path)), |(_, name)| name)
+    }
+
+    /// Equal files in different partition directories give different rows.
+    fn partition(path: &str) -> String {
+        path.split_inclusive('/').filter(|part| part.ends_with('/') && part.contains('=')).collect()
+    }
+
+    fn loaded_original(&self, file: &FileEntry, content: Content) -> Result<Option<Original>> {
+        let Some(ledger) = self.ledger else { return Ok(None) };
+        ledger.original(&*self.replica.local(), content, &|original| {
+            let is_being_replaced = self.replaces && original.is_claimed;
+            !is_being_replaced
+                && address(&original.path) != address(&file.path)
+                && Self::partition(&original.path) == Self::partition(&file.path)
+        })
+    }
+
+    /// Returns the earlier file of this load that has the content.
+    fn remember(&mut self, file: &FileEntry, content: Content) -> Option<String> {
+        let key = (content, Self::partition(&file.path));
+        let earlier = self.seen.get(&key).cloned();
+        if earlier.is_none() && self.seen.len() < MAX_REMEMBERED {
+            self.seen.insert(key, file.path.clone());
+        }
+        earlier.filter(|path| *path != file.path)
+    }
+
+    /// Returns `None` if the content is unknown, or cannot be that of another file.
+    async fn content_of(&mut self, file: &FileEntry) -> Result<Option<Content>> {
+        let (size, listed) = (file.version.size, Content::of_listed(&file.path, &file.version));
+        if listed.is_some() || size.max(MIN_READ_BYTES) > self.read_budget {
+            return Ok(listed);
+        }
+        let is_loaded = |ledger: TableLedger| ledger.has_content_of_size(&*self.replica.local(), size);
+        if !self.sizes.contains_key(&size) && !self.ledger.map_or(Ok(false), is_loaded)? {
+            if self.sizes.len() < MAX_REMEMBERED {
+                self.sizes.insert(size, Some(file.clone()));
+            }
+            return Ok(None);
+        }
+        if let Some(first) = self.sizes.get_mut(&size).and_then(Option::take)
+            && let Some(content) = self.read(&first).await?
+        {
+            self.remember(&first, content);
+        }
+        self.read(file).await
+    }
+
+    async fn read(&mut self, file: &FileEntry) -> Result<Option<Content>> {
+        let (size, is_needed) = (file.version.size, self.read_budget > READ_BUDGET);
+        self.read_budget = self.read_budget.saturating_sub(size.max(MIN_READ_BYTES));
+        match hash(&self.source.store, file, Checksum::default(), Checksum::update).await {
+            Ok(checksum) => Ok(Some(Content { size, digest: checksum.value() })),
+            Err(error) if is_needed && error.is_retryable() => {
+                Err(error.with_file(self.source.name_of(&file.path)))
+            }
+            // The load reports it, under its ON_ERROR.
+            Err(_) => Ok(None),
+        }
+    }
+}
+
+/// A path without the query string of a URL.
+fn address(path: &str) -> &str {
+    path.split_once('?').map_or(path, |(address, _)| address)
+}

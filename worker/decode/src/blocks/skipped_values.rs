@@ -1,0 +1,59 @@
+//! Reports the arrays among the JSON values that RECORD_PATH passes over.
+
+use std::sync::Arc;
+
+use crate::findings::{Finding, Findings};
+
+/// Per kind. A file may have a wrapper on every line, and keys can be data.
+const MAX_REPORTED: usize = 32;
+
+/// What is known about a value that arrives in pieces.
+#[derive(Debug, Default)]
+struct Value {
+    in_string: bool,
+    is_escaped: bool,
+    follows_bracket: bool,
+    finding: Option<Finding>,
+}
+
+#[derive(Debug)]
+pub(super) struct SkippedValues {
+    findings: Arc<Findings>,
+    value: Value,
+    reported: Vec<(Finding, Vec<u8>)>,
+}
+
+impl SkippedValues {
+    pub(super) fn new(findings: Arc<Findings>) -> Self {
+        Self { findings, value: Value::default(), reported: Vec::new() }
+    }
+
+    /// Takes the next bytes of an object or array. An array of objects, at any depth, counts as records.
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        let value = &mut self.value;
+        for byte in bytes {
+            match byte {
+                _ if value.finding == Some(Finding::OtherArrays) => return,
+                _ if value.is_escaped => value.is_escaped = false,
+                _ if value.in_string => (value.in_string, value.is_escaped) = (*byte != b'"', *byte == b'\\'),
+                _ if byte.is_ascii_whitespace() => {}
+                _ => {
+                    if value.follows_bracket && *byte != b']' {
+                        value.finding =
+                            Some(if *byte == b'{' { Finding::OtherArrays } else { Finding::Metadata });
+                    }
+                    (value.in_string, value.follows_bracket) = (*byte == b'"', *byte == b'[');
+                }
+            }
+        }
+    }
+
+    pub(super) fn end(&mut self, key: &[u8]) {
+        let Some(finding) = std::mem::take(&mut self.value).finding else { return };
+        let known = || self.reported.iter().filter(|(kind, _)| *kind == finding);
+        if known().count() < MAX_REPORTED && known().all(|(_, known)| known != key) {
+            self.findings.add(finding, &String::from_utf8_lossy(key));
+            self.reported.push((finding, key.to_vec()));
+        }
+    }
+}

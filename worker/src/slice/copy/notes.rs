@@ -1,0 +1,79 @@
+//! The notes of a load: those of each file, which are stored and subject to ON_WARNING, and a summary for the statement.
+
+use stevedore_decode::findings::{FileFindings, Findings};
+use stevedore_files::read::findings_key;
+use stevedore_proto::v1::FileReport;
+use stevedore_status::file_note;
+use stevedore_storage::FileTally;
+use stevedore_types::diagnostic::{Code, Note};
+
+use super::Input;
+use crate::slice::errors::{FileState, set_note};
+use crate::slice::warnings::note_of;
+
+impl Input {
+    fn findings(&self) -> Option<&Findings> {
+        self.transforms.as_ref()?.rules.findings()
+    }
+
+    fn findings_of(&self, index: usize, has_no_records: bool) -> FileFindings {
+        let key = findings_key(&self.files[index]);
+        let mut found = self.findings().map(|findings| findings.of_file(key)).unwrap_or_default();
+        if has_no_records && self.should_have_records(index) {
+            found.notes.push(Note::new(Code::EMPTY_FILE, "the file has no rows"));
+        }
+        found
+    }
+
+    /// False for a part, for a file that is not read, and for one that may consist of ignored records.
+    fn should_have_records(&self, index: usize) -> bool {
+        let task = &self.files[index];
+        task.size > 0
+            && task.range_end == 0
+            && !self.transform.spec().format.skip_null_records
+            && !self.transform.excludes_path(&self.names[index])
+    }
+
+    /// The note for which ON_WARNING stops a file that has ended.
+    pub(in crate::slice) fn stopping_note(&self, index: usize, has_no_records: bool) -> Option<Note> {
+        let of_listing = self.transforms.as_ref()?.source.listing_notes.get(&self.files[index].file);
+        of_listing
+            .map(note_of)
+            .or_else(|| self.on_warning.first_of(&self.findings_of(index, has_no_records).notes).cloned())
+    }
+
+    pub(super) fn add_notes(&self, reports: &mut [FileReport], states: &[FileState]) {
+        let mut empty = FileTally::default();
+        for (index, (report, state)) in reports.iter_mut().zip(states).enumerate() {
+            let mut found = self.findings_of(index, state.has_no_records());
+            found.notes.retain(|note| !report.is_incomplete || note.diagnostic.code != Code::INCOMPLETE_FILE);
+            report.has_unread_parts = found.has_unread_parts;
+            report.warnings.extend(found.notes.iter().map(file_note));
+            if state.has_no_records() && self.should_have_records(index) {
+                empty.add(state.name());
+            }
+        }
+        let general: Vec<Note> =
+            self.transforms.iter().flat_map(|transforms| transforms.rules.notes()).collect();
+        if let Some(first) = reports.iter_mut().find(|report| report.rows > 0) {
+            first.warnings.extend(general.iter().map(file_note));
+        }
+        let of_files = self.findings().map(Findings::typed_notes).unwrap_or_default();
+        let of_empty = empty.noted(Code::EMPTY_FILE, "without rows", str::to_owned);
+        of_empty.into_iter().chain(of_files).chain(general).for_each(|note| add_to_summary(reports, note));
+    }
+}
+
+/// A report has a single field for the summary, so each note goes to the report whose field is currently shortest. Joined notes
+/// have the diagnostic of the first.
+fn add_to_summary(reports: &mut [FileReport], note: Note) {
+    if note.diagnostic.code == Code::INCOMPLETE_FILE && reports.iter().any(|report| report.is_incomplete) {
+        return;
+    }
+    let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
+    if report.note.is_empty() {
+        set_note(report, note);
+    } else {
+        report.note += &format!("; {note}");
+    }
+}
