@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::location::is_marker_name;
 use stevedore_types::{Error, Result};
 
@@ -82,6 +83,16 @@ pub(super) struct LoadArgs {
     /// How to handle bad rows: abort, abort_N, continue, skip_file, skip_file_N or skip_file_N% [default: abort]
     #[arg(long, value_name = "MODE")]
     on_error: Option<String>,
+    /// How to handle a file with a warning: continue, skip_file or abort, optionally only for some codes, as in
+    /// 'abort(unmatched_fields,empty_file)' [default: continue]
+    #[arg(long, value_name = "MODE", value_parser = on_warning)]
+    on_warning: Option<OnWarning>,
+    /// Keep the fields that match no column in this VARIANT column. A new table gets it.
+    #[arg(long, value_name = "COLUMN", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    rescued_data_column: Option<String>,
+    /// Let schema evolution accept a file that shares no column with the table.
+    #[arg(long)]
+    allow_unrelated_files: bool,
     /// Append the rejected rows to this local CSV file. Makes continue the default of --on-error.
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
@@ -113,6 +124,17 @@ fn digest(text: &str) -> std::result::Result<[u8; 32], hex::FromHexError> {
 fn on_change(name: &str) -> std::result::Result<OnChange, String> {
     let mode = OnChange::ALL.into_iter().find(|mode| name.eq_ignore_ascii_case(mode.as_str()));
     mode.ok_or_else(|| format!("allowed: {}", OnChange::ALL.map(OnChange::as_str).join(", ")))
+}
+
+fn on_warning(text: &str) -> std::result::Result<OnWarning, String> {
+    let mut words = text.split(['(', ')', ',', ' ']).filter(|word| !word.is_empty());
+    let (name, actions) = (
+        words.next().unwrap_or_default(),
+        [WarningAction::Continue, WarningAction::SkipFile, WarningAction::Abort],
+    );
+    let action = actions.into_iter().find(|action| name.eq_ignore_ascii_case(&action.to_string()));
+    OnWarning::new(action.ok_or("allowed: continue, skip_file, abort")?, words)
+        .map_err(|error| error.to_string())
 }
 
 /// Parses a whole number with a unit. The default unit is seconds.
@@ -163,6 +185,9 @@ impl LoadArgs {
             types: self.types.clone(),
             exclude: self.exclude.clone(),
             content_ids: self.content_id.clone(),
+            on_warning: self.on_warning.clone(),
+            rescued_data_column: self.rescued_data_column.clone(),
+            allow_unrelated_files: self.allow_unrelated_files,
         }
     }
 }

@@ -46,6 +46,7 @@ use stevedore_sql::load::{Column, Request};
 use stevedore_sql::quote;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 use upload::Uploads;
@@ -97,6 +98,12 @@ pub struct Load {
     /// Digests that identify standard input in place of its SHA-256. The first is recorded, and all are looked up.
     #[doc(hidden)]
     pub content_ids: Vec<[u8; 32]>,
+    #[doc(hidden)]
+    pub on_warning: Option<OnWarning>,
+    #[doc(hidden)]
+    pub rescued_data_column: Option<String>,
+    #[doc(hidden)]
+    pub allow_unrelated_files: bool,
 }
 
 impl Load {
@@ -105,6 +112,10 @@ impl Load {
         selection::Exclusions::parse(&self.exclude)?;
         if self.sources == ["-"] && !self.exclude.is_empty() {
             return Err(Error::invalid("--exclude does not apply to standard input"));
+        }
+        if self.on_error.as_ref().is_some_and(|mode| mode.eq_ignore_ascii_case(SKIP_DELIVERY)) {
+            return Err(Error::not_supported("--on-error skip_delivery")
+                .hint("without --on-error and --watch, all files load or none; for many deliveries, use COPY INTO or a pipe"));
         }
         if self.rejects.is_some() && !self.tolerates_errors() {
             return Err(Error::invalid(
@@ -132,6 +143,8 @@ impl Load {
         // Keys outlive upgrades, so options added after 0.2.0 count only if they are set.
         let load = load.replace(", on_change: None, force: false, rejects: None", "");
         let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
+        let load =
+            load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }

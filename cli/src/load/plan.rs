@@ -1,5 +1,6 @@
 //! Asks the server to plan a load, and prints the plan's notes with flags in place of SQL options.
 
+use stevedore_sql::ast::CopyOptions;
 use stevedore_sql::load::plan::{self, Audience, Files, LoadRequest, Plan};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -30,12 +31,19 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
 }
 
 pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<Plan> {
-    match server.client.query(&format!("SELECT details FROM {}", request.call())).await {
+    let plan: Plan = match server.client.query(&format!("SELECT details FROM {}", request.call())).await {
         Ok(batches) => serde_json::from_str(&rows_of(&batches)?.concat().concat())
             .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}"))),
         Err(error) if older_servers::lacks_planner(&error) => plan::plan(server, request).await,
         Err(error) => Err(error.without_position()),
-    }
+    }?;
+    let load = server.load;
+    Ok(plan.with_rules(&CopyOptions {
+        on_warning: load.on_warning.clone(),
+        rescued_data_column: load.rescued_data_column.clone(),
+        allow_unrelated_files: load.allow_unrelated_files.then_some(true),
+        ..CopyOptions::default()
+    }))
 }
 
 pub(super) fn print(plan: &Plan, is_dry_run: bool) {

@@ -1,6 +1,7 @@
 //! A finished plan, and its statements.
 
 use serde::{Deserialize, Serialize};
+use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::{self, literal};
 use stevedore_types::diagnostic::Note;
 
@@ -56,6 +57,17 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Adds the options of [`CopyOptions::rule_pairs`]. A new table gets the RESCUED_DATA_COLUMN.
+    #[must_use]
+    pub fn with_rules(mut self, options: &CopyOptions) -> Self {
+        self.row_options.extend(options.rule_pairs().map(|(name, value)| format!("{name} = {value}")));
+        if let (Some(columns), Some(name)) = (&mut self.new_columns, &options.rescued_data_column) {
+            columns.push(Column { name: name.clone(), ty: "VARIANT".to_owned() });
+            self.rejects_late_fields = false;
+        }
+        self
+    }
+
     /// Has no IF NOT EXISTS, which would silently ignore a type that the user corrects after a failed load.
     pub fn create_table(&self, layout: Layout) -> Option<String> {
         let columns = self
