@@ -9,7 +9,7 @@ use stevedore_types::file_selector::{Exclusion, FileSelector};
 use stevedore_types::location::{Location, is_temporary};
 use stevedore_types::quote::literal;
 
-use super::manifests::Manifests;
+use super::manifests::{ManifestFault, Manifests, MayBeMissing};
 use super::{FileTally, ListOptions, Store};
 
 /// The data files under a prefix, in the order in which the store lists them.
@@ -157,6 +157,27 @@ impl DataFiles {
             }
         }
         Ok(None)
+    }
+
+    /// Makes the listing continue after a malformed manifest, and after an entry that is missing or has another size.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn collecting_faults(mut self, may_be_missing: MayBeMissing) -> Self {
+        if let Some(manifests) = &mut self.manifests {
+            manifests.may_be_missing = Some(may_be_missing);
+        }
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn manifest_faults(&self) -> &[ManifestFault] {
+        self.manifests.as_ref().map_or(&[], |manifests| &manifests.faults)
+    }
+
+    /// The path of the manifest that lists the last file.
+    #[doc(hidden)]
+    pub fn manifest(&self) -> Option<&str> {
+        self.manifests.as_ref().map(|manifests| manifests.current.as_str())
     }
 
     /// Returns notes for the user about the files listed so far. `name_of` maps a path to the name that the user knows.

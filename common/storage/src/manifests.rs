@@ -18,8 +18,20 @@ use super::list::HEAD_CONCURRENCY;
 use super::{FileTally, Store};
 use stevedore_types::location::azure::AzureUri;
 
-/// The path of an entry, and its file if it exists.
-type Lookup = (String, Option<FileEntry>);
+/// The path of an entry, the entry, and its file if it exists.
+type Lookup = (String, ManifestEntry, Option<FileEntry>);
+
+/// Tells whether the file at a path may be missing.
+pub(crate) type MayBeMissing = Box<dyn Fn(&str) -> Result<bool> + Send + Sync>;
+
+/// The first reason why the files of a manifest cannot all be loaded.
+#[derive(Debug)]
+pub struct ManifestFault {
+    pub manifest: String,
+    /// An entry, or the manifest itself.
+    pub path: String,
+    pub cause: String,
+}
 
 pub(crate) struct Manifests {
     store: Store,
@@ -27,6 +39,13 @@ pub(crate) struct Manifests {
     scope: Option<Location>,
     /// The remaining entries of the current manifest. `None` before the first manifest.
     entries: Option<BoxStream<'static, Result<Lookup>>>,
+    /// The path of the current manifest.
+    pub(crate) current: String,
+    /// The paths of its entries so far.
+    seen: HashSet<String>,
+    /// If set, faults are collected instead of ending the listing.
+    pub(crate) may_be_missing: Option<MayBeMissing>,
+    pub(crate) faults: Vec<ManifestFault>,
     missing: FileTally,
     /// Manifests whose files were looked up next to them.
     relocated: FileTally,
@@ -34,13 +53,36 @@ pub(crate) struct Manifests {
 
 impl Manifests {
     pub(crate) fn new(store: Store, scope: Option<Location>) -> Self {
-        Self { store, scope, entries: None, missing: FileTally::default(), relocated: FileTally::default() }
+        Self {
+            store,
+            scope,
+            entries: None,
+            current: String::new(),
+            seen: HashSet::new(),
+            may_be_missing: None,
+            faults: Vec::new(),
+            missing: FileTally::default(),
+            relocated: FileTally::default(),
+        }
     }
 
     /// The next existing file of the current manifest.
     pub(crate) async fn next(&mut self) -> Result<Option<FileEntry>> {
-        let Some(entries) = &mut self.entries else { return Ok(None) };
-        while let Some((path, file)) = entries.try_next().await? {
+        while let Some(entries) = &mut self.entries
+            && let Some((path, entry, file)) = entries.try_next().await?
+        {
+            if let (None, Some(may_be_missing)) = (&file, &self.may_be_missing) {
+                if !may_be_missing(&path)? {
+                    self.fail(&path, Error::not_found("the manifest lists it, but it does not exist"))?;
+                }
+                continue;
+            }
+            if let Err(error) = check_entry(&entry, &path, file.as_ref().map(|file| file.version.size)) {
+                self.fail(&path, error)?;
+            }
+            if !self.seen.insert(path.clone()) {
+                continue;
+            }
             if file.is_some() {
                 return Ok(file);
             }
@@ -49,18 +91,37 @@ impl Manifests {
         Ok(None)
     }
 
+    fn context(&self) -> String {
+        // A query string may be a signature.
+        format!("manifest '{}'", self.current.split('?').next().unwrap_or_default())
+    }
+
+    /// Returns the error, unless it is collected as a fault.
+    fn fail(&mut self, path: &str, error: Error) -> Result<()> {
+        let is_of_content =
+            matches!(error.kind(), ErrorKind::BadData | ErrorKind::InvalidInput | ErrorKind::NotFound);
+        if self.may_be_missing.is_none() || !is_of_content {
+            return Err(error.context(self.context()));
+        }
+        if self.faults.last().is_none_or(|fault| fault.manifest != self.current) {
+            let (manifest, cause) = (self.current.clone(), error.message().to_owned());
+            self.faults.push(ManifestFault { manifest, path: path.to_owned(), cause });
+        }
+        Ok(())
+    }
+
     /// Makes `file` the current manifest.
     pub(crate) async fn open(&mut self, file: &FileEntry) -> Result<()> {
-        // A query string may be a signature.
-        let context = format!("manifest '{}'", file.path.split('?').next().unwrap_or_default());
-        let entries = self.read(file).await.map_err(|error| error.context(&context))?;
-        let mut seen = HashSet::new();
+        self.current.clone_from(&file.path);
+        let context = self.context();
+        let entries =
+            self.read(file).await.or_else(|error| self.fail(&file.path, error).map(|()| Vec::new()))?;
         let store = self.store.clone();
         let lookups = stream::iter(entries).map(move |(path, entry)| look_up(store.clone(), path, entry));
-        let distinct = lookups
-            .buffered(HEAD_CONCURRENCY)
-            .try_filter(move |(path, _)| std::future::ready(seen.insert(path.clone())));
-        self.entries = Some(distinct.map_err(move |error| error.context(&context)).fuse().boxed());
+        self.seen.clear();
+        self.entries = Some(
+            lookups.buffered(HEAD_CONCURRENCY).map_err(move |error| error.context(&context)).fuse().boxed(),
+        );
         Ok(())
     }
 
@@ -162,8 +223,7 @@ async fn existing(store: &Store, path: &str) -> Result<Option<FileEntry>> {
 
 async fn look_up(store: Store, path: String, entry: ManifestEntry) -> Result<Lookup> {
     let file = existing(&store, &path).await?;
-    check_entry(&entry, &path, file.as_ref().map(|file| file.version.size))?;
-    Ok((path, file))
+    Ok((path, entry, file))
 }
 
 /// Checks the file at `path` against its entry. `size` is `None` if the file does not exist.

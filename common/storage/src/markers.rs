@@ -35,6 +35,12 @@ impl MarkerFiles {
     /// # Errors
     /// Store errors.
     pub async fn covers(&mut self, path: &str) -> Result<bool> {
+        Ok(self.directory_of(path).await?.is_some())
+    }
+
+    /// The highest directory whose marker [covers](Self::covers) the file.
+    #[doc(hidden)]
+    pub async fn directory_of<'p>(&mut self, path: &'p str) -> Result<Option<&'p str>> {
         let path = without_query(&self.store, path);
         // Levels are counted, because a URL with globs is not a literal prefix of its files.
         let omits_slash = path.strip_prefix(&self.prefix).is_some_and(|rest| rest.starts_with('/'));
@@ -43,11 +49,11 @@ impl MarkerFiles {
         // From the top, where one marker saves the requests for all directories below it.
         for (level, segment) in path.split_inclusive('/').enumerate() {
             if level >= levels && self.is_in(&path[..end]).await? {
-                return Ok(true);
+                return Ok(Some(&path[..end]));
             }
             end += segment.len();
         }
-        Ok(false)
+        Ok(None)
     }
 
     async fn is_in(&mut self, directory: &str) -> Result<bool> {

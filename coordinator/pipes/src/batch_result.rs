@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use stevedore_jobs::planner::deliveries::SKIPPED_EMPTY;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_state::pipes::{self, BatchFile, BatchTotals, FileUpdate, Origin, Pipe};
 use stevedore_state::view::ReadView;
@@ -18,8 +19,10 @@ use crate::transitions::Transition;
 pub(crate) struct BatchResult {
     /// The number of files in the batch.
     pub(crate) size: usize,
-    /// The job failed because of one file.
-    pub(crate) is_fault_of_file: bool,
+    /// The batch was one file or one delivery.
+    pub(crate) is_indivisible: bool,
+    /// The file because of which the job failed.
+    pub(crate) file_at_fault: Option<FileEntry>,
     pub(crate) updates: Vec<FileUpdate>,
     /// The files that had no records.
     pub(crate) empty: Vec<FileEntry>,
@@ -42,6 +45,7 @@ impl BatchResult {
         pipe: &Pipe,
         bound: Option<&BoundPipe>,
         job: &Job,
+        is_one_delivery: bool,
         now_ms: UnixMillis,
     ) -> Result<Self> {
         let files = pipes::batch_files(view, pipe.id, job.id)?;
@@ -51,7 +55,13 @@ impl BatchResult {
         let ledger = bound.map(|bound| PipeLedger::open(view, pipe, bound)).transpose()?;
         // The failures of a replaced statement do not count against the files.
         let is_current = job.created_on_ms >= pipe.created_on_ms;
-        let mut result = Self { size: files.len(), ..Self::default() };
+        let fails_empty_files = jobs::deliveries::has_deliveries(view, job.id)?
+            && bound.is_none_or(|bound| bound.rules.on_warning.applies_to(&Code::EMPTY_FILE));
+        let mut result = Self {
+            size: files.len(),
+            is_indivisible: is_one_delivery || files.len() == 1,
+            ..Self::default()
+        };
         for BatchFile { entry, revision } in files {
             let (status, record) =
                 (statuses.get(entry.path.as_str()), pipes::file(view, pipe.id, &entry.path)?);
@@ -64,12 +74,21 @@ impl BatchResult {
             }
             let is_at_fault =
                 job.error.as_ref().and_then(Error::file) == Some(pipe.scope.name_of(&entry.path));
-            result.is_fault_of_file |= is_at_fault;
+            if is_at_fault {
+                result.file_at_fault = Some(entry.clone());
+            }
             let Some(file) = record.filter(|record| record.revision == revision) else { continue };
             let transition = Transition { file, now_ms }.observe(&entry.version).attempted();
+            if let Some(error) = job.error.as_ref().filter(|error| error.has_code(&Code::WARNING_ABORT)) {
+                result.updates.extend(is_at_fault.then(|| transition.aborted(error)));
+                continue;
+            }
             let update = match (status, bound.zip(ledger.as_ref())) {
                 _ if loaded.is_some() => transition.done(),
                 _ if !is_current => continue,
+                (Some(file), _) if jobs::deliveries::is_withheld(view, job.id, file.file)? => {
+                    transition.withheld(&file.first_error)
+                }
                 (Some(file), _) if file.status == FileStatusKind::Failed => {
                     let diagnostic = jobs::file_diagnostic(view, job.id, file.file)?;
                     let is_transient = diagnostic.is_some_and(|known| known.code == Code::STORE_UNAVAILABLE);
@@ -81,9 +100,15 @@ impl BatchResult {
                             .clone()
                             .retryable(error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE)),
                     ),
-                    Some(error) if result.size == 1 => transition.failed(&error.clone().retryable(true)),
+                    Some(error) if result.size == 1 || (is_one_delivery && error.file().is_none()) => {
+                        transition.failed(&error.clone().retryable(true))
+                    }
                     _ => continue,
                 },
+                // Its record must stay, to hold back the rest of its delivery.
+                (None, _) if entry.version.size == 0 && fails_empty_files => {
+                    transition.failed(&Error::bad_data(SKIPPED_EMPTY))
+                }
                 _ if status.is_some() || entry.version.size == 0 => {
                     result.empty.push(entry);
                     transition.done()

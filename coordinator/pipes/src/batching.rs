@@ -7,6 +7,9 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
+/// A batch takes no further file once it has this size, so that a backlog of large files is committed in steps.
+pub(crate) const MAX_BATCH_BYTES: u64 = 64 << 30;
+
 #[derive(Clone, Copy)]
 pub(crate) struct Batching {
     pipe: PipeId,
@@ -51,9 +54,14 @@ impl Batching {
         self.cause = cause;
     }
 
+    /// The number of files for the current batch.
+    pub(crate) fn limit(&self) -> usize {
+        self.sizes[group(self.cause)]
+    }
+
     /// The files to examine for the current batch. Examining a waiting file again does not shorten the delay of new ones.
     pub(crate) fn due_files(&self, view: &dyn ReadView, now_ms: UnixMillis) -> Result<Vec<PipeFile>> {
-        let limit = self.sizes[group(self.cause)];
+        let limit = self.limit();
         let mut due = pipes::files_in_state(view, self.pipe, self.cause, now_ms, limit)?;
         if self.cause == FileState::Pending {
             for state in [FileState::Settling, FileState::Waiting] {

@@ -9,6 +9,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
+use stevedore_types::load_rules::LoadRules;
 
 use crate::settling::Settling;
 
@@ -32,6 +33,7 @@ pub struct BoundPipe {
     pub table: Table,
     pub is_external: bool,
     pub purges: bool,
+    pub rules: LoadRules,
     pub settling: Settling,
     pub on_change: Option<OnChange>,
     /// The SELECT of the COPY, if it has one.

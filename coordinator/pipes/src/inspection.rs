@@ -15,7 +15,9 @@ use stevedore_types::file_selector::FileSelector;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::baseline::ExistingFiles;
+use crate::batching::MAX_BATCH_BYTES;
 use crate::bound::BoundPipe;
+use crate::deliveries::Deliveries;
 use crate::intake::{change_files, propose_all};
 use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::Selection;
@@ -28,8 +30,6 @@ const HEAD_CONCURRENCY: usize = 64;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the version from a listing is used without asking the store again.
 const LISTED_VERSION_MS: i64 = 120_000;
-/// A batch takes no further file once it has this size, so that a backlog of large files is committed in steps.
-const MAX_BATCH_BYTES: u64 = 64 << 30;
 
 /// What the store reports about a file.
 struct Found {
@@ -49,6 +49,8 @@ pub(crate) struct Inspection {
     pub(crate) bound: BoundPipe,
     pub(crate) existing: ExistingFiles,
     pub(crate) trusts_listing: bool,
+    /// Set under ON_ERROR = SKIP_DELIVERY.
+    pub(crate) deliveries: Option<Deliveries>,
 }
 
 impl Inspection {
@@ -220,7 +222,12 @@ impl Inspection {
             let transition = Transition { file, now_ms };
             match found {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    updates.push(transition.missing(is_uploading || ledger.has_load(&path)?))
+                    // Removing the file is a way to resume a failed delivery, or a pipe that ON_WARNING has stopped.
+                    let PipeFile { state, attempts, observed, .. } = &transition.file;
+                    let is_withdrawn = *attempts > 0
+                        && observed.is_some()
+                        && (self.deliveries.is_some() || *state == FileState::Pending);
+                    updates.push(transition.missing(is_uploading || is_withdrawn || ledger.has_load(&path)?))
                 }
                 Err(error) => updates.push(transition.failed(&error)),
                 Ok(found) if self.existing.excludes(&transition.file, &found.version) => {
@@ -244,7 +251,7 @@ impl Inspection {
                     let unfinished = transition.unfinished(status, is_uploading, may_fill);
                     match unfinished.or_else(|| transition.obstacle(status, settle_time_ms, missing_marker)) {
                         Some(update) => updates.push(update),
-                        None if bytes < MAX_BATCH_BYTES => {
+                        None if bytes < MAX_BATCH_BYTES || self.deliveries.is_some() => {
                             bytes = version.size.saturating_add(bytes);
                             batch.push(BatchFile { entry: FileEntry { path, version }, revision });
                         }
@@ -252,6 +259,9 @@ impl Inspection {
                     }
                 }
             }
+        }
+        if let Some(deliveries) = &self.deliveries {
+            deliveries.keep_whole(&self.bound.scope, &mut batch, &mut updates, now_ms);
         }
         batch.sort_by(|a, b| a.entry.path.cmp(&b.entry.path));
         Ok((batch, updates, overwritten))

@@ -12,6 +12,7 @@ mod baseline;
 mod batch_result;
 mod batching;
 pub mod bound;
+mod deliveries;
 pub mod driver;
 mod event_access;
 pub mod events;

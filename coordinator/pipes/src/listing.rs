@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::pipes::{self, FileState, MAX_BACKLOG, NewFile, Origin, Pipe, PipeChange};
@@ -15,7 +16,7 @@ use stevedore_types::file_identity::FileEntry;
 
 use crate::baseline::ExistingFiles;
 use crate::bound::BoundPipe;
-use crate::intake::chunks;
+use crate::intake::{chunks, propose_all};
 use crate::labels;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
 use crate::selection::{Selection, compiled};
@@ -36,6 +37,7 @@ pub(crate) struct Listed {
     pub(crate) waited: Duration,
 }
 
+#[derive(Clone)]
 pub(crate) struct FileSearch {
     pub(crate) pipe: Pipe,
     pub(crate) bound: BoundPipe,
@@ -102,6 +104,18 @@ impl FileSearch {
         }
     }
 
+    /// Like [`Self::run`], but fails instead of waiting for the backlog, which the caller itself must load.
+    pub(crate) async fn enqueue_unknown(self, replica: &Replica) -> Result<()> {
+        let mut pages = self.bound.source.store.list(&self.prefix, ListOptions::default()).try_chunks(PAGE);
+        let search = Arc::new(self);
+        while let Some(page) = pages.try_next().await.map_err(|error| error.1)? {
+            let (view, shared) = (replica.local(), search.clone());
+            let (new, _) = blocking(move || shared.screen(&*view, page)).await??;
+            propose_all(replica, &search.pipe, new, PipeChange::Enqueue).await?;
+        }
+        Ok(())
+    }
+
     /// PATTERN is applied later: it is relative to the pipe's own prefix, and the files that it excludes count toward the
     /// cost of the listing. As in a COPY, having one permits reading the directory of a table.
     fn files(&self) -> Result<DataFiles> {
@@ -128,6 +142,14 @@ impl FileSearch {
             let record = if has_records { pipes::file(view, self.pipe.id, &path)? } else { None };
             let list = match record {
                 None if status()? != LedgerStatus::Done => &mut new,
+                // It waits for a bad file of its delivery, not for the marker.
+                Some(known)
+                    if known.state == FileState::Waiting
+                        && self.bound.rules.skips_deliveries
+                        && known.attempts > 0 =>
+                {
+                    continue;
+                }
                 Some(known) if known.state == FileState::Waiting => &mut waiting,
                 // A file that another statement has loaded is enqueued to remove its record.
                 Some(known)

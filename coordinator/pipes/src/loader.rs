@@ -1,5 +1,6 @@
 //! Loads the files of one pipe, a batch at a time, and records why it cannot.
 
+mod aborting;
 mod reloading;
 
 use std::sync::Arc;
@@ -14,15 +15,18 @@ use stevedore_state::pipes::{
     self, BatchFile, BatchTotals, FileState, Pipe, PipeChange, PipeStep, Stall, StallCause,
 };
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
+use self::aborting::Abort;
 use crate::baseline::ExistingFiles;
 use crate::batch_result::BatchResult;
 use crate::batching::Batching;
 use crate::bound::{Binder, BoundPipe};
+use crate::deliveries::Deliveries;
 use crate::inspection::Inspection;
 use crate::intake::{chunks, propose_all};
 use crate::labels;
@@ -54,6 +58,9 @@ pub(crate) struct Loader {
     started: Option<(JobId, String)>,
     /// The file that has stopped the pipe, and when.
     stopped_by: Option<(FileEntry, UnixMillis)>,
+    abort: Option<Abort>,
+    /// The last batch that this loader has started is a single delivery.
+    is_one_delivery: bool,
 }
 
 fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
@@ -89,6 +96,8 @@ impl Loader {
             tables: TableDirectories::default(),
             started: None,
             stopped_by: None,
+            abort: None,
+            is_one_delivery: false,
         }
     }
 
@@ -106,7 +115,8 @@ impl Loader {
         self.stopped_by.take_if(|_| !progress.would_reload);
         let may_load = !self.pipe.definition.is_paused
             && !progress.needs_baseline(&self.pipe)
-            && self.stopped_by.is_none();
+            && self.stopped_by.is_none()
+            && self.abort.is_none();
         let next = self.batching.next(&*self.replica.local(), &progress)?.filter(|_| may_load);
         let (now_ms, next_ms) =
             (self.replica.now_ms(), next.map_or(UnixMillis::MAX, |(at_ms, _)| at_ms).min(self.next_check_ms));
@@ -144,6 +154,10 @@ impl Loader {
             }
             return Ok(0);
         }
+        if let Some(abort) = self.abort.take() {
+            self.abort = self.would_abort_again(&bound, &abort).await?.then_some(abort);
+            return Ok(0);
+        }
         let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
         let has_work = progress.backlog() + progress.count(FileState::Retrying) > 0
             || (progress.would_reload && due.is_some());
@@ -169,9 +183,27 @@ impl Loader {
         };
         self.batching.begin(state);
         let (view, batching) = (self.replica.local(), self.batching);
-        let due = blocking(move || batching.due_files(&*view, now_ms)).await??;
-        let inspection =
-            Inspection { pipe: self.pipe.clone(), bound, existing, trusts_listing: self.trusts_listing };
+        let mut due = blocking(move || batching.due_files(&*view, now_ms)).await??;
+        let deliveries = match bound.rules.skips_deliveries {
+            true => Some(
+                Deliveries::gather(
+                    &self.replica,
+                    (&self.pipe, &bound, &existing),
+                    &mut due,
+                    batching.limit(),
+                )
+                .await?,
+            ),
+            false => None,
+        };
+        self.is_one_delivery = deliveries.as_ref().is_some_and(|deliveries| deliveries.count() == 1);
+        let inspection = Inspection {
+            pipe: self.pipe.clone(),
+            bound,
+            existing,
+            trusts_listing: self.trusts_listing,
+            deliveries,
+        };
         let batch = inspection.run(&self.replica, &mut self.tables, due).await?;
         if self.stops_before(&inspection.bound, &batch).await? || batch.is_empty() {
             return Ok(());
@@ -209,8 +241,10 @@ impl Loader {
         let bound = if job.skipped.is_empty() { None } else { self.binder.bind(&self.pipe).await.ok() };
         let (view, pipe, ended, now_ms) =
             (self.replica.local(), self.pipe.clone(), job.clone(), self.replica.now_ms());
+        let is_one_delivery = self.is_one_delivery;
         let mut result =
-            blocking(move || BatchResult::of(&*view, &pipe, bound.as_ref(), &ended, now_ms)).await??;
+            blocking(move || BatchResult::of(&*view, &pipe, bound.as_ref(), &ended, is_one_delivery, now_ms))
+                .await??;
         self.record_empty(id, std::mem::take(&mut result.empty)).await?;
         if job.phase.is_committed() {
             let notes = jobs::job_notes(&*self.replica.local(), &job)?;
@@ -226,11 +260,16 @@ impl Loader {
             return self.set_stall(None).await;
         };
         self.trusts_listing = false;
-        if result.is_fault_of_file {
+        if error.has_code(&Code::WARNING_ABORT) {
+            let schema_id = jobs::job_spec(&*self.replica.local(), id)?.map(|spec| spec.schema_id);
+            self.abort = Some(Abort { file: result.file_at_fault, schema_id, on_ms: now_ms });
+            return self.stall(StallCause::Execution, error).await;
+        }
+        if result.file_at_fault.is_some() {
             return Ok(());
         }
         self.batching.failed(result.size);
-        if result.size == 1 || error.is_transient() {
+        if result.is_indivisible || error.is_transient() {
             self.stall(StallCause::Execution, error).await?;
         }
         Ok(())

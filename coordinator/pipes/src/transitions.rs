@@ -171,7 +171,19 @@ impl Transition {
         }
     }
 
-    fn wait(&self, reason: &str) -> FileUpdate {
+    /// Another file of its delivery has failed. That counts as one attempt, however often it happens.
+    pub(crate) fn withheld(mut self, reason: &str) -> FileUpdate {
+        self.file.attempts = self.file.attempts.max(1);
+        self.wait(reason)
+    }
+
+    /// ON_WARNING = ABORT has stopped the pipe at this file, which stays in the queue.
+    pub(crate) fn aborted(mut self, error: &Error) -> FileUpdate {
+        self.file.attempts = 1;
+        self.put(FileState::Pending, self.file.due_ms.min(self.now_ms), &error.to_string())
+    }
+
+    pub(crate) fn wait(&self, reason: &str) -> FileUpdate {
         self.wait_in(FileState::Waiting, reason)
     }
 
@@ -183,7 +195,7 @@ impl Transition {
     }
 
     /// The file is examined once a day, so that its record does not outlive it.
-    fn give_up(&self, state: FileState, reason: &str) -> FileUpdate {
+    pub(crate) fn give_up(&self, state: FileState, reason: &str) -> FileUpdate {
         self.put(state, self.now_ms + DAY_MS, reason)
     }
 

@@ -710,7 +710,7 @@ def test_an_unsupported_table_is_rejected_by_name(lake, java, version, kind, nam
         ("REVERT FILE 'a.csv' IN {t}", "REVERT"),
         ("REVERT FILE 'a.csv' IN {t} DRY RUN", "REVERT"),
         ("COPY INTO {t} FROM @landing ON_CHANGE = REPLACE", "ON_CHANGE = REPLACE"),
-        ("COPY INTO {t} FROM @landing ON_ERROR = CONTINUE REJECTS = r", "REJECTS"),
+        ("COPY INTO {t} FROM @landing ON_ERROR = CONTINUE REJECTS = {db}.r", "REJECTS"),
         ("OPTIMIZE TABLE {t}", "OPTIMIZE"),
         ("ALTER TABLE {t} SET OPTIONS (AUTO_OPTIMIZE = TRUE)", "AUTO_OPTIMIZE"),
         ("CREATE TABLE {db}.n (id INT) DATA_RETENTION_PERIOD_IN_HOURS = 1", "DATA_RETENTION"),

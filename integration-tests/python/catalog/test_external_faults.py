@@ -111,9 +111,9 @@ class Target:
     def sql(self, text):
         return self.coordinator.sql(text)
 
-    def add_file(self):
+    def add_file(self, bad_rows=""):
         file = next(numbers)
-        self.path_of(file).write_text("".join(f"{id},\\N\n" for id in ids_of([file])))
+        self.path_of(file).write_text("".join(f"{id},\\N\n" for id in ids_of([file])) + bad_rows)
         self.files.append(file)
         return file
 
@@ -128,6 +128,17 @@ class Target:
 
     def start_load(self, options="", prefix=""):
         return Load(self, options, prefix)
+
+    def start_load_with_rejects(self):
+        """The new file also has a bad row."""
+        return Load(self, self.rejects_options, "", bad_rows="bad,row\n")
+
+    @property
+    def rejects_options(self):
+        return f"ON_ERROR = CONTINUE REJECTS = {self.stage}_rejects"
+
+    def rejected(self):
+        return sorted(row["raw_record"] for row in self.sql(f"SELECT raw_record FROM {self.stage}_rejects"))
 
     def preload(self):
         file = self.add_file()
@@ -232,8 +243,8 @@ def ids_of(files):
 class Load:
     """A COPY of one new file, running in the background."""
 
-    def __init__(self, target, options, prefix):
-        self.target, self.file = target, target.add_file()
+    def __init__(self, target, options, prefix, bad_rows=""):
+        self.target, self.file = target, target.add_file(bad_rows)
         self.result = in_background(target.copy, f"FILES = ('{self.file}.csv') {options}", prefix)
 
     def job(self):
@@ -542,6 +553,53 @@ def load_paused_at(target, point, coordinator=None):
         load = target.start_load()
         wait_for_arrival()
         yield load
+
+
+@applied_or_not
+def test_rejected_rows_are_kept_once_after_a_lost_response(target, is_applied):
+    target.lose(is_attempt, is_applied)
+    load = target.start_load_with_rejects()
+    load.assert_committed()
+    assert target.rejected() == ["bad,row"]
+    target.check()
+
+
+def test_a_refused_commit_keeps_no_rejected_rows(target):
+    target.fail(is_attempt, error_response(403))
+    load = target.start_load_with_rejects()
+    load.assert_failed("aborted")
+    assert target.rejected() == []
+    target.repair()
+    good = target.add_file()
+    assert target.copy(target.rejects_options) == [load.file, good]
+    assert target.rejected() == ["bad,row"]
+    assert target.path_of(good).exists()
+
+
+def test_a_rejects_table_that_is_dropped_between_the_commits_causes_a_warning(target):
+    attempt = target.hold(is_attempt)
+    load = target.start_load_with_rejects()
+    attempt.wait()
+    target.sql(f"DROP TABLE {target.stage}_rejects")
+    attempt.release()
+    load.assert_committed()
+    assert target.sql(f"SELECT 1 FROM system.load_warnings WHERE job = '{load.job()['id']}' AND code = 'lost_rejects'")
+
+
+def test_a_pipe_keeps_the_rejected_rows_of_a_failed_delivery_once(empty):
+    good, bad, name = empty.add_file(), empty.add_file("bad,row\n"), empty.stage
+    (empty.folder / "_SUCCESS").touch()
+    options = f"MARKER_FILE = '_SUCCESS' SETTLE_TIME = 0 ON_ERROR = SKIP_DELIVERY REJECTS = {name}_rejects"
+    empty.sql(f"CREATE PIPE {name} MAX_DELAY = 0 AS COPY INTO {empty.full_name} FROM @{name} {options}")
+    empty.sql(f"ALTER PIPE {name} REFRESH")
+    wait_for(lambda: empty.sql(f"SELECT 1 FROM system.pipe_files WHERE pipe = '{name}' AND attempts > 1"))
+    empty.assert_rows([])
+    empty.path_of(bad).unlink()
+    empty.sql(f"ALTER PIPE {name} RETRY")
+    wait_for(lambda: not empty.sql(f"SELECT 1 FROM system.pipe_files WHERE pipe = '{name}'"))
+    empty.sql(f"DROP PIPE {name}")
+    empty.assert_rows([good])
+    assert empty.rejected() == ["bad,row"]
 
 
 def test_kill_sends_nothing_before_an_attempt_is_recorded(target):
@@ -1095,6 +1153,17 @@ class TestFailover:
         load.assert_committed()
         target.coordinator = leader
         target.check()
+
+    def test_between_the_rows_and_the_rejected_rows(self, cluster, target):
+        with contextlib.ExitStack() as pause:
+            wait_for_arrival = pause.enter_context(cluster.leader().pause("commit-external-rejects"))
+            load = target.start_load_with_rejects()
+            wait_for_arrival()
+            with self.without_leader(cluster, "frozen"):
+                pause.close()
+                assert load.outcome() == "committed"
+        target.check()
+        assert target.rejected() == ["bad,row"]
 
     @pytest.mark.parametrize("failure", ["killed", "frozen"])
     def test_the_old_leaders_attempt_arrives_before_the_new_leaders(self, cluster, target, failure):

@@ -63,6 +63,7 @@ impl Code {
     pub const ROLLED_BACK: Self = Self::new("rolled_back");
     pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
     pub const PURGE_REFUSED: Self = Self::new("purge_refused");
+    pub const LOST_REJECTS: Self = Self::new("lost_rejects");
     pub const REJECTS_LIMIT: Self = Self::new("rejects_limit");
     pub const RELOADED_FILE: Self = Self::new("reloaded_file");
     pub const REUSED_NAME: Self = Self::new("reused_name");

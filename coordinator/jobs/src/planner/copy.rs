@@ -17,6 +17,7 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
+use stevedore_state::jobs::deliveries::DeliveryStep;
 use stevedore_state::jobs::{self, ClaimRule, Job, JobFile, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::ledger::{
     Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger, TableLedger,
@@ -30,9 +31,11 @@ use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
+use super::deliveries::{self, Deliveries};
 use super::duplicates::Duplicates;
 use super::other_routes;
 use super::screening::{Screened, Screening, changed_error};
@@ -66,7 +69,7 @@ impl Claimed {
 /// # Errors
 /// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
-    claim_files(replica, source, job, &OnWarning::default(), async { Ok(None) }).await
+    claim_files(replica, source, job, &LoadRules::default(), async { Ok(None) }).await
 }
 
 /// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
@@ -74,12 +77,12 @@ pub(crate) async fn claim_files(
     replica: &Replica,
     source: &ResolvedSource,
     job: JobId,
-    on_warning: &OnWarning,
+    rules: &LoadRules,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
-    let mut notes = claim(replica, job, source, on_warning, fingerprint).await?;
-    notes.extend(check_contents(replica, job, source, on_warning).await?);
+    let mut notes = claim(replica, job, source, rules, fingerprint).await?;
+    notes.extend(check_contents(replica, job, source, &rules.on_warning).await?);
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
@@ -153,6 +156,32 @@ impl Candidates {
         };
         let view = replica.local();
         Ok(Self::Batch(blocking(move || batch_files(&*view, pipe, job)).await??.into_iter()))
+    }
+
+    /// Surveys the deliveries of the files. A listing then starts again.
+    async fn deliveries<'a>(
+        &mut self,
+        replica: &'a Replica,
+        table: &catalog::Table,
+        source: &'a ResolvedSource,
+        selection: (ClaimRule, &'a jobs::LoadOptions),
+    ) -> Result<Deliveries<'a>> {
+        let batch = match self {
+            Self::Listing(_) => None,
+            Self::Batch(files) => Some(files.clone().map(|file| file.entry).collect()),
+        };
+        let deliveries = Deliveries::survey(replica, table, source, selection, batch).await?;
+        if let Self::Listing(files) = self {
+            **files = deliveries.listing()?;
+        }
+        Ok(deliveries)
+    }
+
+    fn listed(&self) -> Option<&DataFiles> {
+        match self {
+            Self::Listing(files) => Some(files),
+            Self::Batch(_) => None,
+        }
     }
 
     async fn next(&mut self) -> Result<Option<FileEntry>> {
@@ -279,7 +308,7 @@ async fn claim(
     replica: &Replica,
     job: JobId,
     source: &ResolvedSource,
-    on_warning: &OnWarning,
+    rules: &LoadRules,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Vec<Note>> {
     let (table, rule) = {
@@ -292,6 +321,12 @@ async fn claim(
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
     let options = jobs::load_options(&*replica.local(), job)?;
+    let mut listing = Candidates::of(replica, job, &options, source).await?;
+    let (on_warning, mut deliveries) = (&rules.on_warning, None);
+    if rules.skips_deliveries {
+        deliveries::propose(replica, job, DeliveryStep::Begin).await?;
+        deliveries = Some(listing.deliveries(replica, &table, source, (rule, &options)).await?);
+    }
     let mut screening = Screening::open(replica, &table, source, rule, &options, fingerprint).await?;
     let linked = StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
     for alias in screening.aliases() {
@@ -300,7 +335,6 @@ async fn claim(
         }
     }
     let (mut unsent, mut findings) = (Unsent::default(), Findings::default());
-    let mut listing = Candidates::of(replica, job, &options, source).await?;
     let counted = metrics::counter!("stevedore_listed_files_total");
     let mut proposed = FuturesOrdered::new();
     let mut chunk: Vec<ListedFile> = Vec::new();
@@ -322,11 +356,19 @@ async fn claim(
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
-            if screening.holds_back(&file).await? {
-                continue;
-            }
+            let is_held = screening.holds_back(&file).await?;
+            let admitted = match &mut deliveries {
+                Some(deliveries) => {
+                    deliveries.admit(&file, listing.listed().and_then(DataFiles::manifest), is_held)?
+                }
+                None => (!is_held).then_some(taken),
+            };
+            let Some(taken) = admitted else { continue };
             let mut screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
             let skip = screened.skip;
+            if let Some(deliveries) = &mut deliveries {
+                deliveries.screened(&file.path, &screened, on_warning);
+            }
             if findings.apply(on_warning, (&file.path, name), &screened.notes)? {
                 // Otherwise the next COPY would load it without the warning.
                 screened.superseded = None;
@@ -339,7 +381,7 @@ async fn claim(
                     return Err(changed_error(name));
                 }
                 // With FORCE, this job may already hold the file.
-                Some(SkipReason::OverMaxFiles) if rule.force => {}
+                Some(SkipReason::OverMaxFiles) if rule.force && deliveries.is_none() => {}
                 // TRUNCATE would end this load. After a concurrent REVERT … FORGET, the next COPY loads the file.
                 Some(
                     reason @ (SkipReason::AlreadyLoaded
@@ -352,6 +394,9 @@ async fn claim(
                 }
                 None if is_local => new_paths.push(file.path.clone()),
                 Some(SkipReason::Changed | SkipReason::Claimed | SkipReason::Empty) | None => {}
+            }
+            if let Some(deliveries) = &mut deliveries {
+                deliveries.sent(&file.path);
             }
             let name = name.to_owned();
             bytes += file.path.len() + name.len() + 160;
@@ -383,6 +428,9 @@ async fn claim(
             };
             let Some(response) = response else { break };
             for outcome in response? {
+                if let Some(deliveries) = &mut deliveries {
+                    deliveries.claimed(&outcome);
+                }
                 duplicates += u64::from(outcome == ClaimOutcome::AlreadyLoaded);
                 // A path that is listed twice (FILES, overlapping globs) is one file.
                 if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {
@@ -399,6 +447,11 @@ async fn claim(
     for chunk in number..chunks {
         replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
     }
+    let mut notes = Vec::new();
+    if let Some(mut deliveries) = deliveries {
+        notes = deliveries.conclude(listing.listed());
+        deliveries.record(job).await?;
+    }
     let no_match = if listed == 0 {
         Some(Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await))
     } else {
@@ -414,5 +467,11 @@ async fn claim(
         );
         if hint.is_empty() { note } else { note.with_option("FORCE = TRUE") }
     });
-    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(listing.notes(source)).collect())
+    Ok(notes
+        .into_iter()
+        .chain(no_match)
+        .chain(of_links)
+        .chain(screening.notes())
+        .chain(listing.notes(source))
+        .collect())
 }

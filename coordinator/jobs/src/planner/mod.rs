@@ -9,6 +9,8 @@ pub mod copy;
 mod copy_files;
 pub mod copy_questions;
 mod duplicates;
+#[doc(hidden)]
+pub mod deliveries;
 mod earlier_uploads;
 pub mod evolution;
 pub mod level;

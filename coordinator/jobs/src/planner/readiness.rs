@@ -8,8 +8,13 @@ use stevedore_types::clock::Clock;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
 
+/// The latest modification time of a settled file.
+pub(super) fn settled_until_ms(options: &LoadOptions, clock: &dyn Clock) -> Option<i64> {
+    let settle_time_ms = options.settle_time_ms.filter(|ms| *ms > 0)?;
+    Some(clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(settle_time_ms)))
+}
+
 pub(super) struct Readiness {
-    /// The latest modification time of a settled file.
     cutoff_ms: Option<i64>,
     markers: Option<MarkerFiles>,
     recent: FileTally,
@@ -23,10 +28,7 @@ impl Readiness {
         if options.pipe.is_some() {
             return None;
         }
-        let cutoff_ms = options
-            .settle_time_ms
-            .filter(|ms| *ms > 0)
-            .map(|ms| clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(ms)));
+        let cutoff_ms = settled_until_ms(options, clock);
         let markers = options
             .marker_file
             .as_ref()

@@ -306,12 +306,11 @@ impl JobCleanup {
                 kept.insert(sweep::file_name(&sweep::path_of(&file)?).to_owned());
             }
         }
-        if let Some(table) = job.table
-            && external_catalogs::link(&*view, table)?.is_some()
-        {
-            return external_upkeep::sweep(&self.context, &*view, job, kept);
-        }
         let (metadata_location, never_was) = match job.table {
+            Some(table) if external_catalogs::link(&*view, table)?.is_some() => {
+                external_upkeep::sweep(&self.context, &*view, job.clone(), kept.clone())?;
+                (None, false)
+            }
             Some(table) => (metadata_of(&*view, table)?, false),
             None => (self.planned_table(&*view, &job).await?, !committed),
         };

@@ -174,7 +174,9 @@ impl JobGroup<'_> {
         let view = self.context.replica.local();
         let mut ready = vec![self.job];
         for id in jobs::live_jobs_of_table(&*view, self.table.id)? {
+            // Only its own driver knows whether a job has withheld the files of its failed deliveries.
             if id != self.job
+                && !jobs::deliveries::has_deliveries(&*view, id)?
                 && ready.len() < MAX_GROUP_SIZE
                 && jobs::job(&*view, id)?.is_some_and(|job| job.is_ready())
             {
@@ -269,7 +271,9 @@ impl JobGroup<'_> {
         if observed.link.open.is_none() {
             rejected_files::record(self.context, &job, &spec).await?;
         }
-        let append = JobChange::of(self.context, &job, &spec, columns).await?.append;
+        let change = JobChange::of(self.context, &job, &spec, columns).await?;
+        super::external_rejects::check(self.context, &change).await?;
+        let append = change.append;
         // The new columns are already committed, and the load record is written to the cluster's own warehouse.
         let append = Append { evolution: None, loads: Loads::None, ..append };
         if job.doubt().is_some() || now_ms - job.created_on_ms > CHECK_FILES_AFTER_MS {

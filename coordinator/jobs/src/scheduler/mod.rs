@@ -12,8 +12,10 @@ mod cleanup;
 mod column_rewrite;
 mod columns;
 pub mod decide;
+mod deliveries;
 #[doc(hidden)]
 pub mod external_commits;
+mod external_rejects;
 mod external_upkeep;
 mod helpers;
 mod job_change;

@@ -16,8 +16,8 @@ use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
 use super::{
-    column_rewrite, columns, external_commits, rejected_files, removal, table_commits, transaction_commits,
-    unload, unread_files,
+    column_rewrite, columns, deliveries, external_commits, external_rejects, rejected_files, removal,
+    table_commits, transaction_commits, unload, unread_files,
 };
 use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
@@ -40,9 +40,8 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 return Ok(());
             }
             let fingerprint = rejected_files::fingerprint(context, job, &plan);
-            let on_warning = plan.rules()?.on_warning;
-            let mut claimed =
-                copy::claim_files(&context.replica, &source, job, &on_warning, fingerprint).await?;
+            let rules = plan.rules()?;
+            let mut claimed = copy::claim_files(&context.replica, &source, job, &rules, fingerprint).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
@@ -54,7 +53,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 Ok(note) => claimed.notes.extend(note),
                 Err(error) => tracing::debug!(%job, %error, "the table was not checked for rollbacks"),
             }
-            on_warning.check(&claimed.notes)?;
+            rules.on_warning.check(&claimed.notes)?;
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)
@@ -101,6 +100,9 @@ async fn rollback_note(context: &Context, job: JobId) -> Result<Option<Note>> {
 /// # Errors
 /// Conflict if the rows no longer fit the table; storage; rejected commands.
 pub async fn commit(context: &Context, job: &Job) -> Result<()> {
+    if !deliveries::settle(context, job).await? {
+        return Ok(());
+    }
     let id = job.id;
     if let Some(table) = job.table
         && external_catalogs::link(&*context.replica.local(), table)?.is_some()
@@ -152,7 +154,8 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
 /// Storage; rejected commands.
 pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()> {
     let spec = context.spec(job.id)?;
-    let JobPlan::Copy(plan) = JobPlan::of(context, &spec).await? else {
+    external_rejects::commit(context, job, &spec).await?;
+    let (true, JobPlan::Copy(plan)) = (spec.purge, JobPlan::of(context, &spec).await?) else {
         return context.replica.propose(Command::EndPurge { job: job.id }).await.map(|_| ());
     };
     let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;

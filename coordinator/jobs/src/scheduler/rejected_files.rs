@@ -52,7 +52,10 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
             let view = &*context.replica.local();
             // It has no rejected rows that another attempt would repeat.
             let has_only_warning = file.errors == 1 && jobs::on_warning::is_skipped(view, job.id, file.file)?;
-            if !has_only_warning && !jobs::is_unreadable(view, job.id, file.file)? {
+            if !has_only_warning
+                && !jobs::deliveries::is_withheld(view, job.id, file.file)?
+                && !jobs::is_unreadable(view, job.id, file.file)?
+            {
                 files.push(file.file);
             }
         }

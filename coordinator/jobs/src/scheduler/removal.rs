@@ -168,7 +168,11 @@ Error::bad_data(format!("the new version of {} cannot be read to the end, so it 
 }
 
 /// The names of those files of a job whose earlier rows it would replace.
-async fn with_rows_to_replace(replica: &Replica, job: JobId, files: Vec<FileIndex>) -> Result<FileTally> {
+pub(super) async fn with_rows_to_replace(
+    replica: &Replica,
+    job: JobId,
+    files: Vec<FileIndex>,
+) -> Result<FileTally> {
     let mut names = FileTally::default();
     if files.is_empty() || !replaces(replica, job)? {
         return Ok(names);

@@ -39,6 +39,7 @@ pub(crate) fn claim(
     let ledger = TableLedger { table, generation: job.ledger_generation };
     let (has_marks, on_change) =
         (ledger.has_marks(writes.view())?, jobs::load_options(writes.view(), id)?.on_change);
+    let max_files = if jobs::deliveries::has_deliveries(writes.view(), id)? { None } else { spec.max_files };
     let other_names = OtherNames::of(writes.view(), table, &job, files)?;
     let mut skipped: BTreeMap<(SkipReason, Option<JobId>), SkippedFiles> = BTreeMap::new();
     let mut outcomes = Vec::with_capacity(files.len());
@@ -54,7 +55,7 @@ pub(crate) fn claim(
         let stored: LedgerEntry = writes.read(&key)?.unwrap_or_default();
         let entry = ledger.settle(writes, (job.store, &file.path), stored, &mut known)?;
         let own = entry.claims.iter().find(|claim| claim.job == id).map(|claim| claim.file);
-        let rule = ClaimRule { force: spec.force, max_files: spec.max_files };
+        let rule = ClaimRule { force: spec.force, max_files };
         let mut under_all_names = other_names.entry(writes.view(), &file.path)?;
         under_all_names.merge(entry.clone());
         let marks = (has_marks && rule.needs_status(on_change)).then_some(ledger);

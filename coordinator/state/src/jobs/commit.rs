@@ -246,7 +246,8 @@ pub(crate) fn finish(
             crate::pipes::after_commit(writes, job, spec, ledger)?;
         }
     }
-    let phase = if spec.purge && job.files > 0 { JobPhase::Purging } else { JobPhase::Committed };
+    let has_work = jobs::external_rejects::mark_pending(writes, job)? || (spec.purge && job.files > 0);
+    let phase = if has_work { JobPhase::Purging } else { JobPhase::Committed };
     leave_loading(writes, job, phase)?;
     Ok(summary)
 }

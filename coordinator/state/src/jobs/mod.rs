@@ -12,9 +12,13 @@ pub(crate) mod columns;
 pub(crate) mod commit;
 pub(crate) mod create;
 mod data_files;
+#[doc(hidden)]
+pub mod deliveries;
 pub(crate) mod diagnostics;
 pub(crate) mod end;
 mod error_index;
+#[doc(hidden)]
+pub mod external_rejects;
 pub(crate) mod file_runs;
 pub(crate) mod group_commit;
 mod history;
@@ -237,7 +241,7 @@ pub enum JobPhase {
     Running,
     /// Every slice is accepted, and the commit is in progress.
     Committing,
-    /// Committed; loaded files are being deleted.
+    /// Committed; loaded files are being deleted, or the rejected rows of a load into an external table are being added.
     Purging,
     /// Ended: the rows are in the table.
     Committed,

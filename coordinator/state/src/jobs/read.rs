@@ -179,7 +179,7 @@ impl SliceLookup<'_> {
     fn counts(&mut self, part: &FilePart) -> Result<bool> {
         // Every report of a committed job comes from the accepted attempt, because a slice is accepted only after that attempt
         // has reported on each of its parts.
-        if self.job.phase.is_committed() {
+        if self.job.phase.is_committed() || part.slice == super::deliveries::NO_SLICE {
             return Ok(true);
         }
         if !self.known.contains_key(&part.slice) {

@@ -47,7 +47,9 @@ pub(super) fn start(writes: &mut WriteSet<'_>, job: JobId) -> Result<()> {
     if writes.level()? < 2 {
         return Ok(());
     }
-    let statistics = JobStatistics { planned_on_ms: writes.now_ms, ..JobStatistics::default() };
+    // Files may have been withheld while they were claimed.
+    let earlier = job_statistics(writes.view(), job)?.unwrap_or_default();
+    let statistics = JobStatistics { planned_on_ms: writes.now_ms, ..earlier };
     writes.put(keys::job_statistics(job), &statistics)
 }
 

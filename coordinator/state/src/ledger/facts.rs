@@ -7,7 +7,9 @@ use stevedore_types::ids::{FileIndex, JobId};
 
 use super::adoption::{self, AdoptedFile, Adoption};
 use super::{LoadId, LoadedBy, StoreLedger, TableLedger};
+use crate::changes::TableCommit;
 use crate::jobs::create::{require, wrong_phase};
+use crate::jobs::deliveries::DeliveryStep;
 use crate::jobs::{self, JobSpec, LoadOptions};
 use crate::keys::{self, Key};
 use crate::result::CommandResult;
@@ -47,6 +49,9 @@ pub enum LoadStep {
     SkipListed(Vec<(String, Note)>),
     /// Workers have left out these files because of ON_WARNING.
     RecordSkipped(Vec<FileIndex>),
+    Delivery(DeliveryStep),
+    /// Adds the rejected rows of a committed load into an external table to its rejects table.
+    CommitRejects(Box<TableCommit>),
     /// Creates the job.
     CreateAdoption {
         spec: Box<JobSpec>,
@@ -65,7 +70,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outc
         jobs::load_options::create_load(writes, id, spec, options)?;
     }
     let job = require(writes, id)?;
-    let Some(ledger) = TableLedger::of_job(&job).filter(|_| job.phase.is_loading()) else {
+    let is_in_time = job.phase.is_loading() || matches!(step, LoadStep::CommitRejects(_));
+    let Some(ledger) = TableLedger::of_job(&job).filter(|_| is_in_time) else {
         return refuse(wrong_phase(&job, "it no longer changes the ledger"));
     };
     match step {
@@ -76,6 +82,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outc
             let stores = StoreLedger::of_number(writes.view(), ledger, job.store)?;
             loads.iter().try_for_each(|(path, load)| stores.supersede(writes, path, *load))?;
         }
+        LoadStep::Delivery(step) => jobs::deliveries::run(writes, job, step)?,
+        LoadStep::CommitRejects(table) => return jobs::external_rejects::commit(writes, id, table),
         LoadStep::CreateAdoption { facts, .. } => ledger.put_facts(writes, id, facts)?,
         LoadStep::AcceptAdopted { first, files } => adoption::accept(writes, ledger, job, *first, files)?,
     }

@@ -71,6 +71,8 @@ pub enum Effects {
     Job { job: JobId, tables: Vec<Table>, overwrite: bool },
     /// Ends several jobs that only append.
     Jobs { jobs: Vec<JobId>, table: Table },
+    /// Records that `table` has received the rejected rows of a committed load into an external table.
+    Rejects { job: JobId, table: Table },
     /// Makes the attempts of the open commit to an external table fail.
     Fence,
     /// Creates the table and ends the job: CREATE TABLE AS. The commit conflicts unless `replaced` is still at this version.

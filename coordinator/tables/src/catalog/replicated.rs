@@ -11,6 +11,7 @@ use stevedore_state::command::{
     Command, FieldIds, GroupCommit, JobCommit, NewTable, TableChange, TableChangeKind, TableCommit,
     TableContents,
 };
+use stevedore_state::ledger::LoadStep;
 use stevedore_state::result::{
     self, CommandResult, GroupCommitOutcome, TableCommitOutcome, TransactionOutcome,
 };
@@ -123,6 +124,7 @@ impl ReplicatedCatalog<'_> {
                 Effects::Prepare { .. } | Effects::CreateTable { .. } | Effects::Fence => {}
                 Effects::Job { .. }
                 | Effects::Jobs { .. }
+                | Effects::Rejects { .. }
                 | Effects::Statement { .. }
                 | Effects::External { .. }
                 | Effects::Maintenance { .. } => {
@@ -204,6 +206,10 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
         Effects::Jobs { jobs, table } => {
             Command::CommitJobs(GroupCommit { jobs: jobs.clone(), table: version()?.table_commit(table) })
         }
+        Effects::Rejects { job, table } => Command::LoadStep {
+            job: *job,
+            step: LoadStep::CommitRejects(Box::new(version()?.table_commit(table))),
+        },
         Effects::CreateTable { job, table, replaced } => {
             let table = NewTable {
                 transient: table.transient,

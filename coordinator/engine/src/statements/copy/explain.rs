@@ -11,6 +11,7 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
+use stevedore_jobs::planner::deliveries::Deliveries;
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
 use stevedore_jobs::planner::planning::pack_rule;
 use stevedore_jobs::planner::screening::{Screened, Screening, changed_error, fingerprint};
@@ -234,17 +235,26 @@ impl Engine {
             Screening::open(&self.replica, &bound.table, &source, rule, options, fingerprint).await?;
         let (mut found, mut taken, mut listed) = (ListingSummary::default(), 0u32, 0usize);
         let looked_into = if bound.plan.evolution.is_some() { MAX_EVOLUTION_FILES } else { SAMPLED_FILES };
-        let mut listing = source.files_to_load(bound.manifest)?;
+        let options = &LoadOptions { manifest: bound.manifest, ..options.clone() };
+        let (mut listing, mut deliveries) = (source.files_to_load(bound.manifest)?, None);
+        if bound.options.skips_deliveries {
+            let found =
+                Deliveries::survey(&self.replica, &bound.table, &source, (rule, options), None).await?;
+            listing = deliveries.insert(found).listing()?;
+        }
         while let Some(file) = listing.next().await? {
             listed += 1;
             if listed > MAX_LISTED {
                 return Err(Error::exhausted(format!("more than {MAX_LISTED} files match"))
                     .hint("EXPLAIN examines no more than that; narrow the path, or add PATTERN or FILES"));
             }
-            if screening.holds_back(&file).await? {
-                continue;
-            }
-            let Screened { outcome, skip, status: version, .. } = screening.screen(&file, taken).await?;
+            let is_held = screening.holds_back(&file).await?;
+            let admitted = match &mut deliveries {
+                Some(deliveries) => deliveries.admit(&file, listing.manifest(), is_held)?,
+                None => (!is_held).then_some(taken),
+            };
+            let Some(counted) = admitted else { continue };
+            let Screened { outcome, skip, status: version, .. } = screening.screen(&file, counted).await?;
             let (status, is_new) = (skip.map_or("new", SkipReason::as_str), skip.is_none());
             let detail = match outcome {
                 ClaimOutcome::ClaimedBy(job) => Some(format!("by job {job}")),
@@ -281,6 +291,7 @@ impl Engine {
         found.notes = no_match
             .into_iter()
             .chain(Note::texts(screening.notes()))
+            .chain(deliveries.into_iter().flat_map(|mut found| Note::texts(found.conclude(Some(&listing)))))
             .chain(source.notes(&listing))
             .collect();
         Ok(found)

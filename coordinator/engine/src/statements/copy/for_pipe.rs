@@ -217,6 +217,7 @@ pub(crate) async fn bind_pipe_copy(
     Ok(BoundPipe {
         digest: selection_digest(&bound.plan, &source)?,
         transform: bound.plan.transform.map(|transform| transform.sql),
+        rules: bound.options.rules(),
         purges: bound.options.purge(),
         settling: Settling::new(&scope, bound.options.settle_time_ms),
         scope,

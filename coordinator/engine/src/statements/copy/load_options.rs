@@ -81,7 +81,7 @@ impl Engine {
         ];
         for (option, is_own) in restricted.into_iter().flatten() {
             let option = if is_own { option.to_owned() } else { format!("the stage's option {option}") };
-            if let Some(external) = &table.external {
+            if let Some(external) = table.external.as_ref().filter(|_| replaces) {
                 return Err(Error::not_supported(format!(
                     "{option} for the external table '{}'",
                     external.name
@@ -91,6 +91,9 @@ impl Engine {
                 return Err(Error::not_supported(format!("{option} in a transaction"))
                     .hint("run the COPY outside of BEGIN … COMMIT, or with autocommit"));
             }
+        }
+        if table.external.is_some() && options.rejects.is_some() {
+            self.replica.require_level(3, "REJECTS for an external table")?;
         }
         if replaces && copy.options.on_change.is_none() {
             let mut needs = Needs::default();
@@ -113,7 +116,11 @@ impl Engine {
                     .hint("name another table; it is created if it is missing"))
             }
             Some(name) => match external_name(&*self.replica.local(), handle, name)? {
-                Some(name) => Err(Error::not_supported(format!("the external table '{name}' as REJECTS"))),
+                Some(name) => Err(Error::not_supported(format!("the external table '{name}' as REJECTS"))
+                    .hint(format!(
+                        "name a table of the default catalog: REJECTS = default.default.{}",
+                        quote::identifier(&name.table)
+                    ))),
                 None => check_rejects_of_stage(
                     &Rights::of(self.replica.local(), &handle.who)?,
                     copy,

@@ -196,12 +196,8 @@ impl<'a> Planner<'a> {
     /// Overrides the stage's options where they would load a file twice.
     fn copy_options(&self) -> Result<Vec<String>> {
         let (request, of_stage) = (self.request, &self.settings.copy_options);
-        if self.settings.is_external
-            && (request.rejects.is_some() || request.on_change == Some(OnChange::Replace))
-        {
-            return Err(Error::not_supported(
-                "keeping rejected rows or replacing files in an external catalog",
-            ));
+        if self.settings.is_external && request.on_change == Some(OnChange::Replace) {
+            return Err(Error::not_supported("replacing files in an external catalog"));
         }
         let inherited =
             CopyOptions { on_error: None, on_change: None, force: None, lossless: None, ..of_stage.clone() }
