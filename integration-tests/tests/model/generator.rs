@@ -241,6 +241,10 @@ impl Generator {
                 options.push(self.pick(group));
             }
         }
+        if options.contains(&Marker) && self.chance(0.6) {
+            options.retain(|option| !matches!(option, Continue | SkipFile));
+            options.push(SkipDelivery);
+        }
         options
     }
 }

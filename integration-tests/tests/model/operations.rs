@@ -99,6 +99,8 @@ pub enum Opt {
     FailChanged,
     Purge,
     Marker,
+    /// Takes effect with `Marker`, and without another ON_ERROR.
+    SkipDelivery,
     /// A PATTERN for the files named `a.csv`.
     Pattern,
     /// A WHERE for the directory `day=1`.
@@ -107,6 +109,11 @@ pub enum Opt {
     RowFilter,
     Events,
     SmallBatches,
+}
+
+pub fn skips_deliveries(options: &Options) -> bool {
+    [Opt::SkipDelivery, Opt::Marker].iter().all(|option| options.contains(option))
+        && ![Opt::Continue, Opt::SkipFile].iter().any(|option| options.contains(option))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use stevedore_integration_tests::site::{STAGE, create_pipe};
 use uuid::Uuid;
 
-use super::operations::{Dml, Op, Opt, Options, Reversal};
+use super::operations::{Dml, Op, Opt, Options, Reversal, skips_deliveries};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
@@ -21,7 +21,8 @@ pub fn unique_name() -> String {
 
 pub fn copy(options: &Options) -> String {
     let (mut source, mut clauses) = ("FROM @s", Vec::new());
-    let tolerates_errors = options.contains(&Opt::Continue) || options.contains(&Opt::SkipFile);
+    let tolerates_errors =
+        options.contains(&Opt::Continue) || options.contains(&Opt::SkipFile) || skips_deliveries(options);
     for option in options {
         match option {
             Opt::Continue => clauses.push("ON_ERROR = CONTINUE"),
@@ -33,6 +34,9 @@ pub fn copy(options: &Options) -> String {
             Opt::FailChanged => clauses.push("ON_CHANGE = ERROR"),
             Opt::Purge => clauses.push("PURGE = TRUE"),
             Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
+            Opt::SkipDelivery => {
+                clauses.extend(skips_deliveries(options).then_some("ON_ERROR = SKIP_DELIVERY"))
+            }
             Opt::Pattern => clauses.push("PATTERN = '.*a[.]csv'"),
             Opt::FirstDay => source = "(id, v) FROM (SELECT id, v FROM @s WHERE day = 1)",
             Opt::RowFilter => source = "(id, v) FROM (SELECT id, v FROM @s WHERE v <> 'first')",

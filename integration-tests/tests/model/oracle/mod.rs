@@ -4,6 +4,7 @@
 //! that explains it ([`table`]), and each file that stays unloaded needs a true reason ([`reports`]).
 
 mod delivery;
+mod directories;
 mod effects;
 mod reports;
 mod table;
@@ -24,6 +25,8 @@ pub enum Rule {
     WrongValue,
     /// No running load could have loaded exactly these rows.
     WrongLoad,
+    /// SKIP_DELIVERY has loaded only a part of a directory.
+    PartialDirectory,
     PurgedUnloaded,
     NeverLoaded,
     /// A file is reported as failed, skipped or waiting without a cause.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use stevedore_integration_tests::site::Row;
 
 use super::delivery::{Delivery, Loader, State};
+use super::directories::waits_for_sibling;
 use super::{Check, Oracle, Rule};
 use crate::model::content::{Content, bad_record};
 use crate::model::operations::{Opt, Options, Route};
@@ -19,7 +20,7 @@ impl Oracle {
     /// After a load that succeeded undisturbed.
     pub fn check_load(&self, route: Route, options: &Options) -> Check {
         let loader = &Loader { route: Some(route), options: options.clone() };
-        for file in self.unloaded(loader) {
+        for file in self.unloaded(loader).filter(|file| !self.may_withhold(loader, file)) {
             if !self.must_wait(loader, file) && !self.may_skip(loader, file) && !self.may_fail(loader, file) {
                 return Rule::NeverLoaded.broken(format!("{route:?} {options:?} did not load {file}"));
             }
@@ -42,7 +43,7 @@ impl Oracle {
             };
             let state = report["state"].as_str();
             let has_cause = match state {
-                "waiting" => self.must_wait(pipe, file),
+                "waiting" => self.must_wait(pipe, file) || waits_for_sibling(pipe, file, files),
                 "skipped" => self.may_skip(pipe, file),
                 "failed" => self.may_fail(pipe, file) || file.may_stay_failed,
                 _ => false,

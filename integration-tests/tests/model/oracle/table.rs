@@ -48,6 +48,7 @@ impl Oracle {
             self.see_replacement(*number, &removed)?;
         }
         let loaded: Vec<usize> = loads.keys().map(|(number, _)| *number).collect();
+        self.check_whole_directories(&loaded)?;
         removed.iter().try_for_each(|row| self.check_removal(row, &loaded))?;
         for intent in self.step.intents.extract_if(.., |intent| intent.is_done) {
             if let Some(row) = intent.tokens.iter().find_map(|token| self.rows.get(token))
