@@ -207,6 +207,9 @@ impl Generator {
             return Op::Poll;
         }
         let (route, mut options) = (self.pick(&self.routes.clone()), self.options(0.4));
+        if self.chance(0.3) {
+            options.push(self.pick(&[Opt::SkipWarned, Opt::AbortWarned]));
+        }
         if route == Route::Upload {
             use Opt::*;
             options.retain(|option| {
@@ -221,6 +224,7 @@ impl Generator {
         let mut options = self.options(0.15);
         options.extend(self.chance(0.4).then_some(Opt::Events));
         options.extend(self.chance(0.2).then_some(Opt::SmallBatches));
+        options.extend(self.chance(0.2).then_some(Opt::SkipWarned));
         Op::CreatePipe(options)
     }
 

@@ -97,6 +97,9 @@ pub enum Opt {
     Replace,
     Append,
     FailChanged,
+    /// ON_WARNING = SKIP_FILE for the warnings about a file's content.
+    SkipWarned,
+    AbortWarned,
     Purge,
     Marker,
     /// Takes effect with `Marker`, and without another ON_ERROR.

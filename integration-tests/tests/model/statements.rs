@@ -9,6 +9,9 @@ use super::oracle::Intent;
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
 const COLUMNS: &str = "(id INT, v VARCHAR, n INT, token VARCHAR DEFAULT uuid())";
 
+/// No delivery is a duplicate or empty, so those codes must never stop one.
+const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, empty_file)";
+
 /// Makes `mirror` equal to the table. The weights of a row add up to the number of its copies.
 pub const START_STREAM: [&str; 2] = [
     "CREATE OR REPLACE STREAM changes ON TABLE t APPEND_ONLY = FALSE",
@@ -32,6 +35,8 @@ pub fn copy(options: &Options) -> String {
             Opt::Replace => clauses.push("ON_CHANGE = REPLACE"),
             Opt::Append => clauses.push("ON_CHANGE = APPEND"),
             Opt::FailChanged => clauses.push("ON_CHANGE = ERROR"),
+            Opt::SkipWarned => clauses.extend(["ON_WARNING = SKIP_FILE", WARNINGS]),
+            Opt::AbortWarned => clauses.extend(["ON_WARNING = ABORT", WARNINGS]),
             Opt::Purge => clauses.push("PURGE = TRUE"),
             Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
             Opt::SkipDelivery => {

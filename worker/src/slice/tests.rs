@@ -8,6 +8,7 @@ mod skip_file;
 mod source_queries;
 mod sources;
 mod streams;
+mod warnings;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

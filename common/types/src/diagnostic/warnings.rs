@@ -52,14 +52,17 @@ const INFORMATION: &[Code] = &[
     Code::WHOLE_RECORDS,
 ];
 
-/// Information about a statement as a whole.
+/// Information about a statement as a whole. It includes guesses of format detection whose losses the readers report.
 const OTHER_INFORMATION: &[Code] = &[
     Code::EMPTY_EXPANSION,
     Code::EPOCH_UNIT,
     Code::FORMAT_GUESS,
     Code::LOAD_PLAN,
     Code::NULL_MARKER,
+    Code::OTHER_SHEETS,
+    Code::RECORD_PATH,
     Code::REPLACED_ROWS,
+    Code::TEXT_BECAUSE_OF_VALUE,
 ];
 
 impl Code {

@@ -113,6 +113,16 @@ impl Loader {
         self.lists(delivery) && (!self.has(Opt::FirstDay) || delivery.name.starts_with("day=1/"))
     }
 
+    /// Whether ON_WARNING stops a delivery, if the table takes its column `extra` or not.
+    pub fn is_warned_of(&self, delivery: &Delivery, takes_extra: bool) -> bool {
+        let has_warning = match delivery.content {
+            Content::OpenQuote | Content::Truncated => true,
+            Content::Wide => !takes_extra && !self.has(Opt::FirstDay) && !self.has(Opt::RowFilter),
+            _ => false,
+        };
+        has_warning && (self.has(Opt::SkipWarned) || self.has(Opt::AbortWarned))
+    }
+
     pub fn loads_changes(&self) -> bool {
         let by_default =
             self.route == Some(Route::Upload) && !self.has(Opt::SkipChanged) && !self.has(Opt::FailChanged);
@@ -194,6 +204,7 @@ impl Oracle {
         let replaces = loader.has(Opt::Replace) && self.predecessor(delivery).is_some();
         (delivery.content.has_errors() && !loader.has(Opt::Continue))
             || delivery.content == Content::Truncated
+            || loader.is_warned_of(delivery, self.evolves && loader.route.is_some())
             || (replaces && (!delivery.content.is_complete() || self.has_unknown_sources))
             || (loader.has(Opt::FailChanged) && self.may_be_changed(delivery))
     }

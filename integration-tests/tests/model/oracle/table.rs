@@ -93,6 +93,8 @@ impl Oracle {
         ids.sort_unstable();
         let mut loaders = self.loaders();
         loaders.retain(|loader| self.could_load(loader, delivery, &ids));
+        let has_extra = rows.iter().all(|row| row.get("extra").is_some_and(|value| value == "e"));
+        loaders.retain(|loader| !loader.is_warned_of(delivery, has_extra));
         if loaders.is_empty() {
             return Rule::WrongLoad
                 .broken(format!("{ids:?} of {delivery} appeared under {:?}", self.loaders()));

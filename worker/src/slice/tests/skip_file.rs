@@ -36,7 +36,7 @@ fn fixture(room: BufferMode) -> Fixture {
 }
 
 /// Uncompressed (stored) gzip data that is truncated before its trailer.
-fn cut_gzip(text: &str) -> Vec<u8> {
+pub(super) fn cut_gzip(text: &str) -> Vec<u8> {
     let length = (text.len() as u16).to_le_bytes();
     let mut bytes = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
     bytes.extend([length[0], length[1], !length[0], !length[1]]);

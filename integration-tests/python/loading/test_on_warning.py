@@ -1,0 +1,214 @@
+"""Each file gets the warnings for what its reader discarded, and ON_WARNING acts on them."""
+
+import gzip
+import io
+import json
+import zipfile
+
+import openpyxl
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from stevedore_server import run
+from support.mocks.fake_bucket import FakeBucket
+from support.mocks.slow_s3 import BUCKET
+from support.pipe_fixture import LocalPipe
+
+CSV = "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = NULL"
+NDJSON = "TYPE = NDJSON MISSING_FIELD_AS = NULL"
+PARQUET = "TYPE = PARQUET MISSING_FIELD_AS = FIELD_DEFAULT"
+JSON = "TYPE = JSON RECORD_PATH = 'added'"
+XML = "TYPE = XML ROW_TAG = 'sale'"
+XLSX = "TYPE = XLSX PARSE_HEADER = TRUE"
+POLLING = "AUTO_INGEST = TRUE LIST_INTERVAL = 200 MILLISECOND MAX_DELAY = 0"
+GOOD, ROW, SALE = "id,v\n1,a\n", {"id": 1, "v": "a"}, "<sale><id>1</id><v>a</v></sale>"
+
+
+def parquet(row):
+    pq.write_table(pa.Table.from_pylist([row]), out := io.BytesIO())
+    return out.getvalue()
+
+
+def csv(row):
+    return ",".join(row) + "\n" + ",".join(map(str, row.values())) + "\n"
+
+
+def two_sheets():
+    book = openpyxl.Workbook()
+    for sheet in book.active, book.create_sheet("Refunds"):
+        sheet.append(["id", "v"])
+        sheet.append([1, "a"])
+    book.save(out := io.BytesIO())
+    return out.getvalue()
+
+
+def archive(*names):
+    with zipfile.ZipFile(out := io.BytesIO(), "w") as members:
+        for name in names:
+            members.writestr(name, GOOD)
+    return out.getvalue()
+
+
+def warnings(loads):
+    database = loads.table.split(".")[0]
+    return sorted(loads.sql(f"SELECT file, code FROM system.load_warnings WHERE database = '{database}'"))
+
+
+def copy(loads, options, file_format=CSV):
+    return loads.sql(loads.copy(f"FILE_FORMAT = ({file_format}) {options}"))
+
+
+@pytest.fixture(autouse=True)
+def table(loads):
+    loads.create("id INT, v VARCHAR")
+
+
+BAD_FILES = {
+    "new column": (CSV, "id,v,tax\n1,a,2\n", "unmatched_fields", "tax"),
+    "lost column": (CSV, "id\n1\n", "missing_columns", ": v"),
+    "lost Parquet column": (PARQUET, parquet({"id": 1}), "missing_columns", ": v"),
+    "header only": (CSV, "id,v\n", "empty_file", "no rows"),
+    "cut CSV": (CSV, GOOD + "2", "incomplete_file", "truncated"),
+    "cut NDJSON": (NDJSON, '{"id":1}\n{"id":', "incomplete_file", "truncated"),
+    "cut gzip": (CSV, gzip.compress(GOOD.encode())[:-4], "incomplete_file", "gzip"),
+    "second array": (JSON, json.dumps({"added": [ROW] * 20_000, "modified": [ROW]}), "unread_records", "modified"),
+    "nested array": (JSON, json.dumps({"old": {"rows": [ROW]}, "added": [ROW]}), "unread_records", "old"),
+    "second element": (XML, f"<all>{SALE * 9000}{SALE.replace('sale', 'refund')}</all>", "unread_records", "<refund>"),
+    "other list": (XML, f"<all>{SALE}<fees><fee n='1'/><fee n='2'/></fees></all>", "unread_records", "<fees>"),
+    "parent's attribute": (XML, f"<all><day quoted='May 1'>{SALE}</day></all>", "parent_attributes", "quoted of <day>"),
+    "parent's element": (XML, f"<all>{f'<day><on>1</on>{SALE}</day>' * 2}</all>", "parent_attributes", "<on>"),
+    "second sheet": (XLSX, two_sheets(), "unread_parts", "Refunds"),
+    "comment": (f"{CSV} COMMENT_PREFIX = '#'", GOOD + "#2,b\n", "skipped_rows", "#2,b"),
+}
+
+
+@pytest.mark.parametrize(("file_format", "content", "code", "cause"), BAD_FILES.values(), ids=BAD_FILES)
+def test_a_bad_file_is_stopped_with_its_cause(loads, file_format, content, code, cause):
+    loads.write({"bad": content})
+    error = loads.copy_error(file_format, "ON_ERROR = CONTINUE ON_WARNING = ABORT")
+    assert "'bad'" in error and code in error and cause in error
+    assert cause in copy(loads, "ON_WARNING = SKIP_FILE VALIDATION_MODE = RETURN_ERRORS", file_format)[-1][-1]
+    [result] = copy(loads, f"ON_ERROR = CONTINUE ON_WARNING = SKIP_FILE ({code}) PURGE = TRUE", file_format)
+    assert cause in result[3] and loads.rows() == []
+    assert bool(loads.copied(file_format, "ON_ERROR = CONTINUE")) == (code != "empty_file")
+    assert ("bad", code) in warnings(loads)
+
+
+GOOD_FILES = {
+    "no last line break": (CSV, GOOD.strip()),
+    "footer": (f"{CSV} SKIP_FOOTER = 1", GOOD + "Total,1\n"),
+    "optional field": (NDJSON, '{"id":1}'),
+    "JSON envelope": (JSON, json.dumps({"errors": [], "page": {"text": '"[{', "tags": ["x"]}, "added": [ROW]})),
+    "XML envelope": (XML, f"<all version='1'><head><by>x</by></head><sales>{SALE}</sales></all>"),
+    "chosen sheet": (f"{XLSX} SHEET = 'Refunds'", two_sheets()),
+    "chosen member": (f"{CSV} MEMBER_PATTERN = 'a.csv'", archive("a.csv", "b.csv")),
+    "side file": (CSV, archive("a.csv", "README.md")),
+}
+
+
+@pytest.mark.parametrize(("file_format", "content"), GOOD_FILES.values(), ids=GOOD_FILES)
+def test_a_good_file_has_no_warning(loads, file_format, content):
+    loads.write({"good": content, "_SUCCESS": ""})
+    for _ in range(2):
+        assert len(loads.copied(file_format, "ON_WARNING = ABORT")) == 1
+
+
+@pytest.mark.parametrize(("file_format", "encode"), [(CSV, csv), (NDJSON, json.dumps), (PARQUET, parquet)])
+def test_small_files_have_their_own_warnings(loads, file_format, encode):
+    renamed = [*range(7, 15), 20]
+    loads.write({f"{n:02}": encode({"id": n, "w" if n in renamed else "v": "a"}) for n in range(40)})
+    assert len(loads.copied(file_format)) == 40
+    assert warnings(loads) == [(f"{n:02}", code) for n in renamed for code in ("missing_columns", "unmatched_fields")]
+
+
+def test_nested_fields_count_and_columns_with_a_source_do_not(loads):
+    loads.create("p TUPLE(x INT), day INT, seen INT DEFAULT 1")
+    loads.write({"day=1/a": '{"p":{"x":1}}', "day=1/b": '{"p":{"x":1,"y":2}}', "day=2/a": '{"p":{"x":1}}'})
+    copy(loads, "", NDJSON)
+    assert warnings(loads) == [("day=1/b", "unmatched_fields")]
+
+
+@pytest.mark.parametrize("on_error", ["ABORT", "ABORT_2", "SKIP_FILE", "CONTINUE REJECTS = rejects"])
+def test_a_skipped_file_replaces_nothing_and_loads_later(loads, on_error):
+    options = f"ON_ERROR = {on_error} ON_WARNING = SKIP_FILE ON_CHANGE = REPLACE"
+    loads.write({"a": GOOD})
+    copy(loads, options)
+    loads.write({"a": "id,v,w\n2,a,x\n", "b": "id,v,w\n3,a,x\n", "c": "id,v\n4,a\n"})
+    assert [row[:3] for row in copy(loads, options)] == [("a", 0, 1), ("b", 0, 1), ("c", 1, 0)]
+    assert loads.rows() == [(1, "a"), (4, "a")]
+    loads.sql("ALTER TABLE t ADD COLUMN w VARCHAR")
+    assert [row[0] for row in loads.copied(CSV, options)] == [2, 3, 4]
+
+
+def test_bad_rows_still_follow_on_error(loads):
+    loads.write({"a": GOOD + "x,b\n"})
+    assert "line 3" in loads.copy_error(CSV, "ON_WARNING = SKIP_FILE")
+    assert loads.copied(CSV, "ON_WARNING = SKIP_FILE ON_ERROR = CONTINUE") == [(1, "a")]
+
+
+def test_a_skipped_file_adds_no_column(loads):
+    loads.sql("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
+    loads.write({"a": GOOD, "b": "id,renamed\n2,a\n", "c": "id,v,added\n3,a,x\n"})
+    assert loads.copied(CSV, "ON_WARNING = SKIP_FILE") == [(1, "a", None), (3, "a", "x")]
+
+
+def test_notes_of_the_listing_abort(loads):
+    assert "no file matches" in loads.copy_error(CSV, "ON_WARNING = ABORT (no_matching_file)")
+    assert "unmatched_fields" in loads.copy_error(CSV, "ON_WARNING = ABORT (unmatched)")
+    loads.write({"a": GOOD})
+    copy(loads, "")
+    loads.write({"a": GOOD + "2,a\n", "b": "id,v\n3,a\n"})
+    for mode in "", "VALIDATION_MODE = RETURN_ERRORS":
+        assert "changed_file" in loads.copy_error(CSV, f"ON_WARNING = ABORT {mode}")
+    assert len(loads.rows()) == 1
+    assert len(loads.copied(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")) == 2
+    loads.write({"c": ""})
+    assert "empty_file" in loads.copy_error(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")
+
+
+@pytest.mark.parametrize("store", ["fs", "s3"])
+def test_a_copy_is_skipped_while_its_original_is_loaded(loads, store):
+    stage = loads.folder.name
+    with FakeBucket() as bucket:
+        keys = f"ENDPOINT_URL = '{bucket.endpoint}' ACCESS_KEY_ID = 'k' SECRET_ACCESS_KEY = 's' REGION = 'us-east-1'"
+        url = loads.location if store == "fs" else f"'s3://{BUCKET}/' CONNECTION = ({keys})"
+        loads.sql(f"CREATE STAGE {stage} URL = {url} FILE_FORMAT = ({CSV}) COPY_OPTIONS = (ON_WARNING = SKIP_FILE)")
+        for name, content in {"a": GOOD, "b": GOOD, "c": "id,v\n2,a\n"}.items():
+            loads.write({name: content})
+            bucket.put(name, content.encode())
+
+        def loaded(options=""):
+            return {row[0]: row[1] for row in loads.sql(f"COPY INTO t FROM @{stage} {options}")}
+
+        assert list(loaded("VALIDATION_MODE = RETURN_ERRORS")) == ["b"]
+        assert loaded() == {"a": 1, "b": 0, "c": 1}
+        assert loaded() == {"b": 0}
+        assert "'b' has the same content as 'a'" in loads.error(f"COPY INTO t FROM @{stage} ON_WARNING = ABORT")
+        loads.sql("REVERT FILE 'a' IN t")
+        assert loaded() == {"b": 1}
+        loads.sql("TRUNCATE TABLE t")
+        assert loaded() == {"a": 1, "b": 0, "c": 1}
+        assert loaded("FORCE = TRUE") == {"a": 1, "b": 1, "c": 1}
+
+
+def test_a_pipe_reports_empty_files_and_copies(loads, connection):
+    pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
+    pipe.write("a", 1)
+    pipe.create(POLLING)
+    pipe.expect(1)
+    pipe.write("copy", 1)
+    pipe.write("empty")
+    pipe.wait(lambda: warnings(loads) == [("copy", "duplicate_content"), ("empty", "empty_file")])
+    pipe.wait_for_files({})
+
+
+def test_abort_stops_a_pipe_until_the_file_is_fixed(loads, connection):
+    pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
+    pipe.write("a", 1)
+    pipe.write("empty")
+    pipe.create(POLLING, "ON_WARNING = ABORT")
+    pipe.wait(lambda: "empty_file" in (pipe.status()["state_reason"] or ""))
+    assert pipe.ids() == []
+    pipe.write("empty", 2)
+    pipe.expect(1, 2)
