@@ -49,7 +49,7 @@ pub fn after_rename(
     encode(fields).map(Some)
 }
 
-/// Returns the updated property after columns were added, if the table has a mapping. Only unused names are added.
+/// Returns the updated property after columns or nested fields were added, if the table has a mapping. Only unused names are added.
 ///
 /// # Errors
 /// As [`names_by_id`].
@@ -58,10 +58,23 @@ pub fn after_adding(
     columns: &[NestedFieldRef],
 ) -> Result<Option<(String, String)>> {
     let Some(mapping) = parse(properties)? else { return Ok(None) };
-    let known = mapping.fields();
-    let is_free = |column: &&NestedFieldRef| known.iter().all(|field| !field.names().contains(&column.name));
-    let new = columns.iter().filter(is_free).map(|column| mapped(column));
-    encode(known.iter().cloned().chain(new).collect()).map(Some)
+    encode(extended(mapping.fields().to_vec(), columns)).map(Some)
+}
+
+fn extended(mut known: Vec<MappedField>, fields: &[NestedFieldRef]) -> Vec<MappedField> {
+    for field in fields {
+        if let Some(old) = known.iter_mut().find(|old| old.field_id() == Some(field.id)) {
+            let nested = old.fields().iter().map(|nested| nested.as_ref().clone()).collect();
+            *old = MappedField::new(
+                Some(field.id),
+                old.names().to_vec(),
+                extended(nested, &nested_fields(field)),
+            );
+        } else if known.iter().all(|old| !old.names().contains(&field.name)) {
+            known.push(mapped(field));
+        }
+    }
+    known
 }
 
 /// Returns the property with which new files without field ids are read as these columns.
@@ -115,13 +128,17 @@ fn parse(properties: &HashMap<String, String>) -> Result<Option<NameMapping>> {
     properties.get(MAPPING_PROPERTY).map(parse).transpose()
 }
 
-fn mapped(field: &NestedField) -> MappedField {
-    let nested = match field.field_type.as_ref() {
+fn nested_fields(field: &NestedField) -> Vec<NestedFieldRef> {
+    match field.field_type.as_ref() {
         Type::Primitive(_) | Type::Variant(_) => Vec::new(),
-        Type::Struct(fields) => fields.fields().iter().map(|field| mapped(field)).collect(),
-        Type::List(list) => vec![mapped(&list.element_field)],
-        Type::Map(map) => vec![mapped(&map.key_field), mapped(&map.value_field)],
-    };
+        Type::Struct(fields) => fields.fields().to_vec(),
+        Type::List(list) => vec![list.element_field.clone()],
+        Type::Map(map) => vec![map.key_field.clone(), map.value_field.clone()],
+    }
+}
+
+fn mapped(field: &NestedField) -> MappedField {
+    let nested = nested_fields(field).iter().map(|field| mapped(field)).collect();
     MappedField::new(Some(field.id), vec![field.name.clone()], nested)
 }
 

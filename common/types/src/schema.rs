@@ -3,6 +3,8 @@
 //! Iceberg stores names, field ids, storage types and nullability. Table properties (`stevedore.field.<id>.type`, `.default`)
 //! store the exact SQL type and the default, so that nothing is lost across restarts or when other engines write the table.
 
+#[doc(hidden)]
+pub mod evolution;
 #[cfg(feature = "iceberg")]
 mod iceberg;
 
@@ -142,7 +144,10 @@ pub fn converts_to(from: &SqlType, to: &SqlType) -> bool {
         (Decimal(_, scale), Decimal(_, larger)) => larger > scale,
         (Date, Timestamp | TimestampTz | String)
         | (Timestamp | TimestampTz, String)
-        | (Boolean, String | Variant) => true,
+        | (Boolean, String | Variant)
+        | (String, Boolean | Date | Timestamp | TimestampTz | Variant | SqlType::Binary) => true,
+        // FLOAT rounds fractions even with LOSSLESS.
+        (String, _) => to.is_numeric() && *to != SqlType::Float32,
         (_, UInt64) => from.is_integer(),
         (_, Float64 | Decimal(..) | String | Variant) => from.is_numeric(),
         _ => false,

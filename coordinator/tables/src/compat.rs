@@ -97,7 +97,7 @@ impl Committer {
         metadata_location: &str,
         changes: &[ColumnChange],
     ) -> Result<Prepared> {
-        let pending = self.plan_modify_columns(&*self.load(metadata_location).await?, changes).await?;
+        let pending = self.plan_modify_columns(&*self.load(metadata_location).await?, changes, 0).await?;
         self.write_version(metadata_location, &pending).await
     }
 

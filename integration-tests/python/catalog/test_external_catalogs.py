@@ -608,7 +608,7 @@ def test_alter_table_changes_columns_and_options(lake):
     assert "NOT NULL" in lake.error(f"ALTER TABLE {lake.t} ADD COLUMN required INT NOT NULL")
 
 
-def test_schema_evolution_adds_columns_that_remain_if_the_load_fails(lake):
+def test_schema_evolution_follows_only_files_that_load(lake):
     table, ndjson = lake.create(), "FILE_FORMAT = (TYPE = NDJSON)"
     lake.sql(f"ALTER TABLE {lake.t} SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
     lake.put("a.ndjson", '{"id": 1, "name": "Ada"}')
@@ -616,10 +616,16 @@ def test_schema_evolution_adds_columns_that_remain_if_the_load_fails(lake):
     table.refresh().update_schema().add_column("theirs", StringType()).commit()
     lake.put("b.ndjson", '{"id": "x", "score": 2.5}')
     assert "b.ndjson" in lake.copy_error(ndjson)
-    assert scan(table) == [{"id": 1, "name": "Ada", "theirs": None, "score": None}]
+    assert scan(table) == [{"id": 1, "name": "Ada", "theirs": None}]
     lake.put("b.ndjson", '{"id": 2, "score": 2.5, "theirs": "t"}')
     assert lake.copy(ndjson) == ["b.ndjson"]
     assert scan(table)[1:] == [{"id": 2, "name": None, "theirs": "t", "score": 2.5}]
+    lake.sql(f"ALTER TABLE {lake.t} ADD COLUMN place TUPLE(x INT)")
+    lake.put("c.ndjson", '{"id": 3, "place": {"x": 5000000000, "y": true}}')
+    lake.put("d.ndjson", '{"id": "x", "place": {"z": 1}, "junk": 1}')
+    lake.copy(f"{ndjson} ON_ERROR = SKIP_FILE")
+    place = {"x": 5_000_000_000, "y": True}
+    assert scan(table)[2:] == [{"id": 3, "name": None, "theirs": None, "score": None, "place": place}]
 
 
 def test_a_load_follows_the_partitioning_and_paths_of_pyiceberg(lake, java):

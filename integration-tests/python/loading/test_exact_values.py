@@ -136,6 +136,7 @@ def test_a_new_field_of_a_struct_is_named(connection, files, load):
     assert "not loaded: place.z" in load(write(files / "c.ndjson", '{"id":3,"place":{"X":1,"z":2}}\n'))
     run(connection, "CREATE TABLE evolved (id BIGINT) ENABLE_SCHEMA_EVOLUTION = true")
     run(connection, f"COPY INTO evolved FROM @{files.stage}/a.parquet")
+    run(connection, "ALTER TABLE evolved SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = false)")
     assert "field 'place.y'" in error_of(connection, f"COPY INTO evolved FROM @{files.stage}/b.parquet")
     copy = f"COPY INTO evolved FROM @{files.stage}/c.ndjson FILE_FORMAT = (TYPE = NDJSON)"
     assert "schema evolution inferred" in error_of(connection, copy)

@@ -7,9 +7,11 @@ use stevedore_integration_tests::files;
 pub enum Content {
     Good,
     Gzip,
-    /// Has the column `extra`, which the table lacks at first.
+    /// Has the column `extra` and the field `p.b`, which the table lacks at first.
     Wide,
     BadRow,
+    /// Has only a bad row, with a column and a nested field named `junk`.
+    Rejected,
     /// A quote in the last row but one is never closed.
     OpenQuote,
     /// A gzip file that ends before its last row.
@@ -37,12 +39,13 @@ pub fn bad_record(delivery: usize) -> String {
 
 impl Content {
     pub fn has_errors(self) -> bool {
-        matches!(self, Self::BadRow | Self::OpenQuote | Self::Truncated)
+        matches!(self, Self::BadRow | Self::Rejected | Self::OpenQuote | Self::Truncated)
     }
 
     /// How many of the valid rows a load can read.
     pub fn readable_rows(self) -> usize {
         match self {
+            Self::Rejected => 0,
             Self::OpenQuote => 2,
             Self::Truncated | Self::Archive => 3,
             _ => 4,
@@ -59,7 +62,13 @@ impl Content {
         match self {
             Self::Good => format!("{start}{d}\n").into(),
             Self::Gzip => files::gzip(&Self::Good.bytes(delivery)),
-            Self::Wide => format!("id,v,extra\n{a},e\n{b},e\n{c},e\n{d},e\n").into(),
+            Self::Wide => {
+                let rows = [a, b, c, d].map(|row| format!(r#"{row},e,"{{""b"": ""nested""}}""#));
+                format!("id,v,extra,p\n{}\n", rows.join("\n")).into()
+            }
+            Self::Rejected => {
+                format!("id,v,junk,p\n{},j,{}\n", bad_record(delivery), r#""{""junk"": 1}""#).into()
+            }
             Self::BadRow => format!("{start}{}\n{d}\n", bad_record(delivery)).into(),
             Self::OpenQuote => format!("id,v\n{a}\n{b}\n{}\n{d}\n", c.replace(',', ",\"")).into(),
             Self::Truncated => [&files::gzip(start.as_bytes()), &files::gzip(d.as_bytes())[..11]].concat(),

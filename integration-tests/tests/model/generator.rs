@@ -21,7 +21,7 @@ const WRITERS: &[Draw] = &[
             g.pick(&[Reversal::File, Reversal::Forget, Reversal::AllDeliveries, Reversal::Job]),
         )
     },
-    |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::RewriteColumn]),
+    |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::RewriteColumn, Op::NumberColumn]),
     |g| g.pick(&[Op::Consume, Op::Consume, Op::SumChanges]),
     |_| Op::Rebuild,
 ];
@@ -53,7 +53,7 @@ struct Generator {
 pub fn script(seed: u64) -> Script {
     use Content::*;
     let mut random = StdRng::seed_from_u64(seed);
-    let unusual = [Gzip, Wide, BadRow, BadRow, BadRow, OpenQuote, Truncated, Archive];
+    let unusual = [Gzip, Wide, Rejected, BadRow, BadRow, BadRow, OpenQuote, Truncated, Archive];
     let mut generator = Generator {
         writers: WRITERS.choose_multiple(&mut random, 2).copied().collect(),
         others: OTHERS.choose_multiple(&mut random, 3).copied().collect(),

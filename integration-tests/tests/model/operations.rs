@@ -56,6 +56,8 @@ pub enum Op {
     AddColumn,
     /// A type change that rewrites the data files.
     RewriteColumn,
+    /// Promotes that column to BIGINT, or converts it back from VARCHAR.
+    NumberColumn,
     EnableEvolution,
     RecreateStage,
     ChangeEndpoint {

@@ -7,7 +7,7 @@ use super::operations::{Dml, Op, Opt, Options, Reversal, skips_deliveries};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
-const COLUMNS: &str = "(id INT, v VARCHAR, n INT, token VARCHAR DEFAULT uuid())";
+const COLUMNS: &str = "(id INT, v VARCHAR, n INT, p TUPLE(a INT), token VARCHAR DEFAULT uuid())";
 
 /// No delivery is a duplicate or empty, so those codes must never stop one.
 const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, empty_file)";
@@ -57,7 +57,8 @@ pub fn of(intent: &Intent) -> String {
         let tokens: String = intent.tokens.iter().map(|token| format!(", '{token}'")).collect();
         format!("token IN (''{tokens})")
     };
-    let copy_of = |table: &str| format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, token FROM {table}");
+    let copy_of =
+        |table: &str| format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, NULL, token FROM {table}");
     let name = unique_name();
     match &intent.op {
         Op::Load(_, options) => copy(options),
@@ -106,6 +107,7 @@ pub fn of(intent: &Intent) -> String {
         Op::RenameAndBack => format!("RENAME TABLE t TO {name}; RENAME TABLE {name} TO t"),
         Op::AddColumn => format!("ALTER TABLE t ADD COLUMN {name} INT"),
         Op::RewriteColumn => "ALTER TABLE t MODIFY COLUMN n VARCHAR".into(),
+        Op::NumberColumn => "ALTER TABLE t MODIFY COLUMN n BIGINT".into(),
         Op::EnableEvolution => "ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)".into(),
         Op::RecreateStage => format!("DROP STAGE s; {}", create_stage()),
         op => unreachable!("{op:?} is not a statement"),

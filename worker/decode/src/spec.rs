@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::datatypes::{Field, Schema, SchemaRef};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::Error;
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
@@ -99,6 +100,17 @@ impl Default for CastOptions {
     }
 }
 
+/// When a file must have one of its table's columns.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SharedColumn {
+    UnlessEvolving,
+    /// Always. These columns, which the load adds, do not count.
+    Besides(HashSet<String>),
+    /// ALLOW_UNRELATED_FILES.
+    Optional,
+}
+
 /// What to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecodeSpec {
@@ -133,6 +145,8 @@ pub struct DecodeSpec {
     /// Whether the columns are all that the table accepts. If so, a missing nullable column gets its default regardless of
     /// MISSING_FIELD_AS, and an unknown NDJSON or JSON field fails the file as invalid input.
     pub evolves: bool,
+    #[doc(hidden)]
+    pub shared: SharedColumn,
     /// Columns whose value may come from the file's path. If missing, they are marked as defaulted regardless of
     /// MISSING_FIELD_AS.
     pub said_elsewhere: Vec<String>,
@@ -188,6 +202,7 @@ impl DecodeSpec {
             case_sensitive: false,
             of_table: false,
             evolves: false,
+            shared: SharedColumn::UnlessEvolving,
             said_elsewhere: Vec::new(),
             sampled: false,
             expected: None,
@@ -208,18 +223,46 @@ impl DecodeSpec {
 
     /// The error for a file that has none of the table's columns. `names` are the file's columns.
     pub fn nothing_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a str>) -> Error {
-        let wanted = self.columns.iter().map(|column| match &column.source {
-            ColumnSource::Name(name) => name.as_str(),
-            _ => column.name.as_str(),
-        });
+        let relating = Some(self.relating_columns()).filter(|columns| !columns.is_empty());
+        let relating = relating.unwrap_or_else(|| (0..self.columns.len()).collect());
+        let wanted =
+            relating.into_iter().map(|index| &self.columns[index]).map(|column| match &column.source {
+                ColumnSource::Name(name) => name.as_str(),
+                _ => column.name.as_str(),
+            });
         Error::bad_data(format!(
             "none of the file's columns ({}) is a column of the table ({})",
             errors::some_names(names),
             errors::some_names(wanted)
         ))
-        .hint(
-            "check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)",
-        )
+        .diagnosed(Code::UNRELATED_FILE)
+        .hint(match self.evolves {
+            true => "check the file and its format; if it belongs in this table, set ALLOW_UNRELATED_FILES = TRUE",
+            false => "check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)",
+        })
+    }
+
+    /// The indexes of the columns of which a file must have one. Empty if any file is accepted.
+    #[doc(hidden)]
+    pub fn relating_columns(&self) -> Vec<usize> {
+        let all = 0..self.columns.len();
+        match &self.shared {
+            SharedColumn::UnlessEvolving if self.must_share() => all.collect(),
+            SharedColumn::Besides(new) if self.of_table => {
+                let known = all.filter(|index| !new.contains(&self.columns[*index].name));
+                let (in_path, own): (Vec<_>, Vec<_>) =
+                    known.partition(|index| self.said_elsewhere.contains(&self.columns[*index].name));
+                if own.is_empty() { in_path } else { own }
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether a file must be rejected, given which of the columns it has.
+    #[doc(hidden)]
+    pub fn is_unrelated(&self, has_column: impl FnMut(usize) -> bool) -> bool {
+        let columns = self.relating_columns();
+        !columns.is_empty() && !columns.into_iter().any(has_column)
     }
 
     /// Whether it is an error if a record or file lacks this column.

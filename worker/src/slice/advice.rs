@@ -141,7 +141,8 @@ impl FormatAdvisor {
 }
 
 fn advised(error: &Error, advice: Note) -> Error {
+    let code = if error.has_code(&Code::UNRELATED_FILE) { Code::UNRELATED_FILE } else { Code::FILE_ERROR };
     error
         .with_text(format!("{}; {advice}", error.message_with_context()))
-        .diagnosed(Diagnostic { option: advice.diagnostic.option, ..Code::FILE_ERROR.into() })
+        .diagnosed(Diagnostic { option: advice.diagnostic.option, ..code.into() })
 }

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
+use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -17,11 +17,14 @@ use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
 
 use stevedore_decode::names::{NameIndex, are_of_old_hive};
-use stevedore_files::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
+use stevedore_files::infer::evolution::EvolvingTable;
+use stevedore_files::infer::{InferredColumn, Sample, columns_for_table, infer_columns};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
 use stevedore_query::scans::hive_partitions::add_inferred;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::load_rules::LoadRules;
+use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, rejects};
@@ -70,7 +73,12 @@ static COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
 /// The result schema for the columns of files.
 static FILE_COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
     let text = |name: &str, nullable| Field::new(name, DataType::Utf8, nullable);
-    Arc::new(Schema::new(vec![text("name", false), text("type", true)]))
+    Arc::new(Schema::new(vec![
+        text("name", false),
+        text("type", true),
+        text("file", false),
+        Field::new("widens", DataType::Boolean, false),
+    ]))
 });
 
 impl SliceRunner {
@@ -110,7 +118,7 @@ impl SliceRunner {
         let schema = Self::check_schema(check)?;
         let source = check.copy.as_ref().ok_or_else(|| missing("its source"))?;
         if check.kind() == CopyCheckKind::CheckFileColumns {
-            return Ok((schema, stream::iter([self.file_columns(check, source).await]).boxed()));
+            return Ok((schema, stream::iter([self.file_columns(check, source, settings).await]).boxed()));
         }
         let target = check.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let table = parse_target(target)?.table;
@@ -183,7 +191,12 @@ impl SliceRunner {
     }
 
     /// The columns of the readable files.
-    async fn file_columns(&self, check: &CopyCheck, source: &CopySource) -> Result<RecordBatch> {
+    async fn file_columns(
+        &self,
+        check: &CopyCheck,
+        source: &CopySource,
+        settings: &HashMap<String, String>,
+    ) -> Result<RecordBatch> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
         let store = for_load(&store, source);
@@ -191,12 +204,33 @@ impl SliceRunner {
             records_per_file: usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX),
             records: usize::try_from(check.max_records).unwrap_or(usize::MAX),
         };
-        let columns =
-            columns_in_order(&scan.files, &store, &format, scan.case_sensitive, sample, &self.resources)
-                .await?;
-        let names: StringArray = columns.iter().map(|(name, _)| Some(name)).collect();
-        let types: StringArray = columns.iter().map(|(_, ty)| ty.as_ref().map(ToString::to_string)).collect();
-        Ok(RecordBatch::try_new(Arc::clone(&FILE_COLUMNS), vec![Arc::new(names), Arc::new(types)])?)
+        let table = match &check.target {
+            Some(target) => Some(EvolvingTable {
+                schema: parse_target(target)?.table,
+                has_rows: EvolutionScope::of(&target.properties)?.is_some_and(|scope| scope.has_rows),
+                allows_unrelated_files: LoadRules::from_settings(settings)?.allows_unrelated_files,
+            }),
+            None => None,
+        };
+        let columns = columns_for_table(
+            &scan.files,
+            &store,
+            &format,
+            scan.case_sensitive,
+            sample,
+            table.as_ref(),
+            &self.resources,
+        )
+        .await?;
+        let names: StringArray = columns.iter().map(|column| Some(&column.name)).collect();
+        let types: StringArray =
+            columns.iter().map(|column| column.ty.as_ref().map(ToString::to_string)).collect();
+        let files: StringArray = columns.iter().map(|column| Some(&column.file)).collect();
+        let widens: BooleanArray = columns.iter().map(|column| Some(column.widens)).collect();
+        Ok(RecordBatch::try_new(
+            Arc::clone(&FILE_COLUMNS),
+            vec![Arc::new(names), Arc::new(types), Arc::new(files), Arc::new(widens)],
+        )?)
     }
 }
 

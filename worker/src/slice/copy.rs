@@ -8,6 +8,7 @@
 mod aliased_fields;
 mod epoch_sample;
 mod epoch_units;
+mod evolution;
 mod expansion;
 mod notes;
 mod partition_fields;
@@ -38,6 +39,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, load_rules};
 
+use self::evolution::Evolving;
 use super::advice::FormatAdvisor;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::load_sink::LoadSink;
@@ -94,6 +96,7 @@ struct Transforms {
     /// For positional records, the number of target columns that are not Hive partitions, if some are.
     own_fields: Option<usize>,
     rules: Arc<LoadRules>,
+    evolving: Arc<Evolving>,
     /// The paths of the load's sample files.
     sample_names: Arc<[Arc<StageFile>]>,
     compiled: Arc<Mutex<CompiledTransforms>>,
@@ -155,7 +158,9 @@ impl Transforms {
             },
         };
         let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
-        let mut transform = transform.with_foreign_types(self.foreign_types.clone());
+        let mut transform = transform
+            .with_foreign_types(self.foreign_types.clone())
+            .with_shared_column(self.evolving.shared.clone());
         if let Some(rows) = self.batch_rows {
             transform = transform.with_batch_rows(rows);
         }
@@ -227,7 +232,13 @@ impl Input {
         let format = self.transform.spec().format.clone();
         let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), format, self.resources.clone()));
         let tasks = Arc::clone(&self.files);
+        let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
+        let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
         epoch_units::read(self, files, consumer)
+            .map(move |(index, event)| match &evolving {
+                Some(evolving) => (index, event.map(|event| evolving.written(index, event))),
+                None => (index, event),
+            })
             .then(move |(index, event)| {
                 let (adviser, tasks) = (Arc::clone(&adviser), Arc::clone(&tasks));
                 async move {
@@ -461,6 +472,9 @@ impl SliceRunner {
             }
         }
         input.add_notes(&mut end.files, &states);
+        if let Some(transforms) = &input.transforms {
+            transforms.evolving.check(&scan.files, &end.files)?;
+        }
         Ok(end)
     }
 
@@ -485,6 +499,8 @@ impl SliceRunner {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
         let store = for_load(&store, source);
+        let evolving = Arc::new(Evolving::new(source, target, settings)?);
+        let table = &evolving.extended(table);
         let positional = source.transform.is_empty() && format.is_positional();
         let targets = target_columns(table, &target.field_ids)?;
         let (folders, own_fields) =
@@ -492,6 +508,7 @@ impl SliceRunner {
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
         let transforms = Transforms {
             aliases,
+            evolving,
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
             rules: Arc::new(LoadRules::new(table, &target.properties, &format)),

@@ -36,7 +36,7 @@ pub(crate) use rows::{BadRow, RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
-use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
+use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError, SharedColumn};
 use stevedore_files::read::FileDefaults;
 use stevedore_query::scans::file_columns::{FileColumn, wanted_files};
 use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
@@ -189,6 +189,11 @@ impl Transform {
     #[must_use]
     pub(crate) fn with_raw_records(mut self) -> Self {
         self.spec.keeps_records = true;
+        self
+    }
+
+    pub(crate) fn with_shared_column(mut self, shared: SharedColumn) -> Self {
+        self.spec.shared = shared;
         self
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
+use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog::{self, Table};
@@ -63,7 +64,9 @@ impl TableEdit {
             Self::AddColumns(columns) => committer.plan_add_columns(base, columns, last_reserved_id).await,
             Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
             Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
-            Self::ModifyColumns(changes) => committer.plan_modify_columns(base, changes).await,
+            Self::ModifyColumns(changes) => {
+                committer.plan_modify_columns(base, changes, last_reserved_id).await
+            }
             Self::SetProperties(properties) => {
                 committer.plan_set_properties(base, properties.clone(), &[]).await
             }
@@ -88,13 +91,17 @@ impl Operation for AlterTable<'_> {
         let current = current.unwrap_or_else(|| self.table.clone());
         let base = attempt.catalog.load(&current).await?;
         let pending = self.edit.plan(&self.context.committer, &base.metadata, current.last_field_id).await?;
+        let is_new = |id| id > base.metadata.last_column_id();
+        let adds_columns = pending.updates.iter().any(
+            |update| matches!(update, TableUpdate::AddSchema { schema } if is_new(schema.highest_field_id())),
+        );
         attempt.tables.push(TableChanges::new(base, pending));
         Ok(Some(Effects::Statement {
             statement: self.statement.clone(),
             attempt: attempt.number,
             table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
             kind: self.kind.clone(),
-            adds_columns: matches!(self.edit, TableEdit::AddColumns(_)),
+            adds_columns,
         }))
     }
 }

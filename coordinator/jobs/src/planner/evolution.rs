@@ -1,22 +1,28 @@
-//! Schema evolution: finds the columns that the files of a COPY have and its table lacks.
+//! Schema evolution: finds the columns that the files of a COPY have and its table lacks, or has with too narrow a type.
 //!
 //! Takes the files and the sampling limits. A worker inspects all files that have a schema, and a sample of the others.
 //! This module merges the results across files and compares them with the table, matching names by the same rule as the load.
 //! Returns the columns to add, without ids. Never returns a column whose name differs from another column's only in case,
 //! because no table can have both.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::stream::{FuturesOrdered, Stream, StreamExt, TryStreamExt};
+use iceberg::spec::{Schema, TableMetadata};
 use stevedore_cluster::worker_directory::WorkerDirectory;
-use stevedore_proto::v1::QuerySpec;
-use stevedore_tables::committer::check_column_name;
+use stevedore_proto::v1::{QuerySpec, TableTarget};
+use stevedore_state::worker_level::worker_level;
+use stevedore_tables::committer::{Evolution, check_column_name};
+use stevedore_tables::context::Context;
+use stevedore_tables::file_versions::display_name;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::merged_type::merged;
+use stevedore_types::schema::evolution::{EvolutionScope, differences, widen};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::worker_group::WorkerGroup;
@@ -24,10 +30,15 @@ use stevedore_types::{Error, Result};
 
 use super::copy_questions;
 use super::plan::{CopyPlan, EvolutionPlan};
+use super::spec::table_target;
 
 /// Files per request to a worker.
 const FILES_PER_REQUEST: usize = 1_000;
 const REQUEST_CONCURRENCY: usize = 4;
+/// The feature level of workers that compare files with a table.
+const COMPARISON_LEVEL: u32 = 3;
+/// A longer note would be truncated.
+const NOTE_BYTES: usize = 200;
 
 /// The columns of files, merged over all of them, in order of appearance.
 #[derive(Debug)]
@@ -35,8 +46,22 @@ pub struct FileColumns {
     case_sensitive: bool,
     /// Names that differ only in case were found in one JSON record, and get a column each.
     keeps_case_variants: bool,
+    /// If the files declare their types: the id of the schema that they were compared with.
+    compared_schema: Option<i32>,
     columns: Vec<(String, Option<SqlType>)>,
     index_by_name: HashMap<String, usize>,
+    /// The first file with each of `columns`, by index.
+    files: HashMap<usize, String>,
+    /// For columns of the table, the wider types that files need, with the names of these files.
+    wider: HashMap<String, Vec<(SqlType, String)>>,
+}
+
+/// A row of a worker's response.
+struct FoundColumn {
+    name: String,
+    ty: Option<SqlType>,
+    file: String,
+    widens: bool,
 }
 
 fn folded(name: &str) -> String {
@@ -49,8 +74,11 @@ impl FileColumns {
         Self {
             case_sensitive,
             keeps_case_variants: false,
+            compared_schema: None,
             columns: Vec::new(),
             index_by_name: HashMap::new(),
+            files: HashMap::new(),
+            wider: HashMap::new(),
         }
     }
 
@@ -62,6 +90,46 @@ impl FileColumns {
             Some((_, known)) => *known = merged(known.take(), ty),
             None => self.columns.push((name, ty)),
         }
+    }
+
+    fn add_found(&mut self, found: FoundColumn) {
+        let FoundColumn { name, ty, file, widens } = found;
+        if widens {
+            self.wider.entry(name).or_default().extend(ty.map(|ty| (ty, file)));
+        } else {
+            self.add(name, ty);
+            self.files.entry(self.columns.len() - 1).or_insert(file);
+        }
+    }
+
+    /// The columns to add to a schema of the table, followed by those to widen, with their new types.
+    #[doc(hidden)]
+    pub fn changes(&self, metadata: &TableMetadata, schema: &Schema) -> Result<Vec<Column>> {
+        let table = TableSchema::from_iceberg(schema, metadata.properties())?;
+        let compared = self.compared_schema.and_then(|id| metadata.schema_by_id(id));
+        let mut changes = self.new_to(&table)?;
+        for column in &table.columns {
+            let found = self.wider.get(&column.name).into_iter().flatten().map(|(ty, _)| ty);
+            // Another statement may have added the column since.
+            let is_newer = compared.is_some_and(|compared| compared.field_by_id(column.id).is_none());
+            let declared = self
+                .index_of(&column.name)
+                .filter(|_| is_newer)
+                .and_then(|index| self.columns[index].1.as_ref());
+            changes.extend(widened_column(metadata, column, found.chain(declared)));
+        }
+        Ok(changes)
+    }
+
+    /// The first file that has a new column, or needs the change of an existing column at `path`.
+    pub(crate) fn file_of(&self, column: &str, old: Option<&SqlType>, path: &str) -> Option<&str> {
+        let needs = |ty| differences(column, old, ty).iter().any(|change| change.path == path);
+        let widening = self.wider.get(column).into_iter().flatten().find(|(ty, _)| needs(ty));
+        widening.map(|(_, file)| file).or_else(|| self.files.get(&self.index_of(column)?)).map(String::as_str)
+    }
+
+    fn index_of(&self, column: &str) -> Option<usize> {
+        self.index_by_name.get(column).or_else(|| self.index_by_name.get(&folded(column))).copied()
     }
 
     /// The columns that a table lacks. They are nullable, and are to be appended to it.
@@ -109,6 +177,83 @@ impl FileColumns {
     }
 }
 
+/// The column with a type for values of the `found` types, if it needs one and can get it.
+pub(crate) fn widened_column<'a>(
+    metadata: &TableMetadata,
+    column: &Column,
+    found: impl IntoIterator<Item = &'a SqlType>,
+) -> Option<Column> {
+    let mut ty = column.ty.clone();
+    found.into_iter().for_each(|found| widen(&column.ty, &mut ty, found));
+    (ty != column.ty && Evolution::can_widen(metadata, column, &ty)).then(|| Column { ty, ..column.clone() })
+}
+
+/// What the workers of a load that writes the schema `written` must know about its `columns`.
+pub(super) fn scope(metadata: &TableMetadata, written: &Schema, columns: &[Column]) -> EvolutionScope {
+    let missing_from = |schema: &Schema| {
+        let names: HashSet<String> =
+            schema.as_struct().fields().iter().map(|field| folded(&field.name)).collect();
+        columns.iter().filter(move |column| !names.contains(&folded(&column.name)))
+    };
+    let summary = metadata.current_snapshot().map(|snapshot| &snapshot.summary().additional_properties);
+    let unwritten =
+        missing_from(written).zip(written.highest_field_id().max(metadata.last_column_id()) + 1..);
+    EvolutionScope {
+        has_rows: summary.is_some_and(|summary| summary.get("total-records").is_none_or(|rows| rows != "0")),
+        new: missing_from(metadata.current_schema()).map(|column| column.name.clone()).collect(),
+        unwritten: unwritten.map(|(column, id)| Column { id, ..column.clone() }).collect(),
+    }
+}
+
+/// Describes how `columns` change a table. `file_of` takes the arguments of [`FileColumns::file_of`].
+pub(crate) fn change_notes<'a>(
+    table: &TableSchema,
+    columns: &[Column],
+    file_of: impl Fn(&str, Option<&SqlType>, &str) -> &'a str,
+) -> Vec<Note> {
+    let mut by_file: BTreeMap<&str, Vec<Note>> = BTreeMap::new();
+    for column in columns {
+        let old = table.column(&column.name).map(|old| &old.ty);
+        for change in differences(&column.name, old, &column.ty) {
+            let (file, change) = (file_of(&column.name, old, &change.path), change.to_string());
+            let notes = by_file.entry(file).or_default();
+            match notes.last_mut().filter(|note| note.text.len() + change.len() < NOTE_BYTES) {
+                Some(note) => note.text += &format!(", {change}"),
+                None => notes.push(Note::new(
+                    Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file),
+                    format!("file '{}' changed the schema: {change}", display_name(file)),
+                )),
+            }
+        }
+    }
+    by_file.into_values().flatten().collect()
+}
+
+/// How files are inspected.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Inspection {
+    /// With a table, files that are unrelated to it are ignored, and wider types are found for its columns.
+    pub(crate) table: Option<TableTarget>,
+    pub(crate) schema_id: i32,
+    /// A file that its store does not deliver causes an error within seconds.
+    pub(crate) fails_fast: bool,
+}
+
+impl Inspection {
+    /// Compares the files with a schema of the table, once all workers can.
+    pub async fn against(context: &Context, metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
+        let mut level = worker_level(&*context.replica.local())?;
+        if level < COMPARISON_LEVEL {
+            let workers = context.directory.listed().await?;
+            level =
+                workers.iter().map(|worker| worker.feature_level).fold(context.replica.level()?, u32::min);
+        }
+        let table = (level >= COMPARISON_LEVEL).then(|| table_target(metadata, schema, &[], "", &[]));
+        Ok(Self { table: table.transpose()?, schema_id: schema.schema_id(), fails_fast: false })
+    }
+}
+
 /// Asks the workers of a group to inspect files.
 ///
 /// # Errors
@@ -122,18 +267,19 @@ pub async fn columns_of_files(
     evolution: &EvolutionPlan,
     files: impl Stream<Item = Result<FileEntry>> + Send,
 ) -> Result<FileColumns> {
-    inspect_files(workers, group, source, plan, evolution, files, false).await
+    inspect_files(workers, group, source, plan, evolution, files, &Inspection::default()).await
 }
 
-/// Like [`columns_of_files`]. With `fails_fast`, a file that its store does not deliver causes an error within seconds.
-pub(crate) async fn inspect_files(
+/// Like [`columns_of_files`].
+#[doc(hidden)]
+pub async fn inspect_files(
     workers: &Arc<WorkerDirectory>,
     group: &WorkerGroup,
     source: &ResolvedSource,
     plan: &CopyPlan,
     evolution: &EvolutionPlan,
     files: impl Stream<Item = Result<FileEntry>> + Send,
-    fails_fast: bool,
+    inspection: &Inspection,
 ) -> Result<FileColumns> {
     // The record limit of a sample applies to all of its files together.
     let (max, at_once) = match plan.format.kind.is_json() {
@@ -146,6 +292,8 @@ pub(crate) async fn inspect_files(
     let mut columns = FileColumns::new(plan.case_sensitive);
     // A single worker sees the whole sample, and has already merged the spellings that never occur in the same record.
     columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
+    columns.compared_schema =
+        (inspection.table.is_some() && !plan.format.kind.is_text()).then_some(inspection.schema_id);
     let mut asked = FuturesOrdered::new();
     loop {
         while asked.len() < REQUEST_CONCURRENCY
@@ -153,15 +301,14 @@ pub(crate) async fn inspect_files(
         {
             let files = files.map_err(|error| error.1)?;
             let mut question = copy_questions::file_columns(source, plan, evolution, &files)?;
-            if let Some(copy) = question.check.as_mut().and_then(|check| check.copy.as_mut()) {
-                copy.skips_unreadable = fails_fast;
+            if let Some(check) = &mut question.check {
+                check.target.clone_from(&inspection.table);
+                check.copy.iter_mut().for_each(|copy| copy.skips_unreadable = inspection.fails_fast);
             }
             asked.push_back(ask(Arc::clone(workers), group, question));
         }
         let Some(found) = asked.next().await else { break };
-        for (name, ty) in found? {
-            columns.add(name, ty);
-        }
+        found?.into_iter().for_each(|found| columns.add_found(found));
     }
     Ok(columns)
 }
@@ -170,7 +317,7 @@ async fn ask(
     workers: Arc<WorkerDirectory>,
     group: &WorkerGroup,
     question: QuerySpec,
-) -> Result<Vec<(String, Option<SqlType>)>> {
+) -> Result<Vec<FoundColumn>> {
     let (_, batches) = workers.run(group, &question).await?;
     let batches: Vec<RecordBatch> = batches.try_collect().await?;
     let mut columns = Vec::new();
@@ -182,9 +329,17 @@ async fn ask(
             })
         };
         let (names, types) = (texts(0)?, texts(1)?);
+        // Older workers return neither.
+        let (files, widens) =
+            (texts(2).ok(), batch.columns().get(3).and_then(|column| column.as_boolean_opt()));
         for row in 0..batch.num_rows() {
             let ty = types.is_valid(row).then(|| SqlType::parse(types.value(row))).transpose()?;
-            columns.push((names.value(row).to_owned(), ty));
+            columns.push(FoundColumn {
+                name: names.value(row).to_owned(),
+                ty,
+                file: files.map_or("", |files| files.value(row)).to_owned(),
+                widens: widens.is_some_and(|widens| widens.value(row)),
+            });
         }
     }
     Ok(columns)

@@ -12,19 +12,20 @@ use stevedore_state::level::feature_level;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_level::has_unlisted_columns;
+use stevedore_tables::committer::Evolution;
 use stevedore_tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
-use stevedore_tables::committer::{Evolution, with_columns};
 pub use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
 use stevedore_types::diagnostic;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
-use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::{Error, Result, statement_start};
 
 use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
+use super::evolution::scope;
 use super::plan::{ColumnRewritePlan, JobPlan, UnloadPlan};
 use super::relations::query_source;
 use super::removal_slices;
@@ -293,7 +294,7 @@ async fn target(
     let brought = jobs::job_columns(view, id)?;
     let schema_id = brought.as_ref().map_or(job.schema_id, |brought| brought.schema_id);
     let (columns, field_ids) = match brought {
-        Some(brought) => (brought.reserved(), &Vec::new()),
+        Some(brought) => (brought.columns, &Vec::new()),
         None => (Vec::new(), field_ids),
     };
     let destination = destination(view, context, id, job, plan, schema_id).await?;
@@ -429,9 +430,15 @@ pub(super) fn table_target(
     name: &str,
     field_ids: &[i32],
 ) -> Result<v1::TableTarget> {
-    Evolution { columns: columns.to_vec() }.check_names(metadata)?;
-    let (schema, types) = with_columns(schema, columns)?;
+    let evolution = Evolution { columns: columns.iter().filter(|column| column.id != 0).cloned().collect() };
+    evolution.check_names(metadata)?;
+    let (schema, types) = evolution.written_schema(metadata, schema)?;
     let mut properties = metadata.properties().clone();
+    let scope = scope(metadata, &schema, columns);
+    properties.extend(
+        scope.unwritten.iter().map(|column| (inferred_type_property(column.id), column.ty.to_string())),
+    );
+    properties.extend([scope.property()?]);
     properties.extend(types);
     // Reject a schema that the SQL dialect cannot represent here, rather than on the worker.
     TableSchema::from_iceberg(&schema, &properties)?;

@@ -1,14 +1,16 @@
-//! Finds and reserves the new columns of a load. This runs after its files are claimed, and again if the table's columns
-//! change so that the written data no longer fits.
+//! Finds and reserves the columns that a load adds or widens. This runs after its files are claimed, and again if the table's
+//! columns change so that the written data no longer fits.
 //!
 //! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
 //! the table still has that schema.
+
+mod settle;
 
 use std::ops::Range;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use iceberg::spec::TableMetadataRef;
+use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::{Command, WantedColumn};
 use stevedore_state::jobs::{self, JobColumns};
@@ -21,12 +23,13 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{FileIndex, JobId};
-use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
+pub(super) use self::settle::{external_schema_id, is_unsettled, settle};
 use super::worker_requests;
-use crate::planner::evolution::{FileColumns, inspect_files};
-use crate::planner::plan::{CopyPlan, EvolutionPlan};
+use crate::planner::evolution::{FileColumns, Inspection, inspect_files, widened_column};
+use crate::planner::plan::{CopyPlan, EvolutionPlan, JobPlan};
 use crate::planner::spec::skips_unreadable;
 
 /// Claimed files read from the state at a time.
@@ -48,44 +51,57 @@ pub(super) async fn reserve(
     evolution: &EvolutionPlan,
 ) -> Result<()> {
     let group = context.spec(job)?.group;
-    let fails_fast =
-        skips_unreadable(&*context.replica.local(), &jobs::load_options(&*context.replica.local(), job)?)?;
+    let metadata = match external_table(context, job).await? {
+        Some(table) => table.refreshed().await?.metadata().clone(),
+        None => metadata_of(context, job).await?,
+    };
+    let inspection = &inspection(context, job, &metadata, metadata.current_schema()).await?;
     let inspect = |range: Range<u32>| {
         let files = claimed_files(context.replica.clone(), job).skip(range.start as usize).take(range.len());
-        inspect_files(&context.directory, &group, source, plan, evolution, files, fails_fast)
+        inspect_files(&context.directory, &group, source, plan, evolution, files, inspection)
     };
     let Some(found) = worker_requests::retry(context, job, &group, || inspect(0..u32::MAX)).await? else {
         return Ok(());
     };
-    let external = external_table(context, job).await?;
-    let (table, reserves) =
-        (TableSchema::from_metadata(&*metadata_of(context, job).await?)?, external.is_none());
-    let check = |found: &FileColumns| {
-        let new = found.new_to(&table)?;
-        if reserves { jobs::check_new_columns(&new) } else { Ok(()) }
-    };
+    let check =
+        |found: &FileColumns| jobs::check_new_columns(&found.changes(&metadata, metadata.current_schema())?);
     if let Err(error) = check(&found) {
         let error_of = |range| async { check(&inspect(range).await.ok()?).err() };
         return Err(with_faulty_file(context, job, error, error_of).await?);
     }
-    if let Some(table) = external {
-        let table = add_to_external(table, &found).await?;
+    // An older leader would commit the rows without the columns.
+    if inspection.table.is_none()
+        && let Some(table) = external_table(context, job).await?
+    {
+        let changes = |metadata: &TableMetadata| found.changes(metadata, metadata.current_schema());
+        let table = change_external(table, changes).await?;
         return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
     }
     loop {
         let metadata = metadata_of(context, job).await?;
-        let table = TableSchema::from_metadata(&metadata)?;
-        let wanted = found
-            .new_to(&table)?
-            .into_iter()
-            .map(|column| WantedColumn { name: column.name, ty: column.ty, exists: false })
-            .collect();
+        let wanted = found.changes(&metadata, metadata.current_schema())?.into_iter().map(wanted).collect();
         if let Some(columns) = propose(context, job, &metadata, wanted).await? {
             let names: Vec<&str> = columns.columns.iter().map(|column| column.name.as_str()).collect();
             tracing::info!(%job, columns = names.join(", "), "checked the files for new columns");
             return Ok(());
         }
     }
+}
+
+async fn inspection(
+    context: &Context,
+    job: JobId,
+    metadata: &TableMetadata,
+    schema: &Schema,
+) -> Result<Inspection> {
+    let inspection = Inspection::against(context, metadata, schema).await?;
+    let view = &*context.replica.local();
+    let fails_fast = skips_unreadable(view, &jobs::load_options(view, job)?)?;
+    Ok(Inspection { fails_fast, ..inspection })
+}
+
+fn wanted(column: Column) -> WantedColumn {
+    WantedColumn { name: column.name, ty: column.ty, exists: false }
 }
 
 /// Bisects the job's files for one whose columns cannot be added even alone, and returns its error. Otherwise returns `error`.
@@ -120,15 +136,20 @@ async fn external_table(context: &Context, job: JobId) -> Result<Option<External
     ExternalTable::of_job(&context.stores, &*view, &job).await
 }
 
-/// An external catalog cannot reserve field ids, so the columns are committed before any rows are written.
-async fn add_to_external(table: ExternalTable, found: &FileColumns) -> Result<ExternalTable> {
+/// Commits changes of columns without rows. They keep their field ids unless another writer has used those.
+async fn change_external(
+    table: ExternalTable,
+    changes: impl Fn(&TableMetadata) -> Result<Vec<Column>>,
+) -> Result<ExternalTable> {
     let mut table = table.refreshed().await?;
     for _ in 0..MAX_ROUNDS {
-        let mut columns = found.new_to(&TableSchema::from_metadata(table.metadata())?)?;
+        let (mut columns, last_id) = (changes(table.metadata())?, table.metadata().last_column_id());
         if columns.is_empty() {
             return Ok(table);
         }
-        assign_ids(&mut columns, table.metadata().last_column_id());
+        if columns.iter().any(|column| column.id <= last_id) {
+            assign_ids(&mut columns, last_id);
+        }
         let (Ok(newer) | Err(newer)) =
             table.alter(Evolution { columns }.plan_alone(table.metadata())?).await?;
         table = newer;
@@ -198,15 +219,50 @@ pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error
     let known = jobs::job_columns(&*context.replica.local(), job)?;
     let Some(known) = known.filter(|known| known.rounds < MAX_ROUNDS) else { return Err(conflict) };
     tracing::info!(%job, %conflict, "the table's columns changed: the slices run again");
+    let plan = JobPlan::of(context, &context.spec(job)?).await?;
+    let is_typed = matches!(&plan, JobPlan::Copy(plan) if !plan.format.kind.is_text());
+    run_again(context, job, &known, &Changes { base: known.schema_id, columns: known.reserved(), is_typed })
+        .await
+}
+
+/// The columns that a load wants to add to a schema, or to widen.
+struct Changes {
+    base: i32,
+    columns: Vec<Column>,
+    /// The files declare these types. An inferred type is no reason to widen a column that another statement has added.
+    is_typed: bool,
+}
+
+impl Changes {
+    /// Those that the table's current schema still needs.
+    fn remaining(&self, metadata: &TableMetadata) -> Result<Vec<Column>> {
+        let table = TableSchema::from_metadata(metadata)?;
+        let base = metadata.schema_by_id(self.base).map(|base| base.as_struct());
+        let remaining = |column: &Column| {
+            let Some(known) = table.columns.iter().find(|known| is_same_name(known, column)) else {
+                return Some(column.clone());
+            };
+            let widens = self.is_typed || base.is_some_and(|base| base.field_by_name(&column.name).is_some());
+            let wider = widened_column(metadata, known, widens.then_some(&column.ty))?;
+            Some(Column { id: column.id, ..wider })
+        };
+        Ok(self.columns.iter().filter_map(remaining).collect())
+    }
+}
+
+fn is_same_name(a: &Column, b: &Column) -> bool {
+    a.name.chars().flat_map(char::to_lowercase).eq(b.name.chars().flat_map(char::to_lowercase))
+}
+
+/// Reserves `changes` instead of the `known` columns, and reruns the slices. The other known columns remain without ids.
+async fn run_again(context: &Context, job: JobId, known: &JobColumns, changes: &Changes) -> Result<()> {
     loop {
         let metadata = metadata_of(context, job).await?;
-        let table = TableSchema::from_metadata(&metadata)?;
-        let wanted = known.columns.iter().map(|column| WantedColumn {
-            name: column.name.clone(),
-            ty: column.ty.clone(),
-            exists: table.columns.iter().any(|other| other.name.to_lowercase() == column.name.to_lowercase()),
-        });
-        if propose(context, job, &metadata, wanted.collect()).await?.is_some() {
+        let remaining = changes.remaining(&metadata)?;
+        let others = known.columns.iter().filter(|old| !remaining.iter().any(|new| is_same_name(old, new)));
+        let others = others.map(|column| WantedColumn { exists: true, ..wanted(column.clone()) });
+        let columns = remaining.iter().cloned().map(wanted).chain(others).collect();
+        if propose(context, job, &metadata, columns).await?.is_some() {
             return reopen(context, job).await;
         }
     }

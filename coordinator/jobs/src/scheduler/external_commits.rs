@@ -23,7 +23,7 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
-use super::rejected_files;
+use super::{columns, rejected_files};
 
 /// Failures in a row on a table that does not change, after which attempts give way to a fence, and a fence to doubt.
 const MAX_STALLED_ATTEMPTS: u32 = 6;
@@ -178,7 +178,8 @@ impl JobGroup<'_> {
             if id != self.job
                 && !jobs::deliveries::has_deliveries(&*view, id)?
                 && ready.len() < MAX_GROUP_SIZE
-                && jobs::job(&*view, id)?.is_some_and(|job| job.is_ready())
+                && let Some(job) = jobs::job(&*view, id)?.filter(Job::is_ready)
+                && !columns::is_unsettled(&*view, &job)?
             {
                 ready.push(id);
             }
@@ -271,11 +272,15 @@ impl JobGroup<'_> {
         if observed.link.open.is_none() {
             rejected_files::record(self.context, &job, &spec).await?;
         }
+        let schema_id = match &columns {
+            Some(known) => columns::external_schema_id(observed.table.metadata(), &job, known)?,
+            None => spec.schema_id,
+        };
         let change = JobChange::of(self.context, &job, &spec, columns).await?;
         super::external_rejects::check(self.context, &change).await?;
         let append = change.append;
         // The new columns are already committed, and the load record is written to the cluster's own warehouse.
-        let append = Append { evolution: None, loads: Loads::None, ..append };
+        let append = Append { schema_id, evolution: None, loads: Loads::None, ..append };
         if job.doubt().is_some() || now_ms - job.created_on_ms > CHECK_FILES_AFTER_MS {
             self.check_files(observed, &job, &append).await?;
         }

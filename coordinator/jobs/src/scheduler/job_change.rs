@@ -55,7 +55,9 @@ impl JobChange {
             commit_id: Uuid::new_v4().to_string(),
             now_ms: context.replica.now_ms(),
             summary: summary_of(job, spec),
-            evolution: new_columns.map(|new_columns| Evolution { columns: new_columns.reserved() }),
+            evolution: new_columns.map(|new_columns| Evolution {
+                columns: if job.rows > 0 { new_columns.reserved() } else { Vec::new() },
+            }),
             loads: loads_of(context, job, spec).await?,
         };
         let mode = match spec.kind {

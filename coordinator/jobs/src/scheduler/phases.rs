@@ -104,13 +104,16 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
         return Ok(());
     }
     let id = job.id;
+    if job.reopening.is_some() {
+        return columns::reopen(context, id).await;
+    }
+    if !columns::settle(context, job).await? {
+        return Ok(());
+    }
     if let Some(table) = job.table
         && external_catalogs::link(&*context.replica.local(), table)?.is_some()
     {
         return external_commits::commit(context, id, table).await;
-    }
-    if job.reopening.is_some() {
-        return columns::reopen(context, id).await;
     }
     if let Some(table) = job.table.filter(|_| job.kind == JobKind::AlterTable) {
         pause_point("commit-column-rewrite").await;

@@ -1,5 +1,7 @@
 //! Plans changes to a table's columns or properties, which change no rows.
 
+pub(super) mod widening;
+
 use std::collections::HashMap;
 
 use iceberg::TableUpdate;
@@ -7,14 +9,12 @@ use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMe
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widens_to,
+    Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property,
 };
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::column_uses::{
-    check_not_identifier, check_unused, contains, is_partitioned_by, moved_properties, with_type,
-};
+use self::widening::{check_widening, widened};
+use super::column_uses::{check_not_identifier, check_unused, contains, moved_properties};
 use super::pending::schema_updates;
 use super::{Committer, PendingCommit, check_writable};
 
@@ -194,8 +194,9 @@ impl Committer {
         &self,
         metadata: &TableMetadata,
         changes: &[ColumnChange],
+        last_reserved_id: i32,
     ) -> Result<PendingCommit> {
-        let (schema, properties) = with_changes(metadata, changes)?;
+        let (schema, properties) = with_changes(metadata, changes, last_reserved_id)?;
         self.change_schema(metadata, schema, properties, &[]).await
     }
 
@@ -244,7 +245,10 @@ impl Committer {
 pub(super) fn with_changes(
     metadata: &TableMetadata,
     changes: &[ColumnChange],
+    last_reserved_id: i32,
 ) -> Result<(Schema, HashMap<String, String>)> {
+    let mut last_id = metadata.last_column_id().max(last_reserved_id);
+    let mut changed = Vec::new();
     let columns = TableSchema::from_metadata(metadata)?.columns;
     let mut fields = metadata.current_schema().as_struct().fields().to_vec();
     let mut properties = HashMap::new();
@@ -253,8 +257,10 @@ pub(super) fn with_changes(
         let column = &columns[index];
         let mut field = fields[index].as_ref().clone();
         if let Some(ty) = change.ty.as_ref().filter(|ty| **ty != column.ty) {
-            check_widening(metadata, &field, column, ty)?;
-            field = with_type(&field, ty)?;
+            let default = column.default.clone().filter(|_| change.default.is_none());
+            check_widening(metadata, &Column { default, ..column.clone() }, ty)?;
+            field = widened(&field, &column.ty, ty, &mut last_id)?;
+            changed.push(field.clone().into());
             properties.insert(type_property(column.id), ty.to_string());
         }
         if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
@@ -277,28 +283,10 @@ pub(super) fn with_changes(
         }
         fields[index] = field.into();
     }
+    if !changed.is_empty() {
+        properties.extend(after_adding(metadata.properties(), &changed)?);
+    }
     Ok((rebuilt(metadata.current_schema(), fields)?, properties))
-}
-
-fn check_widening(
-    metadata: &TableMetadata,
-    field: &NestedField,
-    column: &Column,
-    ty: &SqlType,
-) -> Result<()> {
-    let Column { name, ty: known, .. } = column;
-    if !widens_to(known, ty) {
-        return Err(Error::invalid(format!("column '{name}' ({known}) cannot be changed to {ty}")).hint(
-            "allowed changes: a number to a wider type, DATE to TIMESTAMP, and numbers, dates or booleans to VARCHAR; \
-             for other types, add a column and fill it",
-        ));
-    }
-    if is_partitioned_by(metadata, field) {
-        return Err(Error::invalid(format!(
-            "the table is partitioned by column '{name}', so its type cannot be changed"
-        )));
-    }
-    Ok(())
 }
 
 fn position(fields: &[NestedFieldRef], name: &str) -> Result<usize> {

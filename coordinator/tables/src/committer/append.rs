@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
+use iceberg::spec::{ManifestFile, NestedField, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
 use iceberg::{TableRequirement, TableUpdate};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
@@ -278,15 +278,32 @@ pub(super) fn reads_as(written: &Type, current: &Type) -> bool {
             Type::Primitive(PrimitiveType::Decimal { precision: p, scale: s }),
             Type::Primitive(PrimitiveType::Decimal { precision: q, scale: t }),
         ) => s == t && p <= q,
+        (Type::List(written), Type::List(current)) => {
+            field_reads_as(&written.element_field, &current.element_field)
+        }
+        (Type::Map(written), Type::Map(current)) => {
+            written.key_field == current.key_field
+                && field_reads_as(&written.value_field, &current.value_field)
+        }
+        (Type::Struct(written), Type::Struct(current)) => {
+            let is_kept =
+                |old: &NestedField| current.field_by_id(old.id).is_some_and(|new| field_reads_as(old, new));
+            written.fields().iter().all(|old| is_kept(old))
+                && current.fields().iter().all(|new| !new.required || written.field_by_id(new.id).is_some())
+        }
         _ => written == current,
     }
+}
+
+fn field_reads_as(written: &NestedField, current: &NestedField) -> bool {
+    written.id == current.id
+        && (written.required || !current.required)
+        && reads_as(&written.field_type, &current.field_type)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
-    use iceberg::spec::NestedField;
-
     use super::*;
 
     fn schema(id: i32, fields: Vec<NestedField>) -> Schema {

@@ -12,6 +12,7 @@ use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, default_property, type_property,
 };
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::alter::{rebuilt, with_changes};
@@ -53,11 +54,19 @@ impl Conversion {
         check_rewritable(metadata)?;
         let converted =
             |name: &str| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+        check_text_defaults(metadata, &self.changes)?;
         let mut in_place = self.changes.clone();
         for change in in_place.iter_mut().filter(|change| converted(&change.name).is_some()) {
             change.ty = None;
         }
-        let (schema, mut properties) = with_changes(metadata, &in_place)?;
+        let (schema, mut properties) = with_changes(metadata, &in_place, 0)?;
+        // The job has reserved no ids for them.
+        if schema.highest_field_id() > metadata.last_column_id() {
+            return Err(Error::not_supported(
+                "adding nested fields in a statement that rewrites another column",
+            )
+            .hint("change the columns in separate statements"));
+        }
         let mut fields = schema.as_struct().fields().to_vec();
         for field in &mut fields {
             let Some(column) = self.columns.iter().find(|column| column.name == field.name) else { continue };
@@ -76,6 +85,24 @@ impl Conversion {
         }
         Ok((rebuilt(&schema, fields)?, properties))
     }
+}
+
+/// A rewrite checks the stored strings, but not the default, which every later write would fail on.
+fn check_text_defaults(metadata: &TableMetadata, changes: &[ColumnChange]) -> Result<()> {
+    let table = TableSchema::from_metadata(metadata)?;
+    for change in changes.iter().filter(|change| change.default.is_none()) {
+        if let Some(Column { name, ty: SqlType::String, default: Some(default), .. }) =
+            table.column(&change.name)
+            && let Some(ty) = change.ty.as_ref().filter(|ty| **ty != SqlType::String)
+            && !default.eq_ignore_ascii_case("NULL")
+        {
+            return Err(Error::invalid(format!(
+                "the default of column '{name}', {default}, is not of type {ty}"
+            ))
+            .hint("give the column a new DEFAULT in the same statement"));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a column whose field id the table's definition refers to.

@@ -130,8 +130,8 @@ impl Loader {
     }
 
     pub fn ids(&self, delivery: &Delivery) -> Vec<u32> {
-        content::ids(delivery.number)[usize::from(self.has(Opt::RowFilter))..delivery.content.readable_rows()]
-            .to_vec()
+        let readable = content::ids(delivery.number).into_iter().take(delivery.content.readable_rows());
+        readable.skip(usize::from(self.has(Opt::RowFilter))).collect()
     }
 }
 
@@ -203,7 +203,7 @@ impl Oracle {
     pub(super) fn may_fail(&self, loader: &Loader, delivery: &Delivery) -> bool {
         let replaces = loader.has(Opt::Replace) && self.predecessor(delivery).is_some();
         (delivery.content.has_errors() && !loader.has(Opt::Continue))
-            || delivery.content == Content::Truncated
+            || matches!(delivery.content, Content::Truncated | Content::Rejected)
             || loader.is_warned_of(delivery, self.evolves && loader.route.is_some())
             || (replaces && (!delivery.content.is_complete() || self.has_unknown_sources))
             || (loader.has(Opt::FailChanged) && self.may_be_changed(delivery))

@@ -61,6 +61,10 @@ impl Oracle {
     }
 
     fn check_value(&self, row: &Row, before: Option<&Row>) -> Check {
+        if row.contains_key("junk") || row["p"].contains("junk") {
+            return Rule::WrongValue
+                .broken(format!("a file that did not load has changed the schema: {row:?}"));
+        }
         let old = before.map_or(content::value(id_of(row)), |row| &row["v"]);
         let mut intents = self
             .step
@@ -109,7 +113,11 @@ impl Oracle {
         }
         let has_select = loaders.iter().any(|loader| loader.has(Opt::FirstDay) || loader.has(Opt::RowFilter));
         let needs_column = self.evolves && delivery.content == Content::Wide && !has_select;
-        if needs_column && rows.iter().any(|row| row.get("extra").is_none_or(|value| value != "e")) {
+        if needs_column
+            && rows
+                .iter()
+                .any(|row| row.get("extra").is_none_or(|value| value != "e") || !row["p"].contains("nested"))
+        {
             return Rule::WrongValue.broken(format!("{delivery} was loaded without its new column"));
         }
         let may_be_forgotten = self.step.has_lost_history && self.step.setting != Setting::Calm;

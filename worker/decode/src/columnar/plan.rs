@@ -64,10 +64,14 @@ impl ColumnPlan {
         if let Some(expected) = &spec.expected {
             check_columns(&columns, expected, spec.case_sensitive)?;
         }
-        if spec.must_share() && !columns.is_empty() && !shares_any(&columns, spec) {
+        let names = NameIndex::new(columns.iter().map(|column| column.name.as_str()));
+        let has_column = |index: usize| match &spec.columns[index].source {
+            ColumnSource::Name(name) => !names.find(name, spec.case_sensitive).is_empty(),
+            ColumnSource::Position(_) | ColumnSource::WholeRow => true,
+        };
+        if !columns.is_empty() && spec.is_unrelated(has_column) {
             return Err(spec.nothing_shared(columns.iter().map(|column| column.name.as_str())));
         }
-        let names = NameIndex::new(columns.iter().map(|column| column.name.as_str()));
         let mut is_read = vec![false; columns.len()];
         let omitted = spec.omitted_columns();
         let mut outputs = Vec::with_capacity(spec.columns.len());

@@ -211,7 +211,7 @@ impl Layout {
             positions.push(position);
         }
         let all = || names.all.iter().map(String::as_str);
-        if spec.must_share() && positions.iter().all(Option::is_none) {
+        if spec.is_unrelated(|column| positions[column].is_some()) {
             return Err(spec.nothing_shared(all()));
         }
         if let Some(name) = missing {

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
+use super::evolution::FoundColumn;
 
 /// The maximum number of file names listed per column. Further files are only counted.
 const MAX_NAMES: usize = 20;
@@ -133,9 +134,14 @@ impl Merge {
         }
     }
 
-    /// The names in order of appearance with their types.
-    pub(super) fn types(self) -> Vec<(String, Option<SqlType>)> {
-        self.columns.into_iter().map(|merged| (merged.column.name, merged.column.ty.sql_type())).collect()
+    /// The columns in order of appearance.
+    pub(super) fn found(self) -> impl Iterator<Item = FoundColumn> {
+        self.columns.into_iter().map(|Merged { column, names, .. }| FoundColumn {
+            name: column.name,
+            ty: column.ty.sql_type(),
+            file: names.into_iter().next().unwrap_or_default(),
+            widens: false,
+        })
     }
 
     pub(super) fn finish(self) -> Vec<InferredColumn> {
@@ -191,7 +197,7 @@ mod tests {
             for file in files {
                 merge.add("f", file.iter().map(|name| column(name, Some(SqlType::Int64), true)).collect());
             }
-            merge.types().into_iter().map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+            merge.found().map(|column| column.name).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(names(false, &[&["id"], &["ID", "x"], &["Id"]]), "id x");
         assert_eq!(names(true, &[&["id"], &["ID", "x"]]), "id ID x");

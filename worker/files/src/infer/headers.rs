@@ -38,6 +38,18 @@ impl Headers {
         }
     }
 
+    /// Adds the columns of the table. A single one may be a placeholder, which says nothing about the files.
+    pub(super) fn add_table(&mut self, names: &HashSet<String>) {
+        self.names.extend(names.iter().cloned());
+        self.example = (names.len() > 1).then(String::new);
+    }
+
+    /// The files for which [`Self::check`] fails.
+    pub(super) fn unrelated(&self) -> HashSet<&str> {
+        let odd = self.doubtful.iter().filter(|(_, names)| self.example.is_some() && !self.shares(names));
+        odd.map(|(file, _)| file.as_str()).collect()
+    }
+
     fn shares(&self, names: &[String]) -> bool {
         names.iter().any(|name| self.names.contains(name))
     }

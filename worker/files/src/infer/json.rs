@@ -160,7 +160,7 @@ impl Objects {
     }
 
     /// The type of a raw JSON value.
-    fn type_of(&self, value: &str) -> ColumnType {
+    pub(super) fn type_of(&self, value: &str) -> ColumnType {
         match value.as_bytes() {
             [b'n', ..] | [] => ColumnType::default(),
             [b't' | b'f', ..] => SqlType::Boolean.into(),
@@ -243,7 +243,14 @@ fn extended_type(object: &str) -> Option<ColumnType> {
 }
 
 /// The members of an object, with unparsed values.
-struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
+pub(super) struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
+
+impl<'a> Members<'a> {
+    /// Empty unless the text is an object.
+    pub(super) fn of(text: &'a str) -> Vec<(Cow<'a, str>, &'a RawValue)> {
+        serde_json::from_str(text).map_or_else(|_| Vec::new(), |Self(members)| members)
+    }
+}
 
 impl<'de> Deserialize<'de> for Members<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

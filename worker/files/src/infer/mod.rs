@@ -12,6 +12,8 @@ mod column_type;
 mod columns;
 mod detection;
 mod encodings;
+#[doc(hidden)]
+pub mod evolution;
 mod headers;
 mod heads;
 #[doc(hidden)]
@@ -19,6 +21,7 @@ pub mod json;
 mod postgres_arrays;
 mod sampling;
 mod text;
+mod wider_types;
 
 use std::sync::Arc;
 
@@ -39,10 +42,12 @@ use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::case_variants::number_case_variants;
 
+use evolution::{Collector, EvolvingTable, FoundColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::Matching;
+use wider_types::WiderTypes;
 
 pub use crate::compat::in_infer::*;
 use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
@@ -95,7 +100,7 @@ pub async fn infer_columns(
         .map(|task| {
             let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
             async move {
-                let depth = Depth { records: max_records, finds_times: true };
+                let depth = Depth { records: max_records, finds_times: true, table: None };
                 let found = columns_of(&task, &store, &format, case_sensitive, depth, &resources).await;
                 Ok::<_, Error>((found.map_err(|error| error.in_file(&task.name))?, task.name))
             }
@@ -136,8 +141,23 @@ pub async fn columns_in_order(
     sample: Sample,
     resources: &WorkerResources,
 ) -> Result<Vec<(String, Option<SqlType>)>> {
-    let mut merge = Merge::new(false, case_sensitive);
-    let mut headers = headers::Headers::default();
+    let found = columns_for_table(files, store, format, case_sensitive, sample, None, resources).await?;
+    Ok(found.into_iter().map(|column| (column.name, column.ty)).collect())
+}
+
+/// Like [`columns_in_order`], and compares the files with a table.
+#[doc(hidden)]
+pub async fn columns_for_table(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    sample: Sample,
+    table: Option<&EvolvingTable>,
+    resources: &WorkerResources,
+) -> Result<Vec<FoundColumn>> {
+    let mut collector = Collector::new(table, format, case_sensitive);
+    let types = table.map(|table| WiderTypes::of(&table.schema));
     let mut left = sample.records;
     let mut files = files;
     while !files.is_empty() && left > 0 {
@@ -150,13 +170,20 @@ pub async fn columns_in_order(
         let (now, later) = files.split_at(at_once.min(files.len()));
         files = later;
         // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings.
-        let depth = Depth { records: sample.records_per_file.min(left).max(1), finds_times: false };
+        let depth = Depth {
+            records: sample.records_per_file.min(left).max(1),
+            finds_times: false,
+            table: types.as_ref(),
+        };
         let mut found = futures::stream::iter(now.to_vec())
             .map(|task| {
                 let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
                 async move {
                     let found = match format.kind.is_delimited() {
-                        true => header_columns(&task, &store, &format, case_sensitive, &resources).await,
+                        true => {
+                            header_columns(&task, &store, &format, case_sensitive, depth.table, &resources)
+                                .await
+                        }
                         false => columns_of(&task, &store, &format, case_sensitive, depth, &resources).await,
                     };
                     (found, task.name)
@@ -167,12 +194,8 @@ pub async fn columns_in_order(
             match found {
                 Ok(samples) => {
                     for sample in samples {
-                        let name = sample.name(&name);
                         left = left.saturating_sub(sample.records);
-                        if format.kind.is_delimited() {
-                            headers.add(&name, sample.columns.iter().map(|column| column.name.as_str()));
-                        }
-                        merge.add(&name, sample.columns);
+                        collector.add(&name, sample);
                     }
                 }
                 Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
@@ -182,16 +205,17 @@ pub async fn columns_in_order(
             }
         }
     }
-    headers.check()?;
-    Ok(merge.types())
+    collector.finish()
 }
 
 /// How closely one text file is examined.
 #[derive(Debug, Clone, Copy)]
-struct Depth {
+struct Depth<'a> {
     records: usize,
     /// Whether to infer dates and timestamps from JSON strings.
     finds_times: bool,
+    /// For schema evolution, the columns that values may widen.
+    table: Option<&'a WiderTypes>,
 }
 
 /// The result of sampling one file.
@@ -201,6 +225,8 @@ struct FileSample {
     records: usize,
     /// The label of the archive member that was sampled.
     member: Option<String>,
+    /// The columns of the table that the sampled values do not fit, with types that they do.
+    wider: Vec<(String, SqlType)>,
 }
 
 impl FileSample {
@@ -222,7 +248,7 @@ async fn columns_of(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    depth: Depth,
+    depth: Depth<'_>,
     resources: &WorkerResources,
 ) -> Result<Vec<FileSample>> {
     if format.kind.is_text() {
@@ -230,7 +256,12 @@ async fn columns_of(
     }
     let columns = file_columns(task, store, format, resources).await?;
     let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
-    Ok(vec![FileSample { columns: columns.into_iter().map(column).collect(), records: 0, member: None }])
+    Ok(vec![FileSample {
+        columns: columns.into_iter().map(column).collect(),
+        records: 0,
+        member: None,
+        wider: Vec::new(),
+    }])
 }
 
 /// The columns named by the header of a CSV or TSV file, or of each member of an archive; none if the file is empty.
@@ -239,20 +270,25 @@ async fn header_columns(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
+    table: Option<&WiderTypes>,
     resources: &WorkerResources,
 ) -> Result<Vec<FileSample>> {
-    let sample = |names: Vec<String>, member| {
-        let column = |name| FileColumn { name, ty: SqlType::String.into(), nullable: true };
-        FileSample { columns: names.into_iter().map(column).collect(), records: 0, member }
-    };
-    let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
-    if !is_archive {
-        return Ok(vec![sample(names, None)]);
+    let column = |name| FileColumn { name, ty: SqlType::String.into(), nullable: true };
+    if table.is_none_or(WiderTypes::is_empty) {
+        let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
+        if !is_archive {
+            let columns = names.into_iter().map(column).collect();
+            return Ok(vec![FileSample { columns, records: 0, member: None, wider: Vec::new() }]);
+        }
     }
-    let depth = Depth { records: BATCH_RECORDS, finds_times: false };
-    let members = text_columns(task, store, format, case_sensitive, depth, resources).await?;
-    let names = |columns: Vec<FileColumn>| columns.into_iter().map(|column| column.name).collect();
-    Ok(members.into_iter().map(|found| sample(names(found.columns), found.member)).collect())
+    let depth = Depth { records: BATCH_RECORDS, finds_times: false, table };
+    let samples = text_columns(task, store, format, case_sensitive, depth, resources).await?;
+    let as_strings = |sample: FileSample| FileSample {
+        columns: sample.columns.into_iter().map(|found| column(found.name)).collect(),
+        records: 0,
+        ..sample
+    };
+    Ok(samples.into_iter().map(as_strings).collect())
 }
 
 /// The column names in the header of a CSV or TSV file; none if the file is empty.

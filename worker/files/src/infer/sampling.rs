@@ -9,9 +9,10 @@ use stevedore_decode::spec::{DecodeSpec, DecodedBatch, Member};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::text::{self, FieldTypes, Matching};
+use super::wider_types::WiderTypes;
 use super::{BATCH_RECORDS, Depth, FileSample, field_strings, json};
 use crate::read::{WorkerResources, is_fault_of_file, read_file};
 
@@ -35,10 +36,12 @@ struct Sampler<'a> {
     is_at_header: bool,
     /// Why the first bad record cannot be read.
     unread: Option<String>,
+    /// Only for schema evolution.
+    wider: Option<WiderTypes>,
 }
 
 impl<'a> Sampler<'a> {
-    fn new(format: &'a FileFormat, case_sensitive: bool, depth: Depth, member: Option<Member>) -> Self {
+    fn new(format: &'a FileFormat, case_sensitive: bool, depth: Depth<'_>, member: Option<Member>) -> Self {
         let objects = json::Objects::new(format.null_if.clone(), case_sensitive);
         Self {
             format,
@@ -50,6 +53,7 @@ impl<'a> Sampler<'a> {
             records: 0,
             is_at_header: !format.kind.is_json() && (format.parse_header || skips_one_line(format)),
             unread: None,
+            wider: depth.table.cloned(),
         }
     }
 
@@ -58,6 +62,7 @@ impl<'a> Sampler<'a> {
         if self.unread.is_none() {
             self.unread = batch.errors.first().map(|error| format!("line {}: {}", error.line, error.message));
         }
+        let mut indexes: Vec<Option<usize>> = Vec::new();
         for record in batch.batch.column(0).as_list::<i32>().iter().flatten() {
             if std::mem::take(&mut self.is_at_header)
                 && (!skips_one_line(format) || batch.lines.first() == Some(&1))
@@ -71,8 +76,22 @@ impl<'a> Sampler<'a> {
             self.records += 1;
             let texts = record.as_string::<i32>();
             if format.kind.is_json() {
-                if let Err(reason) = self.objects.add(texts.iter().flatten().next().unwrap_or_default()) {
+                let record = texts.iter().flatten().next().unwrap_or_default();
+                if let Some(wider) = &mut self.wider {
+                    wider.add_record(record, &self.objects);
+                }
+                if let Err(reason) = self.objects.add(record) {
                     self.unread.get_or_insert(reason);
+                }
+                continue;
+            }
+            // Schema evolution adds CSV columns as VARCHAR, so their types are not inferred.
+            if let Some(wider) = &mut self.wider {
+                if indexes.is_empty() {
+                    indexes = self.names.iter().map(|name| wider.index_of(name)).collect();
+                }
+                for (index, text) in indexes.iter().zip(texts).filter_map(|(index, text)| index.zip(text)) {
+                    wider.add_value(index, text, &self.objects);
                 }
                 continue;
             }
@@ -104,7 +123,12 @@ impl<'a> Sampler<'a> {
                 let error = Error::bad_data(format!("no record can be read; {reason}"));
                 Err(member.into_iter().fold(error, Error::context))
             }
-            _ => Ok(FileSample { columns, records: self.records, member }),
+            _ => Ok(FileSample {
+                columns,
+                records: self.records,
+                member,
+                wider: self.wider.map_or_else(Vec::new, WiderTypes::finish),
+            }),
         }
     }
 }
@@ -120,7 +144,7 @@ pub(super) async fn text_columns(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    depth: Depth,
+    depth: Depth<'_>,
     resources: &WorkerResources,
 ) -> Result<Vec<FileSample>> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
@@ -135,6 +159,14 @@ pub(super) async fn text_columns(
     while samples.len() < MAX_MEMBERS && (sampler.records < depth.records || sampler.member.is_some()) {
         let batch = match batches.try_next().await {
             Ok(Some(batch)) => batch,
+            // The load needs the columns of the records before the damage, and reports it.
+            Err(error)
+                if depth.table.is_some()
+                    && is_fault_of_file(&error)
+                    && error.kind() != ErrorKind::Unsupported =>
+            {
+                break;
+            }
             // Damage beyond a full sample is left to the load.
             Err(error) if sampler.records < depth.records || !is_fault_of_file(&error) => return Err(error),
             _ => break,

@@ -211,7 +211,7 @@ impl FileJob {
         self.spec = self.spec.for_reader();
         let last = match self.read().await {
             Ok(totals) => Item::Finished(totals),
-            Err(e) => Item::Failed(e),
+            Err(e) => Item::Failed(self.explained(e).await),
         };
         self.spec.end_files(&[findings_key(&self.task)]);
         // Ignore the error if the consumer is gone.

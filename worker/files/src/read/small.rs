@@ -83,7 +83,7 @@ async fn send_decoded(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) 
     }
     job.send(match decoded.end {
         Ok(totals) => Item::Finished(totals),
-        Err(error) => Item::Failed(error),
+        Err(error) => Item::Failed(job.explained(error).await),
     })
     .await
 }

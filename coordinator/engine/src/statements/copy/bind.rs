@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, stream};
 use stevedore_cluster::security::audit::Entry;
-use stevedore_jobs::planner::evolution::columns_of_files;
+use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
 use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
 use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
@@ -13,7 +13,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
@@ -133,7 +133,7 @@ impl Engine {
         })
     }
 
-    /// The columns that a COPY of these files would add to its table, with field ids that the table does not use.
+    /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.
     pub(crate) async fn new_columns(
         &self,
         handle: &StatementHandle,
@@ -143,9 +143,11 @@ impl Engine {
         let Some(evolution) = &bound.plan.evolution else { return Ok(Vec::new()) };
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
-        let found = columns_of_files(&self.workers, &group, &source, &bound.plan, evolution, files).await?;
         let metadata = self.tables.metadata_of(&bound.table).await?;
-        let mut columns = found.new_to(&TableSchema::from_metadata(&metadata)?)?;
+        let inspection = Inspection::against(&self.context(), &metadata, metadata.current_schema()).await?;
+        let found =
+            inspect_files(&self.workers, &group, &source, &bound.plan, evolution, files, &inspection).await?;
+        let mut columns = found.changes(&metadata, metadata.current_schema())?;
         for column in &columns {
             if streams::is_change_column(&column.name)
                 && let Some(error) = streams::hides_column(

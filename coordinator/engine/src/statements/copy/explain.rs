@@ -390,6 +390,9 @@ impl Engine {
         if question != CopyQuestion::Columns {
             return;
         }
+        let Some(metadata) = report.check("columns", self.tables.metadata_of(&bound.table).await) else {
+            return;
+        };
         let mut place = 0;
         for batch in &batches {
             let text = |column: usize, row: usize| -> Option<String> {
@@ -408,7 +411,12 @@ impl Engine {
                 match (column, ty) {
                     (Some(column), Some(ty)) if new.iter().any(|new| new.name == column) => {
                         place += 1;
-                        report.column(&column, "added", Some(place), format!("{ty}: not in the table yet"));
+                        let (status, detail) =
+                            match metadata.current_schema().as_struct().field_by_name(&column) {
+                                Some(_) => ("widened", "wider than in the table"),
+                                None => ("added", "not in the table yet"),
+                            };
+                        report.column(&column, status, Some(place), format!("{ty}: {detail}"));
                     }
                     (Some(column), Some(ty)) => {
                         place += 1;

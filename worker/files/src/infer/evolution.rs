@@ -1,0 +1,112 @@
+//! Merges the columns of files for schema evolution.
+//!
+//! A file that is unrelated to the table contributes nothing, and the load then fails it. If the table has rows, that is a file
+//! with none of its columns. Otherwise it is one whose first line is also not a plausible [header](super::headers).
+
+use std::collections::HashSet;
+
+use stevedore_types::Result;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::sql_type::SqlType;
+
+use super::FileSample;
+use super::columns::Merge;
+use super::headers::Headers;
+use super::wider_types::WiderTypes;
+
+/// The table that the files are loaded into.
+#[derive(Debug)]
+pub struct EvolvingTable {
+    pub schema: TableSchema,
+    pub has_rows: bool,
+    pub allows_unrelated_files: bool,
+}
+
+#[derive(Debug)]
+pub struct FoundColumn {
+    pub name: String,
+    /// `None` if only NULLs were seen.
+    pub ty: Option<SqlType>,
+    /// The first file that has the column, or needs the type.
+    pub file: String,
+    /// This is a wider type for a column of the table.
+    pub widens: bool,
+}
+
+pub(super) struct Collector<'a> {
+    table: Option<&'a EvolvingTable>,
+    format: &'a FileFormat,
+    /// The table's columns, in lower case.
+    names: HashSet<String>,
+    merge: Merge,
+    headers: Headers,
+    /// The files whose headers are judged once all are known.
+    waiting: Vec<(String, FileSample)>,
+    types: WiderTypes,
+    wider: Vec<FoundColumn>,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(
+        table: Option<&'a EvolvingTable>,
+        format: &'a FileFormat,
+        case_sensitive: bool,
+    ) -> Self {
+        let names = table
+            .iter()
+            .flat_map(|table| &table.schema.columns)
+            .map(|column| column.name.to_lowercase())
+            .collect();
+        let mut headers = Headers::default();
+        headers.add_table(&names);
+        let types = table.map(|table| WiderTypes::of(&table.schema)).unwrap_or_default();
+        let merge = Merge::new(false, case_sensitive);
+        Self { table, format, names, merge, headers, waiting: Vec::new(), types, wider: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, file: &str, sample: FileSample) {
+        let names = || sample.columns.iter().map(|column| column.name.as_str());
+        match self.table {
+            Some(table) if table.allows_unrelated_files => self.accept(file, sample),
+            Some(table) if table.has_rows => {
+                if names().any(|name| self.names.contains(&name.to_lowercase())) {
+                    self.accept(file, sample);
+                }
+            }
+            _ if self.format.kind.is_delimited() => {
+                self.headers.add(&sample.name(file), names());
+                match self.table {
+                    Some(_) => self.waiting.push((file.to_owned(), sample)),
+                    None => self.accept(file, sample),
+                }
+            }
+            _ => self.accept(file, sample),
+        }
+    }
+
+    fn accept(&mut self, file: &str, sample: FileSample) {
+        let declared = sample.columns.iter().filter(|_| !self.format.kind.is_text());
+        let declared = declared.filter_map(|column| Some((column.name.clone(), column.ty.sql_type()?)));
+        for (name, found) in declared.chain(sample.wider) {
+            if let Some((name, ty)) = self.types.add_type(&name, &found) {
+                self.wider.push(FoundColumn { name, ty: Some(ty), file: file.to_owned(), widens: true });
+            }
+        }
+        self.merge.add(file, sample.columns);
+    }
+
+    pub(super) fn finish(mut self) -> Result<Vec<FoundColumn>> {
+        let headers = std::mem::take(&mut self.headers);
+        if self.table.is_none() {
+            headers.check()?;
+        }
+        let unrelated = headers.unrelated();
+        for (file, sample) in std::mem::take(&mut self.waiting) {
+            if !unrelated.contains(sample.name(&file).as_str()) {
+                self.accept(&file, sample);
+            }
+        }
+        Ok(self.merge.found().chain(self.wider).collect())
+    }
+}

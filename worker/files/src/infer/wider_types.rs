@@ -1,0 +1,127 @@
+//! Finds the wider types that a table's columns need for the values of text files.
+//!
+//! Text declares no types, so only a value that does not fit widens a number: an integer to BIGINT, a DECIMAL to more digits.
+
+use std::collections::HashMap;
+
+use serde_json::value::RawValue;
+use stevedore_types::schema::evolution::{add_field, field_position, widen};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType::{self, Array, Decimal, Map, Tuple};
+
+use super::json::{Members, Objects};
+
+/// The columns of a table whose types can grow, with the types that they need so far.
+#[derive(Debug, Clone, Default)]
+pub(super) struct WiderTypes {
+    columns: Vec<(Column, SqlType)>,
+    /// By lowercase name.
+    indexes: HashMap<String, usize>,
+}
+
+impl WiderTypes {
+    pub(super) fn of(table: &TableSchema) -> Self {
+        let can_grow = |ty: &SqlType| {
+            matches!(ty, Array(_) | Map(..) | Tuple(_) | Decimal(..) | SqlType::Float32)
+                || integer_range(ty).is_some()
+        };
+        let columns = table.columns.iter().filter(|column| can_grow(&column.ty));
+        Self {
+            indexes: columns.clone().map(|column| column.name.to_lowercase()).zip(0..).collect(),
+            columns: columns.map(|column| (column.clone(), column.ty.clone())).collect(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
+        self.indexes.get(name).or_else(|| self.indexes.get(&name.to_lowercase())).copied()
+    }
+
+    /// Returns the column's name and its new type, if it had to grow.
+    pub(super) fn add_type(&mut self, name: &str, found: &SqlType) -> Option<(String, SqlType)> {
+        let index = self.index_of(name)?;
+        let (column, ty) = &mut self.columns[index];
+        let before = ty.clone();
+        widen(&column.ty, ty, found);
+        (*ty != before).then(|| (column.name.clone(), ty.clone()))
+    }
+
+    /// Adds a CSV field or a JSON value. `objects` infers the types of new nested fields.
+    pub(super) fn add_value(&mut self, index: usize, value: &str, objects: &Objects) {
+        let (column, ty) = &mut self.columns[index];
+        grow(&column.ty, ty, value, objects);
+    }
+
+    pub(super) fn add_record(&mut self, record: &str, objects: &Objects) {
+        if self.is_empty() {
+            return;
+        }
+        for (name, value) in Members::of(record) {
+            if let Some(index) = self.index_of(&name) {
+                self.add_value(index, value.get(), objects);
+            }
+        }
+    }
+
+    pub(super) fn finish(self) -> Vec<(String, SqlType)> {
+        self.columns
+            .into_iter()
+            .filter(|(column, ty)| column.ty != *ty)
+            .map(|(column, ty)| (column.name, ty))
+            .collect()
+    }
+}
+
+fn grow(base: &SqlType, ty: &mut SqlType, value: &str, objects: &Objects) {
+    match (base, ty) {
+        (Array(base), Array(ty)) => {
+            for element in serde_json::from_str::<Vec<&RawValue>>(value).unwrap_or_default() {
+                grow(base, ty, element.get(), objects);
+            }
+        }
+        (Map(_, base), Map(_, ty)) => {
+            Members::of(value).into_iter().for_each(|(_, value)| grow(base, ty, value.get(), objects));
+        }
+        (Tuple(base), Tuple(fields)) => {
+            for (name, value) in Members::of(value) {
+                if let Some(index) = field_position(base, &name) {
+                    grow(&base[index].1, &mut fields[index].1, value.get(), objects);
+                } else if let Some(found) = objects.type_of(value.get()).sql_type() {
+                    add_field(fields, base.len(), &name, found);
+                }
+            }
+        }
+        (_, ty) => {
+            if let Some(found) = number_type(ty, value.trim_matches(['"', ' '])) {
+                widen(base, ty, &found);
+            }
+        }
+    }
+}
+
+/// A type like `ty` that holds a number in plain notation.
+fn number_type(ty: &SqlType, text: &str) -> Option<SqlType> {
+    let Decimal(_, scale) = ty else {
+        return (!integer_range(ty)?.contains(&text.parse().ok()?)).then_some(SqlType::Int64);
+    };
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    let digits = u8::try_from(whole.parse::<i128>().ok()?.unsigned_abs().checked_ilog10()? + 1).ok()?;
+    let fits = digits + scale <= stevedore_types::merged_type::MAX_DIGITS;
+    (fits && fraction.bytes().all(|byte| byte.is_ascii_digit())).then_some(Decimal(digits, 0))
+}
+
+/// The values of an integer type that can be promoted to BIGINT.
+fn integer_range(ty: &SqlType) -> Option<std::ops::Range<i64>> {
+    Some(match ty {
+        SqlType::Int8 => -(1 << 7)..1 << 7,
+        SqlType::Int16 => -(1 << 15)..1 << 15,
+        SqlType::Int32 => -(1 << 31)..1 << 31,
+        SqlType::UInt8 => 0..1 << 8,
+        SqlType::UInt16 => 0..1 << 16,
+        SqlType::UInt32 => 0..1 << 32,
+        _ => return None,
+    })
+}
