@@ -1,5 +1,6 @@
 //! The client for the client port. Runs statements through Flight SQL and gets their progress from JobService.
 
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arrow::array::RecordBatch;
@@ -116,9 +117,21 @@ pub struct Statement {
     pub job_id: Option<String>,
     /// Warnings from the server that do not prevent the statement from running.
     pub notes: Vec<String>,
+    late_notes: Arc<OnceLock<Vec<String>>>,
+}
+
+/// The notes in the `app_metadata` of a message.
+fn notes_in(metadata: &[u8]) -> Option<Vec<String>> {
+    let mut metadata: serde_json::Value = serde_json::from_slice(metadata).ok()?;
+    serde_json::from_value(metadata.get_mut("notes")?.take()).ok()
 }
 
 impl Statement {
+    /// The notes that followed the last row of a query.
+    pub(crate) fn late_notes(&self) -> &[String] {
+        self.late_notes.get().map_or(&[], Vec::as_slice)
+    }
+
     /// The result schema that the server announced.
     ///
     /// # Errors
@@ -211,6 +224,10 @@ impl Client {
         JobServiceClient::new(self.session.clone())
     }
 
+    pub(crate) fn diagnostics(&self) -> DiagnosticServiceClient<Session> {
+        DiagnosticServiceClient::new(self.session.clone())
+    }
+
     pub(crate) fn ledgers(&self) -> LedgerServiceClient<Session> {
         LedgerServiceClient::new(self.session.clone())
     }
@@ -246,9 +263,8 @@ impl Client {
         let more: serde_json::Value = serde_json::from_slice(&info.app_metadata).unwrap_or_default();
         let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
         let job_id = more.get("job_id").and_then(text);
-        let notes = more.get("notes").and_then(serde_json::Value::as_array);
-        let notes = notes.into_iter().flatten().filter_map(text).collect();
-        Ok(Statement { info, job_id, notes })
+        let notes = notes_in(&info.app_metadata).unwrap_or_default();
+        Ok(Statement { info, job_id, notes, late_notes: Arc::default() })
     }
 
     /// Runs a statement.
@@ -266,7 +282,12 @@ impl Client {
             .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
         // Retrying is safe: the ticket identifies the run, so the statement never runs twice.
         let data = retry_while_unreachable(|| async { self.flight().do_get(ticket.clone()).await });
-        let data = data.await?.into_inner();
+        let late_notes = Arc::clone(&statement.late_notes);
+        let data = data.await?.into_inner().try_filter(move |message| {
+            let notes = notes_in(&message.app_metadata).map(|notes| late_notes.set(notes));
+            // The batch that has them is empty.
+            std::future::ready(notes.is_none())
+        });
         let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
         let batches = FlightRecordBatchStream::new_from_flight_data(data).map_err(|error| match error {
             FlightError::Tonic(status) => error_of_status(&status),
@@ -303,8 +324,7 @@ impl Client {
         let mut found = v1::JobDiagnostics::default();
         let request = v1::GetJobRequest { job_id: job.job_id.clone(), ..Default::default() };
         if (job.error.is_some() || !job.notes.is_empty())
-            && let Ok(response) =
-                DiagnosticServiceClient::new(self.session.clone()).get_job_diagnostics(request).await
+            && let Ok(response) = self.diagnostics().get_job_diagnostics(request).await
         {
             found = response.into_inner();
         }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import tempfile
@@ -34,13 +35,16 @@ Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` in a statement."""
 
 SIGN_IN_VARIABLES = ("STEVEDORE_USER", "STEVEDORE_PASSWORD", "STEVEDORE_TLS_CA")
+LAST_NOTES = "adbc.flight.sql.session.option.last_notes"
 
 
 class Result:
     """The rows that a statement returns."""
 
-    def __init__(self, table: pyarrow.Table) -> None:
+    def __init__(self, table: pyarrow.Table, notes: Iterable[str] = ()) -> None:
         self._table = table
+        self.notes = tuple(notes)
+        """What you should know although the statement succeeded, such as fields that were not loaded."""
 
     def arrow(self) -> pyarrow.Table:
         return self._table
@@ -80,7 +84,14 @@ class Connection:
         """Runs a statement and fetches all its rows."""
         with _errors(), self.adbc.cursor() as cursor:
             cursor.execute(statement, parameters)
-            return Result(cursor.fetch_arrow_table())
+            return Result(cursor.fetch_arrow_table(), self._last_notes())
+
+    def _last_notes(self) -> list[str]:
+        try:
+            return list(json.loads(self.adbc.adbc_connection.get_option(LAST_NOTES)))
+        except DriverError:
+            # Without notes, the option is absent. In any case, the statement has succeeded.
+            return []
 
     def load(
         self,

@@ -79,7 +79,7 @@ pub(super) struct Ready {
     /// Files whose earlier rows the load replaces.
     replacing: FileTally,
     /// Changed files that are appended by default, because their earlier version was uploaded too.
-    reloaded: Vec<String>,
+    pub(super) reloaded: Vec<String>,
     /// The files in `names`, as they were looked up in the ledger.
     sent: Vec<v1::LocalFile>,
 }

@@ -108,7 +108,8 @@ pub(super) async fn run_accepted(
         print_rows(rows, options, out).await?
     };
     let elapsed = started.elapsed();
-    let told = job_details(client, statement.job_id.as_deref()).await;
+    let mut told = job_details(client, statement.job_id.as_deref()).await;
+    told.notes.extend_from_slice(statement.late_notes());
     if options.format == Format::Table {
         let summary = if gives_rows {
             summary(&seen, elapsed, options.timing)

@@ -14,7 +14,7 @@ use stevedore_engine::{
     DEFAULT_USER, IDEMPOTENCY_KEY, SessionChange, StatementHandle, TransactionRef, change_values,
 };
 use stevedore_parser::variables::Variables;
-use stevedore_state::accounts::{ActiveRoles, Identity};
+use stevedore_state::accounts::{ActiveRoles, Identity, Principal};
 use stevedore_types::clock::{Clock, UnixMillis};
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
@@ -52,6 +52,8 @@ pub struct ClientSession {
 struct Entry {
     session: ClientSession,
     used_ms: UnixMillis,
+    /// The notes of its last statement.
+    notes: Vec<String>,
 }
 
 /// All sessions of this coordinator.
@@ -191,7 +193,7 @@ impl Sessions {
             traceparent: String::new(),
             key: String::new(),
         };
-        entries.insert(id.to_owned(), Entry { session: session.clone(), used_ms: now });
+        entries.insert(id.to_owned(), Entry { session: session.clone(), used_ms: now, notes: Vec::new() });
         Ok(session)
     }
 
@@ -200,6 +202,19 @@ impl Sessions {
         if let Some(entry) = self.entries.lock().get_mut(id) {
             change(&mut entry.session);
         }
+    }
+
+    /// A ticket can name any session, but may change only a session of its owner.
+    pub(crate) fn update_notes(&self, handle: &StatementHandle, change: impl FnOnce(&mut Vec<String>)) {
+        if let Some(entry) = self.entries.lock().get_mut(&handle.session)
+            && (handle.who.principal == Principal::Nobody || entry.session.user == handle.user)
+        {
+            change(&mut entry.notes);
+        }
+    }
+
+    pub(crate) fn notes(&self, id: &str) -> Vec<String> {
+        self.entries.lock().get(id).map(|entry| entry.notes.clone()).unwrap_or_default()
     }
 
     /// Closes a session; false if it was not open.

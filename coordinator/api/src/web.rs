@@ -14,6 +14,8 @@ use stevedore_engine::{Engine, Execution, StatementHandle, SubmittedJob};
 use stevedore_proto::v1;
 use stevedore_server::http_port::Remote;
 use stevedore_state::accounts::{self, Object, Rights};
+use stevedore_types::diagnostic::Note;
+use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
@@ -21,6 +23,7 @@ use crate::admin_service::Admin;
 use crate::auth::Authenticator;
 pub use crate::http::{Call, HttpError, cookie, header, is_https, reject};
 use crate::http::{OriginPolicy, discard, host_name, read_bytes};
+use crate::notes;
 pub use crate::uploads::IfExists;
 use crate::uploads::{Uploads, pieces_of};
 
@@ -104,6 +107,18 @@ impl Backend {
     /// [`Engine::execute`], boxed.
     pub fn execute<'a>(&'a self, handle: &'a StatementHandle) -> BoxFuture<'a, Result<Execution>> {
         self.engine.execute(handle).boxed()
+    }
+
+    /// The notes of a statement whose rows have been read.
+    #[doc(hidden)]
+    pub fn notes<'a>(&'a self, handle: &'a StatementHandle) -> BoxFuture<'a, Vec<String>> {
+        notes::of_statement(&self.engine, handle).boxed()
+    }
+
+    /// Adds the notes of a plan to the warnings of the job that runs it.
+    #[doc(hidden)]
+    pub async fn add_plan_notes(&self, call: &Call, job: JobId, notes: Vec<Note>) -> Result<()> {
+        notes::add_of_plan(&self.engine, &call.caller.who(), job, notes).await
     }
 
     /// [`Engine::submit`], boxed.

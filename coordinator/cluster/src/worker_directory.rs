@@ -6,6 +6,8 @@
 //! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
 //! query. An older worker never receives a request that it would misinterpret.
 
+mod recent_notes;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +28,8 @@ use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_server::tls::Role;
 use stevedore_state::worker_level::has_unlisted_columns;
-use stevedore_status::{BearerToken, error_of_status};
+use stevedore_status::{BearerToken, error_of_status, query_notes};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
 use stevedore_types::ids::{NodeId, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
@@ -35,7 +38,9 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use uuid::Uuid;
 
+use self::recent_notes::{Asker, RecentNotes};
 use crate::message_levels;
 use crate::node_stats::Queries;
 use crate::peers::Peers;
@@ -67,6 +72,7 @@ pub struct WorkerDirectory {
     channels: Mutex<HashMap<String, Channel>>,
     tokens: FlightTokens,
     queries: Arc<Queries>,
+    notes: Arc<RecentNotes>,
 }
 
 type WorkerClient = FlightServiceClient<InterceptedService<Channel, BearerToken>>;
@@ -88,6 +94,7 @@ impl WorkerDirectory {
             next: AtomicUsize::new(0),
             known: Mutex::new(None),
             channels: Mutex::new(HashMap::new()),
+            notes: Arc::default(),
             tokens,
             queries,
         })
@@ -308,29 +315,42 @@ impl WorkerDirectory {
         group: &WorkerGroup,
         spec: &v1::QuerySpec,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
-        self.run_noting(group, spec, &Arc::default()).await
+        self.run_noting(group, spec, &Arc::default(), None).await
     }
 
-    /// Like [`WorkerDirectory::run`], but also records the progress that the worker reports.
+    /// The notes of a query whose last row has been read.
+    #[doc(hidden)]
+    pub fn take_notes(&self, statement: Uuid, user: &str) -> Vec<Note> {
+        self.notes.take(statement, user).unwrap_or_default()
+    }
+
+    /// Like [`WorkerDirectory::run`], but also records the progress and the notes that the worker reports.
     #[doc(hidden)]
     pub async fn run_noting(
         &self,
         group: &WorkerGroup,
         spec: &v1::QuerySpec,
         progress: &Arc<Mutex<v1::Progress>>,
+        asker: Option<Asker>,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
         let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
         let (schema, batches) = self
             .with_worker(group, spec, |mut client, worker| {
                 let (ticket, progress) = (ticket.clone(), Arc::clone(progress));
+                let (recent, asker) = (Arc::clone(&self.notes), asker.clone());
                 async move {
                     let failure = move |error| of_worker(flight_error(error), &worker);
                     let data =
                         client.do_get(ticket).await.map_err(|status| failure(status.into()))?.into_inner();
                     let data = data.try_filter(move |message| {
                         let is_progress = message.data_header.is_empty();
-                        if is_progress && let Ok(reported) = v1::Progress::decode(&*message.app_metadata) {
+                        let found = v1::QueryNotes::decode(&*message.app_metadata).unwrap_or_default();
+                        if let Some(asker) = asker.as_ref().filter(|_| !found.notes.is_empty()) {
+                            recent.put(asker, query_notes::shown(&found));
+                        } else if is_progress
+                            && let Ok(reported) = v1::Progress::decode(&*message.app_metadata)
+                        {
                             *progress.lock() = reported;
                         }
                         std::future::ready(!is_progress)

@@ -39,6 +39,8 @@ pub(crate) struct Rows {
     pub(crate) rows: Vec<Vec<Option<String>>>,
     /// Whether the statement has more rows than were returned.
     pub(crate) truncated: bool,
+    /// What the user should know although the statement succeeded, such as fields that were not loaded.
+    pub(crate) notes: Vec<String>,
 }
 
 /// The rows that each result may have, and the bytes that remain for all of them.

@@ -1,6 +1,8 @@
 //! Runs the statements of one request in a session that ends with the request.
 
-use futures::TryStreamExt;
+use std::time::Duration;
+
+use futures::{FutureExt, TryStreamExt};
 use stevedore_coordinator::api::sessions::ClientSession;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_sql::ast;
@@ -11,6 +13,9 @@ use uuid::Uuid;
 
 use crate::rows::{Limit, Rows};
 use crate::user::User;
+
+/// How long the rows beyond the limit are read, to reach the notes that follow them.
+const WAIT_FOR_NOTES: Duration = Duration::from_secs(1);
 
 pub(crate) struct Script {
     user: User,
@@ -84,17 +89,34 @@ impl Script {
             return Ok(());
         }
         let mut execution = backend.execute(&handle).await?;
-        let rows = Rows::read(&mut execution, &mut self.limit).await?;
+        let mut rows = Rows::read(&mut execution, &mut self.limit).await?;
         // Other statements, such as REMOVE, may do their work as their rows are read.
         if rows.truncated && !matches!(self.last, Some(ast::Statement::Query(_))) {
             while execution.batches.try_next().await?.is_some() {}
+        } else if rows.truncated && transaction.is_none() && self.last.as_ref().is_some_and(only_reads_files)
+        {
+            let rest = execution.batches.try_for_each(|_| tokio::task::yield_now().map(Ok));
+            if !matches!(tokio::time::timeout(WAIT_FOR_NOTES, rest).await, Ok(Ok(()))) {
+                rows.notes.push(
+                    "the files were not read to the end, so their notes are missing: add a LIMIT".to_owned(),
+                );
+            }
         }
+        rows.notes.extend(backend.notes(&handle).await);
         if let Some(change) = &execution.session_change {
             session.change(change);
         }
         self.results.push(rows);
         Ok(())
     }
+}
+
+/// Whether it is a query on a stage. With a stream, reading all rows could consume it.
+fn only_reads_files(statement: &ast::Statement) -> bool {
+    let ast::Statement::Query(query) = statement else { return false };
+    let targets = || query.relations.iter().map(|relation| &relation.target);
+    targets().any(|target| matches!(target, ast::RelationTarget::Stage(_)))
+        && !targets().any(|target| matches!(target, ast::RelationTarget::Stream { .. }))
 }
 
 impl Drop for Script {

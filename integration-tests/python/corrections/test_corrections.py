@@ -113,7 +113,7 @@ def test_removing_rows_warns_of_append_only_streams(table, notes_of, append_only
     table.sql(f"CREATE STREAM {{t}}_changes ON TABLE {{t}} APPEND_ONLY = {append_only}")
     table.preload()
     for statement in (REPLACE, REVERT):
-        assert ("append-only stream" in notes_of(statement)) == append_only
+        assert ("_changes'" in notes_of(statement)) == append_only
 
 
 class User:

@@ -99,6 +99,14 @@ print(json.dumps([
     assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
 
 
+def test_a_statement_returns_its_own_notes(script):
+    created, copied, selected = script("""
+statements = "CREATE TABLE t (id INT)", "COPY INTO t FROM @~/typo/ FILE_FORMAT = (TYPE = CSV)", "SELECT 1"
+print(json.dumps([stevedore_load.sql(statement).notes for statement in statements]))
+""")
+    assert created == selected == [] and "no file matches" in copied[0]
+
+
 def test_a_load_returns_notes_and_rejected_counts(script, tmp_path):
     (tmp_path / "wide.csv").write_text("id,customer,vip\n5,Ada,yes\n")
     for name in ("tolerated", "skipped"):

@@ -207,7 +207,7 @@ impl SliceRunner {
         }
 
         let planned = self.engine.plan_edited(query, select_stored_source).await?;
-        let planned = planned.stored_as(&target_types(target, table))?;
+        let planned = planned.stored_as(&target_types(target, table))?.counted_in(&counters.scanned);
         let origins = planned.origins();
         let fields = planned.schema().fields().iter();
         let new_rows = Schema::new(fields.skip(LEADING + SOURCE_AND_LINEAGE).cloned().collect::<Vec<_>>());

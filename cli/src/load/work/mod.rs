@@ -5,6 +5,7 @@
 //! job ended without committing and nothing else has written to the table.
 
 mod staging;
+mod stored_notes;
 
 use std::io::Write;
 use std::sync::OnceLock;
@@ -430,6 +431,7 @@ impl<'a> Work<'a> {
         let job = self.committed.get_or_init(|| job);
         // After the commit, no error may drop the table.
         self.created.store(false, Ordering::Relaxed);
+        stored_notes::send(self.client, &job_id, plan, ready).await;
         match rejects {
             // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
             Some(rejects) => rejects.save(job, self.settled.is_empty().then_some(self.interrupt)).await,

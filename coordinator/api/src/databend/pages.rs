@@ -254,6 +254,9 @@ impl Query {
         }
         let PageSource::Reading(rows) = source else { return Ok(true) };
         let filled = rows.fill(content, self.paging.rows, deadline).await;
+        if filled == Ok(true) {
+            content.warnings.extend(rows.statement.notes().await);
+        }
         if filled.is_err() && rows.statement.handle.transaction.is_some() {
             content.session = rows.statement.session_to_send(false).await;
         }

@@ -94,13 +94,12 @@ impl Statement {
         if let Some(user) = &self.session.client.first_user {
             self.warnings.push(format!("the cluster now has user accounts: reconnect as '{user}'"));
         }
-        if execution.schema.fields().is_empty()
-            && let Ok(statement) = self.parsed()
-        {
-            // The statement has completed, even if its notes cannot be read.
-            self.warnings.extend(self.engine.notes(&self.handle, &statement).await.unwrap_or_default());
-        }
         Ok(execution)
+    }
+
+    /// For the last page.
+    pub(super) async fn notes(&self) -> Vec<String> {
+        crate::notes::of_statement(&self.engine, &self.handle).boxed().await
     }
 
     fn parsed(&self) -> Result<ast::Statement> {

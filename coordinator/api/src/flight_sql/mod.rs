@@ -10,6 +10,7 @@ mod extensions;
 mod finished;
 mod ingest;
 mod metadata;
+mod notes;
 mod prepared;
 mod service;
 
@@ -23,7 +24,7 @@ use arrow_flight::error::FlightError;
 use arrow_flight::sql::{Any, Command, ProstMessageExt, TicketStatementQuery};
 use arrow_flight::{FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, Ticket};
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_cluster::security::sign_in::{Caller, Credential, SignIn};
@@ -130,6 +131,8 @@ impl FlightSql {
         while let Some(batch) = execution.batches.next().await {
             batch.map_err(status_of)?;
         }
+        let notes = crate::notes::of_statement(&self.engine, handle).boxed().await;
+        self.sessions.update_notes(handle, |last| *last = notes);
         Ok(execution.affected.unwrap_or(0))
     }
 }
@@ -326,8 +329,8 @@ impl FlightSql {
             if let Some(result) = finished::Finished::of(execution, &handle.user).await.map_err(status_of)? {
                 self.finished.keep(handle.id, result);
             }
-            return statement_info(&handle, description, descriptor);
+            return statement_info(&handle, &self.noted(&handle, description, true), descriptor);
         }
-        statement_info(handle, description, descriptor)
+        statement_info(handle, &self.noted(handle, description, false), descriptor)
     }
 }

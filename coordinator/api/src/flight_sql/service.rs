@@ -41,6 +41,7 @@ use super::extensions::{
     SetSessionOptionsResult,
 };
 use super::metadata::TypeCase;
+use super::notes::LAST_NOTES;
 use super::prepared::{parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
     ASSIGNED_SESSION, CATALOG, DEFERRED, DoGetStream, FlightSql, GET_QUERY_PROGRESS, advertised_schema,
@@ -101,7 +102,7 @@ impl FlightSql {
             return Ok(Response::new(encode(finished.schema.clone(), batches)));
         }
         let execution = self.run(handle).await?;
-        Ok(Response::new(encode(execution.schema, execution.batches)))
+        Ok(Response::new(self.rows_and_notes(handle, execution)))
     }
 
     /// The statement handle in a `FlightInfo` that was issued to a client; `None` if it is not for a statement.
@@ -621,6 +622,10 @@ impl FlightSqlService for FlightSql {
                     .collect();
                 session_options.insert("catalog".to_owned(), text(CATALOG.to_owned()));
                 session_options.insert("schema".to_owned(), text(session.database.clone()));
+                let notes = self.sessions.notes(&session.id);
+                if !notes.is_empty() {
+                    session_options.insert(LAST_NOTES.to_owned(), text(serde_json::json!(notes).to_string()));
+                }
                 GetSessionOptionsResult { session_options }.encode_to_vec()
             }
             CLOSE_SESSION => {
@@ -704,9 +709,9 @@ impl FlightSqlServer {
             let info = sql.run_described(&handle, &description, (&metadata, &caller), descriptor).await?;
             return Ok(PollInfo { info: Some(info), progress, ..Default::default() });
         }
-        let info = statement_info(&handle, &description, descriptor)?;
         ok_or_status(sql.engine.start_job(&handle).await)?;
         let progress = ok_or_status(sql.engine.poll_job(handle.id, Duration::from_secs(5)).await)?;
+        let info = statement_info(&handle, &sql.noted(&handle, &description, progress.ended), descriptor)?;
         if progress.ended {
             return Ok(PollInfo { info: Some(info), progress: Some(1.0), ..Default::default() });
         }

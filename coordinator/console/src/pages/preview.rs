@@ -99,6 +99,8 @@ pub(super) async fn show_proposal(
 
 fn statements(proposal: &Proposal, stage: &str) -> Markup {
     let script: Vec<_> = proposal.setup.iter().chain([&proposal.load]).map(|sql| format!("{sql};")).collect();
+    let plan = (!proposal.plan_notes.is_empty())
+        .then(|| serde_json::json!([proposal.load, proposal.plan_notes]).to_string());
     html! {
         @if proposal.table_exists {
             div.message.active {
@@ -106,6 +108,6 @@ fn statements(proposal: &Proposal, stage: &str) -> Markup {
             }
         }
         (warnings(&proposal.notes))
-        (editor(url(&["stages", stage, "load"]), &script.join("\n\n")))
+        (editor(url(&["stages", stage, "load"]), &script.join("\n\n"), plan))
     }
 }

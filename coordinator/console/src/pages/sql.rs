@@ -7,12 +7,13 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_sql::ast;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::{Error, Result};
 
 use crate::html::format::{counted, duration};
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
-use crate::html::widgets::{card, error_message, result_table};
+use crate::html::widgets::{card, error_message, result_table, warnings};
 use crate::request::{Form, Query};
 use crate::script::Script;
 use crate::user::User;
@@ -23,9 +24,18 @@ const MAX_ROWS: usize = 1_000;
 pub(super) struct Input {
     #[serde(default)]
     sql: String,
+    /// JSON of a proposal's load statement and the notes of its plan.
+    #[serde(default)]
+    plan: String,
 }
 
 impl Input {
+    /// `None` if the user has edited the statement that they are about.
+    fn plan_notes(&self) -> Option<Vec<Note>> {
+        let (load, notes): (String, Vec<Note>) = serde_json::from_str(&self.plan).ok()?;
+        self.statement().sql.contains(&load).then_some(notes)
+    }
+
     /// Forms send each line break as CRLF, even within a string literal.
     fn statement(&self) -> Statement {
         Statement::new(self.sql.replace("\r\n", "\n"))
@@ -49,6 +59,10 @@ pub(super) async fn run_load(user: User, Form(input): Form<Input>) -> Response {
     let (statement, started) = (input.statement(), Instant::now());
     let mut script = Script::new(&user, MAX_ROWS).submitting_load();
     let outcome = script.run(&statement).await;
+    if let Some((job, notes)) = script.load.zip(input.plan_notes()) {
+        // The load is running, and the user has seen the notes.
+        let _ = user.backend.add_plan_notes(&user.call, job, notes).await;
+    }
     match (&outcome, script.load, &script.last) {
         (_, Some(id), _) => url(&["loads", &id.to_string()]).redirect().into_response(),
         (Ok(()), _, Some(ast::Statement::Pipe(ast::PipeStatement::Create(pipe)))) => {
@@ -59,12 +73,12 @@ pub(super) async fn run_load(user: User, Form(input): Form<Input>) -> Response {
 }
 
 fn page(user: &User, sql: &str, results: Markup) -> Html<String> {
-    let content = html! { (editor(url(&["sql"]), sql)) div #result.sections { (results) } };
+    let content = html! { (editor(url(&["sql"]), sql, None)) div #result.sections { (results) } };
     Page::of(Section::SQL).render(user, content)
 }
 
 /// The editor is as tall as its text, so that a link cannot hide a statement in it.
-pub(super) fn editor(action: Url, sql: &str) -> Markup {
+pub(super) fn editor(action: Url, sql: &str, plan: Option<String>) -> Markup {
     html! {
         form.card.editor method="post" action=(action) {
             textarea name="sql" aria-label="Statements" rows=(sql.lines().count().max(8) + 1) required
@@ -72,6 +86,7 @@ pub(super) fn editor(action: Url, sql: &str) -> Markup {
                 // HTML drops the first line break.
                 "\n" (sql)
             }
+            @if let Some(plan) = plan { input type="hidden" name="plan" value=(plan); }
             footer.actions {
                 span { kbd { "Ctrl" } " + " kbd { "Enter" } " runs all statements in a new session." }
                 button type="reset" hidden { "Discard edits" }
@@ -91,8 +106,9 @@ fn results(sql: &str, script: &Script, outcome: &Result<()>, started: Instant) -
                 @if !script.results.is_empty() { p.muted { (succeeded) " ran before the error." } }
             },
         }
-        @for (index, rows) in script.results.iter().enumerate().filter(|(_, rows)| !rows.columns.is_empty()) {
-            (card(&format!("Result {}", index + 1), result_table(rows)))
+        @for (index, rows) in script.results.iter().enumerate() {
+            (warnings(&rows.notes))
+            @if !rows.columns.is_empty() { (card(&format!("Result {}", index + 1), result_table(rows))) }
         }
     }
 }

@@ -174,6 +174,17 @@ pub(crate) const LOAD_HISTORY: Columns = &[
     ("snapshot_id", BigInt),
 ];
 
+pub(crate) const LOAD_WARNINGS: Columns = &[
+    ("time", Timestamp),
+    ("database", Text),
+    ("table", Text),
+    ("pipe", Text),
+    ("job", Text),
+    ("file", Text),
+    ("code", Text),
+    ("message", Text),
+];
+
 /// The columns of `system.streams`.
 const STREAMS: Columns = &[
     ("catalog", Text),
@@ -264,6 +275,7 @@ pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("system", "functions", &[("name", Text), ("is_aggregate", Boolean)]),
     ("system", "jobs", JOBS),
     ("system", "load_history", LOAD_HISTORY),
+    ("system", "load_warnings", LOAD_WARNINGS),
     ("system", "members", MEMBERS),
     ("system", "pipe_files", PIPE_FILES),
     ("system", "pipes", PIPES),

@@ -23,6 +23,7 @@ mod integrations;
 pub(crate) mod jobs;
 pub(crate) mod like;
 pub(crate) mod load_history;
+pub(crate) mod load_warnings;
 mod members;
 mod objects;
 pub(crate) mod pipe_files;

@@ -167,7 +167,7 @@ impl Engine {
     pub(crate) async fn relay(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Execution> {
         let group = handle.group()?;
         let query = new_query(handle);
-        let progress = Arc::clone(&query.progress);
+        let (progress, asker) = (Arc::clone(&query.progress), (handle.id, handle.user.clone()));
         let mut stopped = stopped(
             self.replica.timer().clone(),
             query.token.clone(),
@@ -178,7 +178,7 @@ impl Engine {
         let running = self.list_query(query);
         let (schema, batches) = tokio::select! {
             error = &mut stopped => return Err(error),
-            answer = self.workers.run_noting(&group, spec, &progress) => answer?,
+            answer = self.workers.run_noting(&group, spec, &progress, Some(asker)) => answer?,
         };
         let batches = until_stopped(batches, stopped, running);
         Ok(Execution { schema, batches, affected: None, session_change: None })

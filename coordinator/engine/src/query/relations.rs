@@ -27,6 +27,7 @@ use crate::formats::{copy_options_of, declared_format};
 use crate::history::snapshots::{self, named, pin_of, pinned_metadata};
 use crate::listing::external_catalogs::loaded_tables;
 use crate::listing::load_history::HistoryScan;
+use crate::listing::load_warnings::WarningScan;
 use crate::listing::pipe_files::PipeFileScan;
 use crate::listing::system_tables::all_tables;
 use crate::names::{existing_table, full_name, qualified, require_stream, stream_of_name};
@@ -67,6 +68,11 @@ impl Engine {
                         let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
                         let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
                         self.plan_scan(handle, &relation.name, reader, scan).await?
+                    } else if database == "system" && name == "load_warnings" {
+                        let rights = self.access.rights(&handle.who).await?;
+                        let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
+                        self.plan_scan(handle, &relation.name, reader, WarningScan::new(rights, tables))
+                            .await?
                     } else if database == "system" && name == "pipe_files" {
                         let scan = PipeFileScan::for_user(&self.access.rights(&handle.who).await?)?;
                         self.plan_scan(handle, &relation.name, reader, scan).await?

@@ -125,17 +125,33 @@ impl Targets {
         }
         if loads.iter().any(|load| load.deleted > 0) {
             tables.push(rewritten(context, group, &self.table, keeps_updated).await?);
-            if streams_on(&*context.replica.local(), self.table.id)?
-                .iter()
-                .any(|(_, stream)| stream.append_only)
-            {
-                let text = "the table has an append-only stream, whose consumers keep any removed rows that they have read \
-                            (a stream with APPEND_ONLY = FALSE returns the deletes)";
-                notes.push(Note::new(Code::APPEND_ONLY_STREAM, text));
-            }
+            notes.extend(stream_note(&context.replica.local(), self.table.id, requester)?);
         }
         Ok(RemovalPlan { loads, tables, notes })
     }
+}
+
+/// Names the table's append-only streams that the requester may read, and counts the others.
+fn stream_note(
+    view: &Arc<dyn ReadView>,
+    table: TableId,
+    requester: Option<&Requester>,
+) -> Result<Option<Note>> {
+    let mut streams = streams_on(&**view, table)?;
+    streams.retain(|(_, stream)| stream.append_only);
+    let may_read =
+        |id| requester.is_none_or(|user| user.may(view.clone(), Privilege::Select, &Object::Stream(id)));
+    let readable = streams.iter().filter(|(_, stream)| may_read(stream.id));
+    let mut names: Vec<_> =
+        readable.map(|(database, stream)| format!("'{database}.{}'", stream.name)).collect();
+    let hidden = streams.len() - names.len();
+    names.extend((hidden > 0).then(|| format!("{hidden} that you cannot read")));
+    let text = format!(
+        "the consumers of append-only streams keep removed rows that they have read (APPEND_ONLY = FALSE returns the \
+         deletes): {}",
+        names.join(", ")
+    );
+    Ok((!streams.is_empty()).then(|| Note::new(Code::APPEND_ONLY_STREAM, text)))
 }
 
 async fn rewritten(

@@ -236,7 +236,13 @@ impl JobCleanup {
     async fn trim(&self) -> Result<usize> {
         let before_ms = self.context.replica.now_ms() - self.context.scheduling.job_history_days * DAY_MS;
         let old = jobs::ended_before(&*self.context.replica.local(), before_ms, TRIM_JOBS)?;
-        let Some(last) = old.last().and_then(|job| job.ended_on_ms) else { return Ok(0) };
+        let Some(last) = old.last().and_then(|job| job.ended_on_ms) else {
+            // Warnings outlive the jobs that expire early.
+            if stevedore_state::warnings::has_before(&*self.context.replica.local(), before_ms)? {
+                self.context.replica.propose(Command::TrimJobs { before_ms, limit: TRIM_RECORDS }).await?;
+            }
+            return Ok(0);
+        };
         for job in &old {
             self.delete_files(job.id).await?;
         }

@@ -17,6 +17,7 @@
 //! - `streams`: offsets that advance with their reader's commit.
 //! - `tasks`: ticks that are consumed once, graphs, failures.
 //! - `transactions`: several jobs in one commit, snapshots, conflicts, what ends a transaction.
+//! - `warnings`: which notes are stored, how often, and for how long.
 //! - `worker_groups`: which groups jobs and tasks may name, and when a group is removed.
 //! - `sealing`: key rotation.
 //! - `restore`: starting a new cluster from a backup.
@@ -49,6 +50,7 @@ mod streams;
 mod tasks;
 mod transaction_properties;
 mod transactions;
+mod warnings;
 mod worker_groups;
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! A job collects its notes while it runs (`pending`). The command that ends it turns them into warnings (`job`), so attempts
 //! that were not accepted and jobs that did not commit leave none about rows. Warnings belong to the table and outlive their job
-//! (`store`). Nothing here checks privileges, and messages can quote values.
+//! (`store`). Messages can quote values, so users get them through [`Warning::seen_by`].
 
 mod job;
 mod keys;
@@ -22,8 +22,10 @@ pub(crate) use self::job::{publish_at_end, publish_late, publish_of_pipe};
 pub use self::pending::{Finding, Findings};
 use self::store::Tally;
 pub(crate) use self::store::trim;
+use crate::accounts::{Object, Rights};
 use crate::keys::{decode, last_u64, read, read_all, scan_all};
 use crate::pipes::PipeId;
+use crate::streams;
 use crate::view::ReadView;
 
 /// The limit for each code. Further warnings are only counted.
@@ -52,6 +54,26 @@ pub struct Warning {
 impl Warning {
     pub fn count(&self) -> u64 {
         self.omitted.max(1)
+    }
+
+    /// The warning for a user who sees its table.
+    pub fn seen_by(mut self, rights: &Rights, may_select: bool) -> Result<Self> {
+        if let Some((id, _)) = self.pipe
+            && !rights.sees(&Object::Pipe(id))?
+        {
+            self.pipe = None;
+        }
+        if !may_select {
+            self.message =
+                "withheld: the message may quote a value, and needs SELECT on the table".to_owned();
+        } else if self.code == Code::APPEND_ONLY_STREAM {
+            for (_, stream) in streams::streams_on(&**rights.view(), self.table)? {
+                if stream.append_only && !rights.sees(&Object::Stream(stream.id))? {
+                    self.message = "the consumers of append-only streams keep removed rows".to_owned();
+                }
+            }
+        }
+        Ok(self)
     }
 
     /// The code in `system.load_warnings`.
@@ -88,20 +110,15 @@ pub fn has_before(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     Ok(after(view, 0, 1)?.iter().any(|oldest| oldest.time_ms < before_ms))
 }
 
-/// Newest first.
-pub fn numbers_of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<u64>> {
-    let index = scan_all(view, &keys::of_table(table))?;
-    let mut numbers = index.iter().map(|(key, _)| last_u64(key)).collect::<Result<Vec<_>>>()?;
-    numbers.sort_unstable_by_key(|number| Reverse(*number));
-    Ok(numbers)
-}
-
-/// For each code, a warning that stands for those that [`MAX_PER_TABLE`] has evicted.
-pub fn evicted(view: &dyn ReadView, table: TableId) -> Result<Vec<Warning>> {
-    Ok(read_all::<Tally>(view, &keys::tallies(table))?
-        .into_iter()
-        .filter_map(|tally| tally.evicted)
-        .collect())
+/// Newest first, with one that stands for the evicted warnings of each code. It must not run on an async thread.
+pub fn of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<Warning>> {
+    let tallies: Vec<Tally> = read_all(view, &keys::tallies(table))?;
+    let mut all: Vec<Warning> = tallies.into_iter().filter_map(|tally| tally.evicted).collect();
+    for (key, _) in scan_all(view, &keys::of_table(table))? {
+        all.extend(warning(view, last_u64(&key)?)?);
+    }
+    all.sort_by_key(|warning| Reverse(warning.number));
+    Ok(all)
 }
 
 /// Newest first. Reads every warning since that time, so it must not run on an async thread.

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_sql::load::plan::{Layout, LoadRequest, Server, plan};
 use stevedore_sql::quote::{database_name, table_name};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::{ErrorKind, Result, file_identity};
 
 use super::stage_files::StageFiles;
@@ -72,6 +73,8 @@ pub(crate) struct Proposal {
     pub(crate) pipe: Option<String>,
     /// What to know before running the statements.
     pub(crate) notes: Vec<String>,
+    #[serde(skip)]
+    pub(crate) plan_notes: Vec<Note>,
     /// Statements to run first, which create the database and the table if they are missing.
     pub(crate) setup: Vec<String>,
     /// The COPY INTO or CREATE PIPE.
@@ -125,7 +128,16 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
             (Some(pipe), load)
         }
     };
-    Ok(Proposal { database, table, table_exists: plan.new_columns.is_none(), pipe, notes, setup, load })
+    Ok(Proposal {
+        database,
+        table,
+        table_exists: plan.new_columns.is_none(),
+        pipe,
+        notes,
+        plan_notes: plan.notes,
+        setup,
+        load,
+    })
 }
 
 /// `None` if the database exists.

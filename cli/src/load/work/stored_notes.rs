@@ -1,0 +1,37 @@
+//! Sends the notes that a job does not know, those of format detection and of the upload, to `system.load_warnings`.
+
+use stevedore_proto::v1;
+use stevedore_sql::load::plan::Plan;
+use stevedore_status::{error_of_status, note_message};
+use stevedore_storage::{SKIPPED_CHANGED, SKIPPED_REVERTED};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+
+use crate::client::Client;
+use crate::load::print_note;
+use crate::load::upload::Ready;
+
+/// A failure is only a note, because the load has committed.
+pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, ready: &Ready) {
+    let notes: Vec<_> = plan.notes.iter().chain(&of_upload(ready)).map(note_message).collect();
+    let request = v1::AddPlanNotesRequest { job_id: job_id.to_owned(), notes };
+    if !request.notes.is_empty()
+        && let Err(status) = client.diagnostics().add_plan_notes(request).await
+        // Older servers store no warnings.
+        && status.code() != tonic::Code::Unimplemented
+    {
+        print_note(&format!(
+            "some notes are missing from system.load_warnings: {}",
+            error_of_status(&status).message()
+        ));
+    }
+}
+
+fn of_upload(ready: &Ready) -> Vec<Note> {
+    let reloaded = ready.reloaded.iter().map(|name| {
+        let text = "changed since the last load, and loaded as a new file: the earlier rows remain";
+        Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
+    });
+    let changed = ready.skipped_changed.noted(Code::CHANGED_FILE, SKIPPED_CHANGED, str::to_owned);
+    let reverted = ready.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned);
+    reloaded.chain(changed).chain(reverted).collect()
+}
