@@ -15,7 +15,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
-use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_QUERY_PROGRESS};
+use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_PROBLEMS, GET_QUERY_PROGRESS};
+use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::diagnostic_service_client::DiagnosticServiceClient;
@@ -304,6 +305,17 @@ impl Client {
     /// Runs a statement and returns its rows as they arrive.
     pub(crate) async fn stream(&self, sql: &str) -> Result<ResultRows> {
         self.run(&self.prepare(sql).await?).await
+    }
+
+    pub(crate) async fn problems(&self, filter: &ProblemFilter) -> Result<Vec<Problem>> {
+        let invalid = |e| Error::internal(format!("invalid JSON in {GET_PROBLEMS}: {e}"));
+        let action = Action::new(GET_PROBLEMS, serde_json::to_vec(filter).map_err(invalid)?);
+        let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
+        let answer = answer.await.map_err(|status| match status.code() {
+            tonic::Code::InvalidArgument => Error::invalid("the coordinator is older than this client"),
+            _ => error_of_status(&status),
+        })?;
+        serde_json::from_slice(&answer.unwrap_or_default().body).map_err(invalid)
     }
 
     /// Returns the progress of a running query.

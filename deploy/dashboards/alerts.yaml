@@ -96,6 +96,47 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} runs of scheduled tasks failed in the last 15 minutes"
           description: SHOW TASKS and system.task_history show the errors.
+      # These four counters have no series before a pipe's first warning, which increase() alone would miss.
+      - alert: StevedoreRowsRejected
+        expr: >-
+          sum by (namespace, job, pipe) (
+            (stevedore_rejected_rows_total unless stevedore_rejected_rows_total offset 15m)
+            or increase(stevedore_rejected_rows_total[15m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.pipe }}Pipe {{ . }}{{ else }}A task or statement{{ end }} rejected rows in the last 15 minutes"
+          description: system.load_warnings names the files and their first errors. A REJECTS table has the rows.
+      - alert: StevedoreFilesSkipped
+        expr: >-
+          sum by (namespace, job, pipe) (
+            (stevedore_skipped_files_total unless stevedore_skipped_files_total offset 15m)
+            or increase(stevedore_skipped_files_total[15m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.pipe }}Pipe {{ . }}{{ else }}A task or statement{{ end }} skipped bad or changed files in the last 15 minutes"
+          description: system.load_warnings names the files and the causes.
+      - alert: StevedoreSchemaChanged
+        expr: >-
+          sum by (namespace, job, pipe) (
+            (stevedore_schema_changes_total unless stevedore_schema_changes_total offset 15m)
+            or increase(stevedore_schema_changes_total[15m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.pipe }}Pipe {{ . }}{{ else }}A task or statement{{ end }} changed a table's schema in the last 15 minutes"
+          description: system.load_warnings names the columns, and the files that brought them.
+      - alert: StevedoreLoadWarnings
+        expr: >-
+          sum by (namespace, job, pipe, code) (
+            (stevedore_load_warnings_total unless stevedore_load_warnings_total offset 15m)
+            or increase(stevedore_load_warnings_total[15m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.pipe }}Pipe {{ . }}{{ else }}A task or statement{{ end }} had the warning {{ $labels.code }} in the last 15 minutes"
+          description: The table may lack data or have wrong data. system.load_warnings names the files and the causes.
       - alert: StevedorePipeStalled
         expr: >-
           max by (namespace, job, pipe) (stevedore_pipe_stalled) == 1

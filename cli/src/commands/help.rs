@@ -61,7 +61,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("member", &["member list"]),
     ("seal", &["seal status"]),
-    ("status", &["status --addr grpc+tls://db.example.com:8900"]),
+    ("status", &["status --addr grpc+tls://db.example.com:8900", "status --check --warning-hours 1"]),
 ];
 
 /// Headings with the prefixes of their flags, for the subcommands that are clients of a server.

@@ -7,16 +7,19 @@ use clap::Args;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::{HumanBytes, HumanDuration};
+use stevedore_coordinator::engine::monitor::{DEFAULT_WARNING_HOURS, Problem, ProblemFilter, ProblemKind};
 use stevedore_proto::v1::{self, ClusterStatusResponse, Job};
 use stevedore_status::error_of_status;
-use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
+use stevedore_types::printable::printable;
+use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
 
 /// Maximum number of jobs shown, newest first.
 const MAX_JOBS: usize = 15;
+const MAX_PROBLEMS: usize = 30;
 /// A coordinator that lags by up to this many log entries is not reported, because they may be in flight.
 const ON_THE_WAY: u64 = 1_000;
 
@@ -24,33 +27,104 @@ const ON_THE_WAY: u64 = 1_000;
 pub(super) struct StatusArgs {
     #[command(flatten)]
     server: ServerArgs,
+    /// Exit with status 1 if anything needs attention.
+    #[arg(long)]
+    check: bool,
+    /// Report the load warnings of this many hours; 0 ignores warnings.
+    #[arg(long, value_name = "HOURS", default_value_t = DEFAULT_WARNING_HOURS)]
+    warning_hours: u32,
+}
+
+/// What the server has reported.
+struct Report {
+    /// `None` without SUPER.
+    cluster: Option<ClusterStatusResponse>,
+    jobs: Vec<Job>,
+    /// Those of pipes, tasks and loads.
+    problems: Result<Vec<Problem>>,
 }
 
 pub(super) async fn run(args: StatusArgs) -> Result<()> {
-    args.server.run(Vec::new(), show).await
+    args.server.run(Vec::new(), async |client| show(client, &args).await).await
 }
 
-async fn show(client: Client) -> Result<()> {
-    let status = client.admin().cluster_status(v1::ClusterStatusRequest::default()).await;
-    let status = status.map_err(|status| error_of_status(&status))?.into_inner();
-    let request = v1::ListJobsRequest { only_live: true, page_size: 1_000, ..Default::default() };
-    // Jobs cannot be listed without a leader, but the rest of the status is still useful.
-    let jobs = client.jobs().list_jobs(request).await.map(|jobs| jobs.into_inner().jobs);
-    let text = screen(&status, &jobs.unwrap_or_default(), SystemClock.now_ms());
+async fn show(client: Client, args: &StatusArgs) -> Result<()> {
+    let report = Report::read(&client, args.warning_hours).await?;
     client.close().await;
-    std::io::stdout().write_all(text.as_bytes())?;
-    Ok(())
+    std::io::stdout().write_all(report.screen(SystemClock.now_ms()).as_bytes())?;
+    match report.problem_lines().len() {
+        1 if args.check => Err(Error::conflict("1 problem needs attention")),
+        count @ 2.. if args.check => Err(Error::conflict(format!("{count} problems need attention"))),
+        _ => Ok(()),
+    }
 }
 
-fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> String {
-    let mut text = format!("Cluster {}, feature level {}\n", status.cluster_id, status.feature_level);
-    let troubles = find_problems(status, jobs);
-    if troubles.is_empty() {
-        text.push_str("Everything works.\n");
+impl Report {
+    async fn read(client: &Client, warning_hours: u32) -> Result<Self> {
+        let cluster = match client.admin().cluster_status(v1::ClusterStatusRequest::default()).await {
+            Err(status) if status.code() == tonic::Code::PermissionDenied => None,
+            response => Some(response.map_err(|status| error_of_status(&status))?.into_inner()),
+        };
+        let request = v1::ListJobsRequest { only_live: true, page_size: 1_000, ..Default::default() };
+        let (mut service, filter) = (client.jobs(), ProblemFilter { warning_hours: Some(warning_hours) });
+        // Neither can be read without a leader, but the rest of the status is still useful.
+        let (jobs, problems) = tokio::join!(service.list_jobs(request), client.problems(&filter));
+        Ok(Self { cluster, jobs: jobs.map(|jobs| jobs.into_inner().jobs).unwrap_or_default(), problems })
     }
-    for trouble in troubles {
-        let _ = writeln!(text, "! {trouble}");
+
+    /// The cluster's own problems are first, because they may cause the others.
+    fn problem_lines(&self) -> Vec<String> {
+        let mut lines = self.cluster.as_ref().map(cluster_problems).unwrap_or_default();
+        lines.extend(waiting_jobs(&self.jobs));
+        match &self.problems {
+            Ok(problems) => lines.extend(problems.iter().map(problem_line)),
+            Err(error) => lines.push(format!("Pipes, tasks and warnings could not be checked: {error}")),
+        }
+        lines
     }
+
+    fn screen(&self, now_ms: UnixMillis) -> String {
+        let (mut text, all_well) = match &self.cluster {
+            Some(status) => (
+                format!("Cluster {}, feature level {}\n", status.cluster_id, status.feature_level),
+                "Everything works.\n",
+            ),
+            None => (
+                "Coordinators and workers are shown only with SUPER.\n".to_owned(),
+                "Your pipes, tasks and loads work.\n",
+            ),
+        };
+        let problems = self.problem_lines();
+        if problems.is_empty() {
+            text.push_str(all_well);
+        }
+        for problem in problems.iter().take(MAX_PROBLEMS) {
+            // Names and values from files must not control the terminal.
+            let _ = writeln!(text, "! {}", printable(problem, &[]));
+        }
+        if problems.len() > MAX_PROBLEMS {
+            let _ = writeln!(text, "… and {} more", problems.len() - MAX_PROBLEMS);
+        }
+        if let Some(status) = &self.cluster {
+            add_processes(&mut text, status);
+        }
+        add_jobs(&mut text, &self.jobs, now_ms);
+        text
+    }
+}
+
+fn problem_line(Problem { kind, database, name, cause, .. }: &Problem) -> String {
+    match kind {
+        ProblemKind::Stalled => format!("Pipe '{name}' is stalled: {cause}"),
+        ProblemKind::Failing => format!("Task '{name}' is failing: {cause}"),
+        ProblemKind::FailedFiles | ProblemKind::Idle => format!("Pipe '{name}': {cause}"),
+        ProblemKind::Warning => {
+            format!("Warning for table {}.{name}: {cause}", database.as_deref().unwrap_or_default())
+        }
+    }
+}
+
+fn add_processes(text: &mut String, status: &ClusterStatusResponse) {
     let newest = newest(status);
     let rows = status.coordinators.iter().map(|member| {
         let behind = newest.saturating_sub(member.applied_index);
@@ -65,7 +139,7 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
         ]
     });
     add(
-        &mut text,
+        text,
         "Coordinators",
         ["id", "name", "role", "version", "entries behind", "disk free", "address"],
         rows,
@@ -87,7 +161,10 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
         ]
     });
     let header = ["id", "warehouse", "version", "slots taken", "memory", "disk free", ""];
-    add(&mut text, "Workers", header, rows);
+    add(text, "Workers", header, rows);
+}
+
+fn add_jobs(text: &mut String, jobs: &[Job], now_ms: UnixMillis) {
     let rows = jobs.iter().take(MAX_JOBS).map(|job| {
         let progress = job.progress.unwrap_or_default();
         let age = u64::try_from(now_ms.saturating_sub(job.created_at_ms)).unwrap_or_default();
@@ -101,11 +178,10 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
             HumanDuration(std::time::Duration::from_millis(age)).to_string(),
         ]
     });
-    add(&mut text, "Jobs", ["id", "kind", "table", "phase", "files", "rows", "for"], rows);
+    add(text, "Jobs", ["id", "kind", "table", "phase", "files", "rows", "for"], rows);
     if jobs.len() > MAX_JOBS {
         let _ = writeln!(text, "… and {} more", jobs.len() - MAX_JOBS);
     }
-    text
 }
 
 fn newest(status: &ClusterStatusResponse) -> u64 {
@@ -113,8 +189,7 @@ fn newest(status: &ClusterStatusResponse) -> u64 {
     applied.max().unwrap_or_default().max(status.commit_index)
 }
 
-/// Returns the problems that need attention.
-fn find_problems(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
+fn cluster_problems(status: &ClusterStatusResponse) -> Vec<String> {
     let mut troubles = Vec::new();
     if status.leader_id == 0 {
         troubles.push(
@@ -142,6 +217,11 @@ fn find_problems(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     for worker in status.workers.iter().filter(|worker| !worker.trouble.is_empty()) {
         troubles.push(format!("Worker {}: {}", worker.worker_id, worker.trouble));
     }
+    troubles
+}
+
+fn waiting_jobs(jobs: &[Job]) -> Vec<String> {
+    let mut troubles = Vec::new();
     let mut waiting: Vec<&str> =
         jobs.iter().map(|job| job.waits_for.as_str()).filter(|waits_for| !waits_for.is_empty()).collect();
     waiting.sort_unstable();
@@ -197,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_works_says_so() {
-        let text = screen(&cluster(), &[], 0);
+        let text = Report { cluster: Some(cluster()), jobs: Vec::new(), problems: Ok(Vec::new()) }.screen(0);
         assert!(text.starts_with("Cluster road, feature level 0\nEverything works.\n"), "{text}");
         assert!(text.contains("\nCoordinators\n") && text.contains("\nJobs: none\n"), "{text}");
     }
@@ -211,14 +291,16 @@ mod tests {
         status.coordinators[1].applied_index = 1;
         status.workers[0].trouble = "folder '/w' is full".to_owned();
         let job = Job { waits_for: "a worker of warehouse 'etl'".to_owned(), ..Default::default() };
+        let problems = Err(Error::unavailable("no leader"));
         assert_eq!(
-            find_problems(&status, &[job.clone(), job]),
+            Report { cluster: Some(status), jobs: vec![job.clone(), job], problems }.problem_lines(),
             [
                 "There is no leader: writes are blocked until a majority of coordinators is running.",
                 "Coordinator 'east' (id 1) is unreachable.",
                 "Coordinator 2 is 5000 entries behind.",
                 "Worker w: folder '/w' is full",
                 "2 jobs are waiting for a worker of warehouse 'etl'.",
+                "Pipes, tasks and warnings could not be checked: no leader",
             ]
         );
     }

@@ -223,6 +223,7 @@ impl<'a> Class<'a> {
             | Statement::ExecuteTask { .. }
             | Statement::CreateNotification { .. }
             | Statement::AlterNotification { .. }
+            | Statement::ConfigureWebhook(_)
             | Statement::CreateEventSource { .. }
             | Statement::AlterEventSource { .. }
             | Statement::DropNotification { .. }

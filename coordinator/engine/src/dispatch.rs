@@ -195,11 +195,12 @@ impl Engine {
             Statement::AdoptFiles(adopt) => self.adopt_files(handle, &adopt).await,
             Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
             Statement::CreateNotification { options, mode } => {
-                self.create_notification(handle, &options, mode).await
+                self.create_notification(handle, &options, &[], mode).await
             }
             Statement::AlterNotification { options, if_exists } => {
-                self.alter_notification(handle, &options, if_exists).await
+                self.alter_notification(handle, &options, &[], if_exists).await
             }
+            Statement::ConfigureWebhook(webhook) => self.configure_webhook(handle, &webhook).await,
             Statement::CreateEventSource { options, mode } => {
                 self.create_event_source(handle, &options, mode).await
             }

@@ -82,6 +82,7 @@ impl Driver {
         let mut events = replica.events();
         let mut polls = tokio::time::interval(POLL_INTERVAL);
         self.tasks.spawn(events::receive(replica.clone(), self.stores.clone()));
+        self.tasks.spawn(crate::warning_metrics::run(replica.clone()));
         self.tasks.spawn(maintain(replica, self.scheduler.clone()));
         loop {
             tokio::select! {
@@ -199,7 +200,6 @@ async fn maintain_once(replica: &Replica, scheduler: &Scheduler) -> Result<()> {
             .set(f64::from(progress.stall.is_some() || progress.listing_error().is_some() || lacks_workers));
         metrics::gauge!("stevedore_pipe_paused", &labels).set(f64::from(pipe.definition.is_paused));
         metrics::gauge!("stevedore_pipe_idle", &labels).set(f64::from(is_idle));
-        crate::warnings::register_counters(&pipe);
         if is_idle && !progress.is_idle_reported {
             replica.propose(pipe.change(PipeChange::ReportIdle)).await?;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use stevedore_state::pipes::Pipe;
+use stevedore_state::pipes::{Pipe, PipeId};
 
 /// Like the recorder of metrics, it belongs to the process.
 static HIDES_PIPE_NAMES: AtomicBool = AtomicBool::new(false);
@@ -13,7 +13,11 @@ pub fn hide_pipe_names_in_metrics() {
 }
 
 pub(crate) fn of_pipe(pipe: &Pipe) -> String {
-    if HIDES_PIPE_NAMES.load(Ordering::Relaxed) { pipe.id.0.to_string() } else { of_name(&pipe.name) }
+    of_id_or_name(pipe.id, &pipe.name)
+}
+
+pub(crate) fn of_id_or_name(id: PipeId, name: &str) -> String {
+    if HIDES_PIPE_NAMES.load(Ordering::Relaxed) { id.0.to_string() } else { of_name(name) }
 }
 
 /// The exporter assumes that backslashes may be escapes already, which would give different names the same series.

@@ -29,4 +29,5 @@ mod selection;
 pub mod settling;
 mod table_directories;
 mod transitions;
+mod warning_metrics;
 mod warnings;

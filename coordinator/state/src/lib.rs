@@ -10,6 +10,8 @@
 
 pub mod accounts;
 pub mod activity;
+#[doc(hidden)]
+pub mod alerts;
 mod apply;
 pub mod catalog;
 mod changes;

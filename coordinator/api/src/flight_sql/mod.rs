@@ -253,6 +253,10 @@ pub const DEFERRED: &str = "x-stevedore-deferred";
 
 /// The action that takes the `FlightInfo` of a running query and returns its `stevedore.v1.Progress`.
 pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
+
+/// The action behind `stevedore status`. Its request and its result are JSON.
+#[doc(hidden)]
+pub const GET_PROBLEMS: &str = "GetProblems";
 /// Marks a call whose client specified no session.
 const ASSIGNED_SESSION: &str = "x-stevedore-given-session";
 

@@ -28,6 +28,7 @@ use prost::Message;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::peers::Peers;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
+use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{StatementHandle, StatementKind, TransactionRef};
 use stevedore_state::transactions::MAX_STATEMENTS;
 use stevedore_status::status_of;
@@ -44,9 +45,9 @@ use super::metadata::TypeCase;
 use super::notes::LAST_NOTES;
 use super::prepared::{parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
-    ASSIGNED_SESSION, CATALOG, DEFERRED, DoGetStream, FlightSql, GET_QUERY_PROGRESS, advertised_schema,
-    assign_session, check_begin, command_of, encode, info_of, metadata, named_transaction, one_batch,
-    statement_info, unsupported, with_cookie, with_key,
+    ASSIGNED_SESSION, CATALOG, DEFERRED, DoGetStream, FlightSql, GET_PROBLEMS, GET_QUERY_PROGRESS,
+    advertised_schema, assign_session, check_begin, command_of, encode, info_of, metadata, named_transaction,
+    one_batch, statement_info, unsupported, with_cookie, with_key,
 };
 use crate::auth::caller_of;
 use crate::sessions::{ClientSession, bearer_token, new_token, session_id};
@@ -585,6 +586,7 @@ impl FlightSqlService for FlightSql {
             action(SET_SESSION_OPTIONS, "Sets options of the session."),
             action(GET_SESSION_OPTIONS, "Reads the options of the session."),
             action(CLOSE_SESSION, "Closes the session."),
+            action(GET_PROBLEMS, "Returns the pipes, tasks and loads that need attention, as JSON."),
             action(GET_QUERY_PROGRESS, "Returns the progress of a query by its FlightInfo."),
         ])
     }
@@ -610,6 +612,12 @@ impl FlightSqlService for FlightSql {
                     status_of(Error::invalid("GetQueryProgress needs the FlightInfo of a query"))
                 })?;
                 ok_or_status(self.engine.query_progress(&handle).await)?.encode_to_vec()
+            }
+            GET_PROBLEMS => {
+                let invalid = |e| status_of(Error::invalid(format!("invalid JSON in {GET_PROBLEMS}: {e}")));
+                let filter = serde_json::from_slice(&action.body).map_err(invalid)?;
+                let problems = Monitor::new(&self.engine).problems(&session.who(), &filter).await;
+                serde_json::to_vec(&ok_or_status(problems)?).map_err(invalid)?
             }
             SET_SESSION_OPTIONS => self.set_options(&session, unpack(&action.body)?).await.encode_to_vec(),
             GET_SESSION_OPTIONS => {

@@ -13,6 +13,7 @@ use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::load_details::LoadDetails;
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
+use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
 use stevedore_types::{Error, Result};
 
 use super::builder::Builder;
@@ -103,6 +104,7 @@ macro_rules! lists {
 
 lists! {
     Pipes { pipes: pipes::Pipe }
+    Problems { problems: Problem }
     Results { results: Rows }
     Snapshots { snapshots: tables::Snapshot }
     Stages { stages: stages::Stage }
@@ -117,6 +119,12 @@ pub(super) fn all() -> Builder {
     stage_operations(&mut api);
     table_operations(&mut api);
     pipeline_operations(&mut api);
+    api.get(
+        ("/problems", "listProblems", "Lists stalled pipes, failing tasks and recent load warnings"),
+        |user, _: Empty, filter: ProblemFilter| async move {
+            Ok(Problems { problems: user.monitor().problems(&user.who(), &filter).await? })
+        },
+    );
     api.get(
         ("/cluster", "getCluster", "Returns the status of the cluster"),
         |user, _: Empty, _: Empty| async move { cluster::get(&user).await },

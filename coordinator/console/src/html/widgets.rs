@@ -100,9 +100,10 @@ pub(crate) fn badge(state: &str) -> Markup {
         "committed" | "loaded" | "ok" | "succeeded" | "started" | "healthy" | "leader" | "current" => "good",
         "claiming" | "running" | "committing" | "purging" | "loading" | "read" | "executing" => "active",
         "partially_loaded" | "paused" | "suspended" | "in_doubt" | "stopping" | "changed"
-        | "missing_in_stage" => "warning",
+        | "missing_in_stage" | "overdue" | "warning" | "warnings" => "warning",
         "aborted" | "failed" | "rejected" | "unreachable" | "disconnected" | "unreadable" | "degraded"
-        | "rows_differ" | "uncounted" | "incomplete" | "stalled" | "stopped" => "bad",
+        | "rows_differ" | "uncounted" | "incomplete" | "stalled" | "stopped" | "failing" | "failed_files"
+        | "needs_attention" => "bad",
         _ => "neutral",
     };
     html! { span.badge.(tone) { @if state == "ok" { "OK" } @else { (label(state)) } } }

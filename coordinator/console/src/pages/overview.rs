@@ -1,4 +1,4 @@
-//! The first page: what was loaded, what is loading, and what needs attention.
+//! The first page: what needs attention, what was loaded, and what is loading.
 
 use std::cmp::Reverse;
 
@@ -7,6 +7,7 @@ use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter}
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::Load;
 use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
+use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter, ProblemKind};
 use stevedore_types::Result;
 
 use super::loads::{cancel_button, load_status, progress, visibility_note};
@@ -28,6 +29,7 @@ use crate::user::User;
 
 /// The most rows in each list.
 const MAX_ROWS: usize = 6;
+const MAX_PROBLEMS: usize = 10;
 const PERIODS: [(&str, &str); 4] = [("hour", "Hour"), ("day", "Day"), ("week", "Week"), ("month", "Month")];
 const SERIES: [Series; 2] = [
     Series { name: "Rows loaded", value: |volume| volume.rows, format_value: count, format_axis: compact },
@@ -38,7 +40,9 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
     let (monitor, who) = (user.monitor(), user.who());
     let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, 3 * MAX_ROWS)]
         .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
-    let (activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
+    let recent = ProblemFilter::default();
+    let (problems, activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
+        monitor.problems(&who, &recent),
         monitor.activity(&who, &filter),
         monitor.loads(&who, &running),
         failed_loads(&user, &failed),
@@ -48,6 +52,7 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
     )?;
     let content = html! {
         (warnings(&cluster.problems))
+        @if !problems.is_empty() { (problem_card(&problems)) }
         (volume(&activity))
         (card_with("Running loads", view_all("/loads?state=running"), running_table(&running.loads)))
         (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes))))
@@ -56,7 +61,7 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
     };
     let periods = tabs("Period", &here, "period", activity.period.as_str(), &PERIODS);
     Ok(Page::of(Section::OVERVIEW)
-        .status(health(&cluster))
+        .status(health(&cluster, &problems))
         .actions(periods)
         .refresh(REFRESH_SECONDS)
         .render(&user, content))
@@ -66,9 +71,42 @@ fn view_all(href: &str) -> Markup {
     html! { a href=(href) { "View all" } }
 }
 
-fn health(cluster: &Cluster) -> Markup {
+fn problem_card(problems: &[Problem]) -> Markup {
+    let headings = ["Object", "Status", "Cause", "Load", "Time"];
+    let rows = table(&headings, problems.iter().take(MAX_PROBLEMS), "", |problem| {
+        let name = &problem.name;
+        let link = |path, kind: &str| html! { a href=(url(&[path, name])) { (kind) " " (name) } };
+        let (object, status) = match problem.kind {
+            ProblemKind::Stalled => (link("pipes", "Pipe"), "stalled"),
+            ProblemKind::Failing => (link("tasks", "Task"), "failing"),
+            ProblemKind::FailedFiles => (link("pipes", "Pipe"), "failed_files"),
+            ProblemKind::Idle => (link("pipes", "Pipe"), "overdue"),
+            ProblemKind::Warning => (table_link(problem.database.as_deref(), Some(name)), "warning"),
+        };
+        html! {
+            td { (object) }
+            td { (badge(status)) }
+            td.text { (problem.cause) }
+            td { (or_dash(problem.load.as_deref().map(load_link))) }
+            td { (time(problem.time)) }
+        }
+    });
+    let tools = html! {
+        @if problems.len() > MAX_PROBLEMS { span.muted { (MAX_PROBLEMS) " of " (problems.len()) } }
+        a href="/sql?sql=SELECT+*+FROM+system.load_warnings+ORDER+BY+time+DESC" { "All warnings" }
+    };
+    card_with("Needs attention", tools, rows)
+}
+
+fn health(cluster: &Cluster, problems: &[Problem]) -> Markup {
+    let state = match problems.first().map(|worst| worst.kind) {
+        _ if !cluster.problems.is_empty() => "degraded",
+        None => "healthy",
+        Some(ProblemKind::Warning) => "warnings",
+        Some(_) => "needs_attention",
+    };
     html! {
-        (badge(if cluster.problems.is_empty() { "healthy" } else { "degraded" }))
+        (badge(state))
         a.muted href="/cluster" {
             @if !cluster.coordinators.is_empty() { (counted(cluster.coordinators.len() as u64, "coordinator")) ", " }
             (counted(cluster.workers.len() as u64, "worker"))

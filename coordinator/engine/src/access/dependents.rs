@@ -60,9 +60,6 @@ fn find<'a>(
         Command::Task(TaskCommand::DropIntegration { name, .. }) => {
             (INTEGRATION, name, [users(Access::Events, name)?, users(Access::Webhook, name)?].concat())
         }
-        Command::Task(TaskCommand::CreateIntegration { name, or_replace: true, .. }) => {
-            (INTEGRATION, name, users(Access::Events, name)?)
-        }
         Command::EventSource(EventSourceCommand::Create { name, or_replace: true, .. }) => {
             (INTEGRATION, name, users(Access::Webhook, name)?)
         }
@@ -70,6 +67,12 @@ fn find<'a>(
             let followers = tasks(view)?.into_iter().filter(|task| task.definition.after.contains(name));
             ("task", name, followers.map(|task| Some(Object::Task(task.id))).collect())
         }
+        Command::Task(command) => match command.without_alert_options() {
+            TaskCommand::CreateIntegration { name, or_replace: true, .. } => {
+                (INTEGRATION, name, users(Access::Events, name)?)
+            }
+            _ => return Ok(None),
+        },
         Command::ForgetWorkerGroup { group, .. } if !group.is_default() => {
             let users = tasks_and_pipes(view)?.into_iter().filter(|(_, warehouse)| warehouse == group);
             ("warehouse", group.as_str(), users.map(|(object, _)| Some(object)).collect())

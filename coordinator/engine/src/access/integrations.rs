@@ -3,6 +3,7 @@
 use stevedore_parser::ast::GivenName;
 use stevedore_state::accounts::sponsors::Access;
 use stevedore_state::accounts::{Object, Rights};
+use stevedore_state::alerts::{AlertOptions, options};
 use stevedore_state::event_sources::event_source;
 use stevedore_state::tasks::{self, Webhook};
 use stevedore_types::privilege::Privilege;
@@ -33,11 +34,18 @@ pub(super) fn check_alerts(rights: &Rights, integration: &GivenName) -> Result<(
     Err(denied(rights, Privilege::Usage, &found(&name)))
 }
 
-/// A new URL receives errors that can quote rows, and a new host receives the header unless that is replaced too.
-pub(crate) fn check_redirection(rights: &Rights, name: &str, new: &Webhook) -> Result<()> {
+/// A new URL receives errors that can quote rows, and a new host receives the header unless that is replaced too. A template
+/// can name a channel or a recipient, so it counts as part of the URL.
+pub(crate) fn check_redirection(
+    rights: &Rights,
+    name: &str,
+    new: &Webhook,
+    alerts: &AlertOptions,
+) -> Result<()> {
     let (view, found) = (&**rights.view(), found(name));
     let Some(old) = tasks::integration(view, name)?.map(|known| known.webhook) else { return Ok(()) };
-    if old.url == new.url || rights.may(Privilege::Ownership, &found.object)? {
+    let is_same = old.url == new.url && options(view, name)?.body_template == alerts.body_template;
+    if is_same || rights.may(Privilege::Ownership, &found.object)? {
         return Ok(());
     }
     let refused = |why: &str| Err(denied(rights, Privilege::Ownership, &found).context(why));

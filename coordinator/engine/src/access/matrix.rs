@@ -261,7 +261,7 @@ fn number(statement: &Statement) -> usize {
         Statement::ShowTasks { .. } => 63,
         Statement::ExecuteTask { .. } => 64,
         Statement::CreateNotification { .. } => 65,
-        Statement::AlterNotification { .. } => 66,
+        Statement::AlterNotification { .. } | Statement::ConfigureWebhook(_) => 66,
         Statement::DropNotification { .. } => 67,
         Statement::DescNotification { .. } => 68,
         Statement::ShowNotifications { .. } => 69,

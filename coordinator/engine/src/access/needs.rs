@@ -314,6 +314,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::DropWarehouse { .. }
         | Statement::CreateNotification { .. }
         | Statement::AlterNotification { .. }
+        | Statement::ConfigureWebhook(_)
         | Statement::DropNotification { .. }
         | Statement::DescNotification { .. }
         | Statement::ShowNotifications { .. } => needs.on(P::Super, On::Everything),

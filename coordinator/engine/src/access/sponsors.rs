@@ -19,7 +19,8 @@ pub(crate) fn changes(rights: &Rights, command: &Command) -> Result<Vec<AccessCh
     if feature_level(view)? < sponsors::LEVEL {
         return Ok(Vec::new());
     }
-    if let Command::Task(TaskCommand::CreateIntegration { name, .. }) = command
+    if let Command::Task(command) = command
+        && let TaskCommand::CreateIntegration { name, .. } = command.without_alert_options()
         && tasks::integration(view, name)?.is_none()
     {
         let owner = rights.asked_by().filter(|_| !rights.is_unlimited()).map(|asked| asked.owner);

@@ -128,6 +128,7 @@ pub(super) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
         Statement::CreateNotification { options, .. } | Statement::AlterNotification { options, .. } => {
             ("notification integration", &options.name)
         }
+        Statement::ConfigureWebhook(webhook) => ("notification integration", &webhook.options.name),
         Statement::CreateEventSource { options, .. } | Statement::AlterEventSource { options, .. } => {
             ("notification integration", &options.name)
         }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use stevedore_jobs::webhooks::options::shown;
 use stevedore_state::event_sources::{Channel, EventSource, QueueKind, event_source, event_sources};
 use stevedore_state::tasks::{self, NotificationIntegration};
+use stevedore_state::{ReadView, alerts};
 use stevedore_types::Result;
 use stevedore_types::secret::MASK;
 
@@ -15,22 +17,23 @@ use crate::execution::Execution;
 use crate::names::require_integration;
 use crate::results::Value;
 
-fn webhook_row(integration: &NotificationIntegration) -> Vec<Value> {
+fn webhook_row(view: &dyn ReadView, integration: &NotificationIntegration) -> Result<Vec<Value>> {
     let webhook = &integration.webhook;
     let mut options = json!({ "url": webhook.shown_url, "method": webhook.method });
-    if webhook.authorization_header.is_some()
-        && let Some(options) = options.as_object_mut()
-    {
-        options.insert("authorization_header".into(), MASK.into());
+    if let Some(options) = options.as_object_mut() {
+        options.extend(
+            webhook.authorization_header.as_ref().map(|_| ("authorization_header".into(), MASK.into())),
+        );
+        options.extend(shown(&alerts::options(view, &integration.name)?));
     }
-    vec![
+    Ok(vec![
         integration.created_on_ms.into(),
         integration.name.as_str().into(),
         "WEBHOOK".into(),
         integration.enabled.into(),
         options.to_string().into(),
         integration.comment.as_str().into(),
-    ]
+    ])
 }
 
 fn source_row(source: &EventSource) -> Vec<Value> {
@@ -56,8 +59,10 @@ impl Listings {
     pub(crate) async fn show_notifications(&self, like: Option<&str>) -> Result<Execution> {
         let (view, like) = (self.context.replica.read().await?, Like::new(like)?);
         let (webhooks, sources) = (tasks::integrations(&*view)?, event_sources(&*view)?);
-        let mut rows: BTreeMap<_, _> =
-            webhooks.iter().map(|webhook| (&webhook.name, webhook_row(webhook))).collect();
+        let mut rows: BTreeMap<_, _> = webhooks
+            .iter()
+            .map(|webhook| Ok((&webhook.name, webhook_row(&*view, webhook)?)))
+            .collect::<Result<_>>()?;
         rows.extend(sources.iter().map(|source| (&source.name, source_row(source))));
         rows.retain(|name, _| like.matches(name));
         Execution::rows(INTEGRATIONS, &rows.into_values().collect::<Vec<_>>())
@@ -67,7 +72,7 @@ impl Listings {
         let view = self.context.replica.read().await?;
         let row = match event_source(&*view, name)? {
             Some(source) => source_row(&source),
-            None => webhook_row(&require_integration(&*view, name)?),
+            None => webhook_row(&*view, &require_integration(&*view, name)?)?,
         };
         Execution::rows(INTEGRATIONS, &[row])
     }

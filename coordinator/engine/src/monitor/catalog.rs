@@ -7,7 +7,7 @@ use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::Identity;
 use stevedore_types::Result;
 
-use super::Monitor;
+use super::{Monitor, Problem, ProblemFilter};
 use crate::columns::system::columns_of;
 use crate::listing::tasks;
 use crate::names::existing_table;
@@ -41,6 +41,11 @@ impl Monitor {
             Some(task) => tasks::runs_of(view, task, &awaited),
             None => tasks::last_runs(view, &awaited),
         }
+    }
+
+    /// What needs attention, the most urgent first.
+    pub async fn problems(&self, who: &Identity, filter: &ProblemFilter) -> Result<Vec<Problem>> {
+        self.listings.problems(self.access.rights(who).await?, filter).boxed().await
     }
 
     /// The workers of the groups that a user may see.

@@ -31,6 +31,8 @@ use crate::access::Authorizer;
 use crate::core::Engine;
 use crate::external::TableResolver;
 use crate::listing::Listings;
+#[doc(hidden)]
+pub use crate::listing::problems::{DEFAULT_WARNING_HOURS, Problem, ProblemFilter, ProblemKind};
 
 /// Converts milliseconds since 1970.
 pub fn time(ms: i64) -> DateTime<Utc> {

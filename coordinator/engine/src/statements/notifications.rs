@@ -1,6 +1,10 @@
-//! Notification integrations: the webhooks that are notified of failed tasks and pipes.
+//! Notification integrations: the webhooks that receive the alerts of tasks and pipes.
 
-use stevedore_parser::ast::{CreateMode, NotificationOptions, WebhookOptions};
+use stevedore_jobs::webhooks::options::changed;
+use stevedore_parser::ast::{
+    AlertOption, ConfigureWebhook, CreateMode, NotificationOptions, WebhookAction, WebhookOptions,
+};
+use stevedore_state::alerts::{self, AlertOptions};
 use stevedore_state::command::Command;
 use stevedore_state::event_sources::event_source;
 use stevedore_state::sealing::SecretLocation;
@@ -58,10 +62,24 @@ impl Engine {
         Ok(Webhook { url, shown_url, method, authorization_header })
     }
 
+    pub(crate) async fn configure_webhook(
+        &self,
+        handle: &StatementHandle,
+        ConfigureWebhook { options, alerts, action }: &ConfigureWebhook,
+    ) -> Result<Execution> {
+        match *action {
+            WebhookAction::Create(mode) => self.create_notification(handle, options, alerts, mode).await,
+            WebhookAction::Alter { if_exists } => {
+                self.alter_notification(handle, options, alerts, if_exists).await
+            }
+        }
+    }
+
     pub(crate) async fn create_notification(
         &self,
         handle: &StatementHandle,
         options: &NotificationOptions,
+        changes: &[AlertOption],
         mode: CreateMode,
     ) -> Result<Execution> {
         let (if_not_exists, or_replace) = mode_flags(mode);
@@ -70,8 +88,9 @@ impl Engine {
             None,
             options.webhook.as_ref().unwrap_or(&WebhookOptions::default()),
         )?;
+        let alerts = changed(AlertOptions::default(), changes)?;
         if or_replace {
-            check_redirection(&self.access.rights(&handle.who).await?, &options.name, &webhook)?;
+            check_redirection(&self.access.rights(&handle.who).await?, &options.name, &webhook, &alerts)?;
         }
         let command = TaskCommand::CreateIntegration {
             name: options.name.clone(),
@@ -81,6 +100,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
+        let command = command.with_alert_options(&AlertOptions::default(), alerts);
         self.proposer.command(handle, Command::Task(command)).await
     }
 
@@ -88,6 +108,7 @@ impl Engine {
         &self,
         handle: &StatementHandle,
         options: &NotificationOptions,
+        changes: &[AlertOption],
         if_exists: bool,
     ) -> Result<Execution> {
         let rights = self.access.rights(&handle.who).await?;
@@ -106,14 +127,17 @@ impl Engine {
                 Some(webhook) => self.webhook(&known.name, Some(&known.webhook), webhook)?,
                 None => known.webhook,
             };
-            check_redirection(&rights, &known.name, &webhook)?;
-            Ok(Some(Command::Task(TaskCommand::AlterIntegration {
+            let old = alerts::options(view, &known.name)?;
+            let alerts = changed(old.clone(), changes)?;
+            check_redirection(&rights, &known.name, &webhook, &alerts)?;
+            let command = TaskCommand::AlterIntegration {
                 name: known.name,
                 version: known.version,
                 enabled: options.enabled.unwrap_or(known.enabled),
                 webhook,
                 comment: options.comment.clone().unwrap_or(known.comment),
-            })))
+            };
+            Ok(Some(Command::Task(command.with_alert_options(&old, alerts))))
         })
         .await
     }

@@ -243,6 +243,7 @@ impl Resolver<'_> {
             | S::IntegrationGrant(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }
+            | S::ConfigureWebhook(_)
             | S::CreateEventSource { .. }
             | S::AlterEventSource { .. }
             | S::DropNotification { .. }

@@ -1,21 +1,20 @@
-//! Delivers task failures to webhooks: at least once, with retries, and subject to the egress policy.
+//! Delivers task failures, and the grouped alerts of tasks and pipes, to webhooks: at least once, and with retries.
 //!
-//! A failure stays in the state until a webhook accepts it, or a day has passed. Each attempt has a deadline and runs
+//! An alert stays in the state until a webhook accepts it, or a day has passed. Each attempt has a deadline and runs
 //! concurrently with everything else, so a hanging webhook blocks nothing else.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::propagate_panic;
-use stevedore_engine::Engine;
-use stevedore_jobs::webhooks::{self, timestamp};
-use stevedore_state::accounts::sponsors::ReferenceKind;
-use stevedore_state::command::Command;
-use stevedore_state::tasks::{self, Notification, Run, TaskCommand};
+use stevedore_jobs::webhooks::{self, Message};
+use stevedore_state::alerts::{self, Sender};
+use stevedore_state::tasks::{self, TaskCommand};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
-use stevedore_types::ids::{TaskRun, derived_id};
+use stevedore_types::ids::TaskRun;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -23,86 +22,85 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_AHEAD: usize = 256;
 const CONCURRENCY: usize = 16;
 
-/// Delivers failures until the future is dropped.
-pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
-    let timer = engine.replica().timer();
-    let mut tries: JoinSet<(TaskRun, Result<()>)> = JoinSet::new();
-    let mut under_way: HashSet<TaskRun> = HashSet::new();
-    let mut failed: HashMap<TaskRun, (u32, Instant)> = HashMap::new();
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Delivery {
+    FailedRun {
+        run: TaskRun,
+        integration: String,
+    },
+    /// A sender's groups are sent one at a time, so that a recovery follows what it resolves.
+    NextGroup(Sender),
+}
+
+/// Runs until the future is dropped.
+pub(super) async fn deliver(replica: Replica, stores: Arc<Stores>) {
+    let timer = replica.timer();
+    let mut tries: JoinSet<(Delivery, Result<()>)> = JoinSet::new();
+    let mut under_way: HashSet<Delivery> = HashSet::new();
+    let mut failed: HashMap<Delivery, (u32, Instant)> = HashMap::new();
     loop {
-        let view = engine.replica().local();
-        let waiting = tasks::notifications(&*view, LOOK_AHEAD).unwrap_or_else(|error| {
+        let waiting = waiting(&replica).unwrap_or_else(|error| {
             tracing::error!(%error, "notifications could not be read");
             Vec::new()
         });
-        for notification in waiting {
-            let run = notification.run;
-            let due = failed.get(&run).is_none_or(|(_, at)| *at <= timer.now());
-            if due && under_way.len() < CONCURRENCY && under_way.insert(run) {
-                let (engine, stores) = (engine.clone(), stores.clone());
-                tries.spawn(async move { (run, one_try(&engine, &stores, &notification).await) });
+        failed.retain(|delivery, _| waiting.contains(delivery));
+        for delivery in waiting {
+            let due = failed.get(&delivery).is_none_or(|(_, at)| *at <= timer.now());
+            if due && under_way.len() < CONCURRENCY && under_way.insert(delivery.clone()) {
+                let (replica, stores) = (replica.clone(), stores.clone());
+                tries.spawn(async move { (delivery.clone(), one_try(&replica, &stores, delivery).await) });
             }
         }
-        drop(view);
-        tokio::select! {
-            () = timer.sleep(POLL_INTERVAL) => {}
-            Some(ended) = tries.join_next() => match propagate_panic(ended) {
-                Some((run, Ok(()))) => {
-                    failed.remove(&run);
-                    let command = Command::Task(TaskCommand::EndNotification { run });
-                    if let Err(error) = engine.replica().propose(command).await {
-                        tracing::warn!(%run, %error, "a notification will be delivered again");
-                    }
-                    under_way.remove(&run);
-                }
-                Some((run, Err(error))) => {
-                    let (count, at) = failed.entry(run).or_insert((0, timer.now()));
-                    *count += 1;
-                    *at = timer.now() + webhooks::BACKOFF.exponential(*count);
-                    tracing::warn!(%run, %error, tries = *count, "a webhook did not accept a notification");
-                    under_way.remove(&run);
-                }
-                None => {}
-            },
+        let ended = tokio::select! {
+            () = timer.sleep(POLL_INTERVAL) => None,
+            Some(ended) = tries.join_next() => propagate_panic(ended),
+        };
+        let Some((delivery, result)) = ended else { continue };
+        under_way.remove(&delivery);
+        let count = failed.remove(&delivery).map_or(1, |(count, _)| count + 1);
+        if let Err(error) = result {
+            tracing::warn!(?delivery, %error, tries = count, "a notification will be sent again");
+            failed.insert(delivery, (count, timer.now() + webhooks::BACKOFF.exponential(count)));
         }
     }
 }
 
-async fn one_try(engine: &Engine, stores: &Stores, notification: &Notification) -> Result<()> {
-    let Notification { run, integration, created_on_ms } = notification;
-    let Some(run) = tasks::task_run(&*engine.replica().local(), *run)? else {
-        tracing::warn!(integration, "a failure cannot be reported: its run no longer exists");
-        return Ok(());
-    };
-    if !webhooks::may_notify(engine.replica(), &ReferenceKind::TaskAlerts.of(&run.name), integration)? {
-        return Ok(());
+fn waiting(replica: &Replica) -> Result<Vec<Delivery>> {
+    let (view, mut waiting) = (replica.local(), Vec::new());
+    for sender in alerts::senders_with_alerts(&*view)? {
+        waiting.extend(
+            alerts::due_group(&*view, &sender, replica.now_ms())?.map(|_| Delivery::NextGroup(sender)),
+        );
     }
-    webhooks::notify(engine.replica(), stores, integration, *created_on_ms, |cluster| payload(&run, cluster))
-        .await
+    for failure in tasks::notifications(&*view, LOOK_AHEAD)? {
+        waiting.push(Delivery::FailedRun { run: failure.run, integration: failure.integration });
+    }
+    Ok(waiting)
 }
 
-/// The notification for a failed run. A resent message has the same id.
-fn payload(run: &Run, cluster: &str) -> serde_json::Value {
-    let error = run.error.as_ref();
-    serde_json::json!({
-        "version": "1.0",
-        "messageId": derived_id(run.id, b"failed").to_string(),
-        "messageType": "TASK_FAILED",
-        "timestamp": timestamp(run.completed_on_ms),
-        "tenantId": cluster,
-        "taskName": run.name,
-        "taskId": run.task.to_string(),
-        "rootTaskName": run.root_name,
-        "rootTaskId": run.root.to_string(),
-        "messages": [{
-            "runId": run.id.to_string(),
-            "scheduledTime": timestamp(Some(run.scheduled_on_ms)),
-            "queryStartTime": timestamp(run.begun_on_ms),
-            "completedTime": timestamp(run.completed_on_ms),
-            "queryId": run.query.map(|query| query.to_string()).unwrap_or_default(),
-            "errorKind": error.map(|error| error.kind().as_str()),
-            "errorCode": error.map(|error| error.kind().as_str()),
-            "errorMessage": error.map(ToString::to_string),
-        }],
-    })
+/// Seals or sends one message.
+async fn one_try(replica: &Replica, stores: &Stores, delivery: Delivery) -> Result<()> {
+    let view = replica.local();
+    let (integration, message, command) = match delivery {
+        Delivery::FailedRun { run, integration } => {
+            let message = tasks::task_run(&*view, run)?.map(Message::of_failed_run);
+            (Some(integration), message, TaskCommand::EndNotification { run })
+        }
+        Delivery::NextGroup(sender) => match alerts::due_group(&*view, &sender, replica.now_ms())? {
+            None => return Ok(()),
+            Some(group) if group.sealed_on_ms.is_none() => {
+                (None, None, TaskCommand::SealAlerts { sender, group: group.number })
+            }
+            Some(group) => {
+                let end = TaskCommand::EndAlerts { sender: sender.clone(), group: group.number };
+                let details = alerts::details(&*view, group.number)?;
+                (sender.integration(&*view)?, Some(Message::of_group(sender, group, details)), end)
+            }
+        },
+    };
+    drop(view);
+    if let Some((integration, message)) = integration.zip(message) {
+        webhooks::notify(replica, stores, &integration, &message).await?;
+    }
+    replica.propose(command.into()).await.map(drop)
 }

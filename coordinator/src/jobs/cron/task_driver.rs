@@ -83,7 +83,7 @@ impl CronDriver {
         let mut runs: JoinSet<TaskRun> = JoinSet::new();
         let mut driven: HashSet<TaskRun> = HashSet::new();
         let mut notifying = JoinSet::new();
-        notifying.spawn(notify::deliver(self.engine.clone(), self.stores.clone()));
+        notifying.spawn(notify::deliver(self.engine.replica().clone(), self.stores.clone()));
         let timer = self.engine.replica().timer();
         let mut trimmed = timer.now();
         loop {

@@ -416,6 +416,9 @@ fn of_task_command(command: &TaskCommand) -> u32 {
         | TaskCommand::AlterIntegration { name: _, version: _, enabled: _, webhook: _, comment: _ }
         | TaskCommand::DropIntegration { name: _, if_exists: _ }
         | TaskCommand::EndNotification { run: _ } => 0,
+        TaskCommand::WithAlertOptions { options: _, command: _ }
+        | TaskCommand::SealAlerts { sender: _, group: _ }
+        | TaskCommand::EndAlerts { sender: _, group: _ } => NEW_IN_3,
     }
 }
 

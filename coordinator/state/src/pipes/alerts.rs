@@ -5,7 +5,9 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
 use super::progress::Changes;
-use super::{PipeId, keys};
+use super::{FileState, PipeId, keys};
+use crate::alerts::{Detail, Kind, Sender, raise, resolve};
+use crate::jobs::Job;
 use crate::keys::read_all;
 use crate::view::ReadView;
 
@@ -43,11 +45,41 @@ impl Changes<'_, '_> {
     /// A command raises at most one alert.
     pub(super) fn alert(&mut self, kind: AlertKind) -> Result<()> {
         let Some(integration) = self.pipe.definition.error_integration.clone() else { return Ok(()) };
+        let (group_kind, details) = Detail::of_pipe(&kind);
+        if raise(self.writes, &Sender::Pipe(self.pipe.name.clone()), group_kind, details)? {
+            return Ok(());
+        }
         let (all, number) = (keys::alerts(self.pipe.id), self.progress.revision);
         if self.writes.view().scan(&all, None, MAX_ALERTS)?.len() == MAX_ALERTS {
             return Ok(());
         }
         self.writes
             .put(all.u64(number), &Alert { number, integration, created_on_ms: self.writes.now_ms, kind })
+    }
+
+    /// Announces the problems that have ended. `batch` is a job that has just committed.
+    pub(super) fn resolve_alerts(&mut self, batch: Option<&Job>) -> Result<()> {
+        if self.pipe.definition.error_integration.is_none() {
+            return Ok(());
+        }
+        let progress = &self.progress;
+        let good_batch = batch.filter(|job| job.rows > 0 && job.errors == 0);
+        let has_bad_files = [FileState::Failed, FileState::Skipped, FileState::Retrying]
+            .into_iter()
+            .any(|state| progress.count(state) > 0);
+        // RETRY and OR REPLACE clear errors before anything has worked.
+        let has_worked = good_batch.is_some() || progress.pending_files() == 0;
+        let can_list = progress
+            .listing
+            .as_ref()
+            .map_or(!self.pipe.definition.auto_ingest, |listing| listing.error.is_none());
+        resolve(self.writes, &Sender::Pipe(self.pipe.name.clone()), |kind, last_ms| match kind {
+            Kind::FailedFiles => !has_bad_files && has_worked,
+            Kind::Stalled => {
+                progress.stall.is_none() && can_list && (batch.is_some() || progress.backlog() == 0)
+            }
+            Kind::Idle => progress.last_arrival_ms > last_ms,
+            _ => kind.ends_with_good_load() && good_batch.is_some_and(|job| job.created_on_ms > last_ms),
+        })
     }
 }

@@ -97,6 +97,7 @@ impl Changes<'_, '_> {
             if let Some(name) = &totals.last_file {
                 progress.last_load = Some((now_ms, name.clone()));
             }
+            self.resolve_alerts(Some(&job))?;
         } else if let Some(error) = &job.error {
             progress.last_error = Some((now_ms, error.to_string()));
         }

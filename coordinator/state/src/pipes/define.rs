@@ -5,6 +5,7 @@ use stevedore_types::{Error, Result};
 use super::progress::{Changes, request_listing};
 use super::{Pipe, PipeDefinition, PipeId, Scope, keys, missing_pipe, pipe};
 use crate::accounts::{self, Object};
+use crate::alerts::{self, Sender};
 use crate::catalog::objects::{check_name, missing};
 use crate::event::Event;
 use crate::keys::{read, read_all};
@@ -151,6 +152,7 @@ pub(super) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     };
     Changes::begin(writes, pipe.clone())?.leave_scope(&pipe.scope)?;
     writes.delete(keys::pipe(name));
+    alerts::forget(writes, &Sender::Pipe(pipe.name))?;
     writes.put(keys::dropped().u64(pipe.id.0), &pipe.id)?;
     note_change(writes)?;
     Ok(CommandResult::Dropped { existed: true })

@@ -165,7 +165,8 @@ impl<'w, 'a> Changes<'w, 'a> {
         Ok(Self { writes, pipe, progress })
     }
 
-    pub(super) fn finish(self) -> Result<()> {
+    pub(super) fn finish(mut self) -> Result<()> {
+        self.resolve_alerts(None)?;
         self.writes.event(Event::PipeChanged { pipe: self.pipe.id });
         self.writes.put(keys::progress(self.pipe.id), &self.progress)
     }

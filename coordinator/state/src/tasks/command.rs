@@ -7,6 +7,7 @@ use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
 use super::{TaskDefinition, Webhook, define, integrations, runs};
+use crate::alerts::{self, AlertOptions, Sender};
 use crate::command::Command;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
@@ -108,6 +109,15 @@ pub enum TaskCommand {
         /// The run that failed.
         run: TaskRun,
     },
+    /// `CreateIntegration` or `AlterIntegration`, with the webhook's complete alert options.
+    #[doc(hidden)]
+    WithAlertOptions { options: AlertOptions, command: Box<TaskCommand> },
+    /// Closes a group to further alerts, before it is sent.
+    #[doc(hidden)]
+    SealAlerts { sender: Sender, group: u64 },
+    /// Removes a group that was delivered or is undeliverable.
+    #[doc(hidden)]
+    EndAlerts { sender: Sender, group: u64 },
 }
 
 /// A tick of a schedule, together with any later ticks that are also due.
@@ -167,7 +177,22 @@ impl TaskCommand {
             Self::AlterIntegration { .. } => "alter_notification_integration",
             Self::DropIntegration { .. } => "drop_notification_integration",
             Self::EndNotification { .. } => "end_notification",
+            Self::WithAlertOptions { .. } => "set_alert_options",
+            Self::SealAlerts { .. } => "seal_alerts",
+            Self::EndAlerts { .. } => "end_alerts",
         }
+    }
+
+    /// Needs feature level 3 only if the options change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_alert_options(self, old: &AlertOptions, options: AlertOptions) -> Self {
+        if options == *old { self } else { Self::WithAlertOptions { options, command: Box::new(self) } }
+    }
+
+    #[doc(hidden)]
+    pub fn without_alert_options(&self) -> &Self {
+        if let Self::WithAlertOptions { command, .. } = self { command } else { self }
     }
 }
 
@@ -196,6 +221,24 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &TaskCommand) -> Outcome<C
             integrations::alter(writes, name, *version, *enabled, webhook, comment)
         }
         TaskCommand::DropIntegration { name, if_exists } => integrations::drop(writes, name, *if_exists),
+        TaskCommand::WithAlertOptions { options, command } => {
+            let result = run(writes, command)?;
+            if let TaskCommand::CreateIntegration { name, .. } | TaskCommand::AlterIntegration { name, .. } =
+                &**command
+                && !matches!(result, CommandResult::Created { created: false, .. })
+            {
+                alerts::set_options(writes, name, options)?;
+            }
+            Ok(result)
+        }
+        TaskCommand::SealAlerts { sender, group } => {
+            alerts::seal(writes, sender, *group)?;
+            Ok(CommandResult::Done)
+        }
+        TaskCommand::EndAlerts { sender, group } => {
+            alerts::end(writes, sender, *group)?;
+            Ok(CommandResult::Done)
+        }
         TaskCommand::EndNotification { run } => {
             writes.delete(crate::keys::notification(*run));
             Ok(CommandResult::Done)

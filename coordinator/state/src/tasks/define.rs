@@ -9,6 +9,7 @@ use stevedore_types::ids::TaskId;
 
 use super::{Task, TaskDefinition, integration, missing_task, task, tasks};
 use crate::accounts::{self, Object};
+use crate::alerts::{self, Sender};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
 use crate::event::Event;
@@ -121,6 +122,7 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
         );
     }
     writes.delete(keys::task(name));
+    alerts::forget(writes, &Sender::Task(name.to_owned()))?;
     writes.event(Event::TasksChanged);
     Ok(CommandResult::Dropped { existed: true })
 }

@@ -5,6 +5,7 @@ use stevedore_types::{Error, Result};
 
 use super::{NotificationIntegration, Webhook, integration, tasks};
 use crate::accounts::{self, Object};
+use crate::alerts::{AlertOptions, set_options};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
 use crate::event::Event;
@@ -80,6 +81,7 @@ pub(crate) fn create(
     let claim = claim_name(writes, name, Direction::Outgoing, mode)?;
     if claim.is_granted {
         put(writes, name, (claim.version, claim.created_on_ms), enabled, webhook, comment)?;
+        set_options(writes, name, &AlertOptions::default())?;
     }
     Ok(CommandResult::Created { id: claim.version, created: claim.is_granted })
 }
@@ -155,6 +157,7 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
         Direction::Outgoing => writes.delete(keys::integration(name)),
         Direction::Incoming => event_sources::delete(writes, name),
     }
+    set_options(writes, name, &AlertOptions::default())?;
     accounts::forget(writes, &Object::Integration(name.to_owned()))?;
     writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })

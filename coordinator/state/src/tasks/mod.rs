@@ -5,6 +5,7 @@
 //! belongs to the graph started by its root's run. The command that ends a run also starts the runs that wait for it. This
 //! module never computes a schedule: the proposer handles calendars and time zones, and puts the next tick in the command.
 
+pub(crate) mod alerts;
 pub(crate) mod command;
 pub(crate) mod define;
 pub(crate) mod integrations;

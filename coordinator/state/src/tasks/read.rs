@@ -47,6 +47,19 @@ pub fn task_runs(
     Ok(runs)
 }
 
+/// The latest failed run of a task that has not succeeded or been resumed since. Suspending the task acknowledges it.
+#[doc(hidden)]
+pub fn unresolved_failure(view: &dyn ReadView, task: &Task) -> Result<Option<Run>> {
+    /// Runs whose condition was false may have followed it.
+    const MAX_RUNS: usize = 200;
+    if task.failures == 0 {
+        return Ok(None);
+    }
+    let failed =
+        task_runs(view, Some(&task.name), None, MAX_RUNS)?.into_iter().find(|run| run.error.is_some());
+    Ok(failed.filter(|run| task.started || task.last_suspended_on_ms <= run.completed_on_ms))
+}
+
 /// Whether any run ended before `before_ms`.
 pub fn has_old_task_runs(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     let Some((key, value)) = view.scan(&keys::ended_task_runs(), None, 1)?.pop() else { return Ok(false) };

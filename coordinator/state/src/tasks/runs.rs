@@ -233,18 +233,13 @@ pub(crate) fn end(
     writes.put(keys::task_run(number), &run)?;
     writes.delete(keys::live_task_run(number));
     writes.put(keys::ended_task_run(writes.now_ms, number), &number)?;
+    super::alerts::after_run(writes, &run)?;
     if let Some(mut task) = task(writes.view(), &run.name)?.filter(|task| task.live == Some(number)) {
         task.live = None;
         if task.id == run.task {
             count_failures(writes, &mut task, run.state);
         }
         put_task(writes, &task)?;
-    }
-    if run.state == RunState::Failed
-        && let Some(integration) = run.definition.error_integration.clone()
-    {
-        let notification = Notification { run: number, integration, created_on_ms: writes.now_ms };
-        writes.put(keys::notification(number), &notification)?;
     }
     if run.state == RunState::Succeeded {
         start_followers(writes, &run)?;

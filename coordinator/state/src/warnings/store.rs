@@ -8,10 +8,10 @@ use stevedore_types::ids::derived_id;
 use uuid::Uuid;
 
 use super::{MAX_PER_TABLE, Warning, keys};
-use crate::catalog;
 use crate::keys::{encode, last_u64, read};
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
+use crate::{alerts, catalog};
 
 /// Well under a day, so that each run of a daily load reports what it finds.
 const REPEAT_AFTER_MS: i64 = 12 * 3_600_000;
@@ -51,6 +51,7 @@ pub(super) fn add(writes: &mut WriteSet<'_>, warnings: Vec<(Warning, OncePer)>) 
         let digest = digest(writes.view(), &warning, &once)?;
         if !is_repetition(writes, digest, &warning, &once)? {
             warning.number = super::last_number(writes.view())? + 1;
+            alerts::on_warning(writes, &warning)?;
             insert(writes, &Stored { warning, digest })?;
         }
     }

@@ -53,6 +53,8 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
+#[doc(hidden)]
+pub use task::{AlertOption, ConfigureWebhook, WebhookAction};
 pub use task::{
     AlterTask, AlterTaskAction, CreateTask, EventChannelOptions, EventSourceOptions, GivenName,
     NotificationOptions, TaskOptions, TaskSchedule, WebhookOptions,
@@ -509,6 +511,8 @@ pub enum Statement {
     Revoke(Box<Grant>),
     #[doc(hidden)]
     IntegrationGrant(IntegrationGrant),
+    #[doc(hidden)]
+    ConfigureWebhook(Box<ConfigureWebhook>),
     ShowGrants {
         shown: Box<GrantsFilter>,
         like: Option<String>,
@@ -620,6 +624,10 @@ impl Statement {
             Self::DescTask { .. } => "DESC TASK",
             Self::ShowTasks { .. } => "SHOW TASKS",
             Self::ExecuteTask { .. } => "EXECUTE TASK",
+            Self::ConfigureWebhook(webhook) => match webhook.action {
+                WebhookAction::Create(_) => "CREATE NOTIFICATION INTEGRATION",
+                WebhookAction::Alter { .. } => "ALTER NOTIFICATION INTEGRATION",
+            },
             Self::CreateNotification { .. } | Self::CreateEventSource { .. } => {
                 "CREATE NOTIFICATION INTEGRATION"
             }

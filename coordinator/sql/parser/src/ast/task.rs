@@ -105,6 +105,30 @@ pub struct NotificationOptions {
     pub comment: Option<String>,
 }
 
+/// CREATE or ALTER of a webhook, with at least one [`AlertOption`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigureWebhook {
+    pub options: NotificationOptions,
+    pub alerts: Vec<AlertOption>,
+    pub action: WebhookAction,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WebhookAction {
+    Create(CreateMode),
+    Alter { if_exists: bool },
+}
+
+/// UNSET gives an empty value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AlertOption {
+    /// In upper case.
+    Events(Vec<String>),
+    /// In milliseconds.
+    GroupInterval(Option<u64>),
+    BodyTemplate(Option<String>),
+}
+
 /// Like [`NotificationOptions`], for an integration that receives events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventSourceOptions {

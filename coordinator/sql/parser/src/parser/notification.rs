@@ -1,22 +1,45 @@
 //! Notification integrations: outgoing webhooks, and the sources of events for pipes.
 
+use std::mem::discriminant;
+
 use stevedore_types::queue_kind::QueueKind;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
-use crate::ast::{EventChannelOptions, EventSourceOptions, NotificationOptions, Statement, WebhookOptions};
+use crate::ast::{
+    AlertOption, ConfigureWebhook, EventChannelOptions, EventSourceOptions, NotificationOptions, Statement,
+    WebhookAction, WebhookOptions,
+};
 use crate::lexer::Token;
 use crate::syntax::Parser;
 
 /// Each type is also the name of the clause with its options.
 const TYPES: [&str; 5] = ["WEBHOOK", "SQS", "AZURE_QUEUE", "PUBSUB", "HTTP"];
 const WEBHOOK_METHODS: &[&str] = &["POST", "PUT", "GET"];
+const ALERT_OPTIONS: [&str; 3] = ["EVENTS", "GROUP_INTERVAL", "WEBHOOK_BODY_TEMPLATE"];
 const PUBSUB_ENDPOINT: &str = "https://pubsub.googleapis.com";
 
 struct Clauses {
     type_name: Option<String>,
     options: NotificationOptions,
     channel: Option<EventChannelOptions>,
+    alerts: Vec<AlertOption>,
+}
+
+fn webhook_statement(
+    options: NotificationOptions,
+    alerts: Vec<AlertOption>,
+    action: WebhookAction,
+) -> Statement {
+    match action {
+        _ if !alerts.is_empty() => {
+            Statement::ConfigureWebhook(Box::new(ConfigureWebhook { options, alerts, action }))
+        }
+        WebhookAction::Create(mode) => Statement::CreateNotification { options: Box::new(options), mode },
+        WebhookAction::Alter { if_exists } => {
+            Statement::AlterNotification { options: Box::new(options), if_exists }
+        }
+    }
 }
 
 fn event_source(options: NotificationOptions, channel: EventChannelOptions) -> Box<EventSourceOptions> {
@@ -28,7 +51,7 @@ impl Parser<'_> {
     /// After CREATE [OR REPLACE] NOTIFICATION INTEGRATION.
     pub(super) fn create_notification(&mut self, or_replace: bool) -> Result<Statement> {
         let mode = self.create_mode(or_replace)?;
-        let Clauses { type_name, options, channel } = self.notification_clauses()?;
+        let Clauses { type_name, options, channel, alerts } = self.notification_clauses()?;
         if type_name.is_none() {
             return Err(self.missing_clause(&format!("TYPE = {}", TYPES.join(" | "))));
         }
@@ -41,21 +64,21 @@ impl Parser<'_> {
         if options.webhook.as_ref().is_none_or(|webhook| webhook.url.is_none()) {
             return Err(self.missing_clause("WEBHOOK = (url = '…')"));
         }
-        Ok(Statement::CreateNotification { options: Box::new(options), mode })
+        Ok(webhook_statement(options, alerts, WebhookAction::Create(mode)))
     }
 
     /// After ALTER NOTIFICATION INTEGRATION.
     pub(super) fn alter_notification(&mut self) -> Result<Statement> {
         let if_exists = self.if_exists();
-        let Clauses { type_name, mut options, channel } = self.notification_clauses()?;
+        let Clauses { type_name, mut options, channel, alerts } = self.notification_clauses()?;
         if let Some(channel) = channel {
             return Ok(Statement::AlterEventSource { options: event_source(options, channel), if_exists });
         }
         // TYPE = WEBHOOK changes nothing in a webhook, and must fail for other types.
-        if type_name.is_some() {
+        if type_name.is_some() || !alerts.is_empty() {
             options.webhook.get_or_insert_default();
         }
-        Ok(Statement::AlterNotification { options: Box::new(options), if_exists })
+        Ok(webhook_statement(options, alerts, WebhookAction::Alter { if_exists }))
     }
 
     fn missing_clause(&self, clause: &str) -> Error {
@@ -66,7 +89,8 @@ impl Parser<'_> {
         let name = self.object_name("the name of a notification integration")?;
         let mut options = NotificationOptions { name, enabled: None, webhook: None, comment: None };
         let (mut type_name, mut channel, mut first_type) = (None, None, None);
-        let allowed = format!("TYPE, ENABLED, {} or COMMENT", TYPES.join(", "));
+        let allowed = format!("TYPE, ENABLED, {}, {} or COMMENT", TYPES.join(", "), ALERT_OPTIONS.join(", "));
+        let mut alerts = if self.eat_kw("UNSET") { self.unset_alert_options()? } else { Vec::new() };
         self.eat_kw("SET");
         while !self.at_end() {
             let token = self.peek();
@@ -94,6 +118,13 @@ impl Parser<'_> {
                     let value = self.webhook(token)?;
                     self.once(&mut options.webhook, value, &option, token)?;
                 }
+                name if ALERT_OPTIONS.contains(&name) => {
+                    let value = self.alert_option(name).map_err(|e| self.at_token(e, token))?;
+                    let mut earlier =
+                        alerts.iter().find(|given| discriminant(*given) == discriminant(&value));
+                    self.once(&mut earlier, &value, name, token)?;
+                    alerts.push(value);
+                }
                 clause if TYPES.contains(&clause) => {
                     self.check_integration_type(&mut first_type, clause, token)?;
                     let value = self.event_channel(clause, token)?;
@@ -110,8 +141,46 @@ impl Parser<'_> {
             Some(name) if name != "WEBHOOK" && channel.is_none() => {
                 Err(self.missing_clause(&format!("{name} = (…)")))
             }
-            _ => Ok(Clauses { type_name, options, channel }),
+            _ if channel.is_some() && !alerts.is_empty() => {
+                Err(self.missing_clause(&format!("TYPE = WEBHOOK for {}", ALERT_OPTIONS.join(", "))))
+            }
+            _ => Ok(Clauses { type_name, options, channel, alerts }),
         }
+    }
+
+    fn alert_option(&mut self, name: &str) -> Result<AlertOption> {
+        Ok(match name {
+            "EVENTS" => AlertOption::Events(self.event_names()?),
+            "GROUP_INTERVAL" => AlertOption::GroupInterval(Some(self.duration_ms(name)?)),
+            _ => AlertOption::BodyTemplate(Some(self.string("a JSON template in quotes")?)),
+        })
+    }
+
+    /// A word or string, or a list of them in parentheses.
+    fn event_names(&mut self) -> Result<Vec<String>> {
+        let (is_list, mut names) = (self.eat_sym("("), Vec::new());
+        while names.is_empty() || (is_list && self.eat_sym(",")) {
+            names.push(self.option_value()?.0.as_text("EVENTS")?.to_ascii_uppercase());
+        }
+        if is_list {
+            self.expect_sym(")")?;
+        }
+        Ok(names)
+    }
+
+    fn unset_alert_options(&mut self) -> Result<Vec<AlertOption>> {
+        let mut options = Vec::new();
+        while options.is_empty() || !self.at_end() {
+            let defaults = [
+                AlertOption::Events(Vec::new()),
+                AlertOption::GroupInterval(None),
+                AlertOption::BodyTemplate(None),
+            ];
+            let named = ALERT_OPTIONS.into_iter().zip(defaults).find(|(name, _)| self.eat_kw(name));
+            options.push(named.ok_or_else(|| self.expected(&ALERT_OPTIONS.join(" or ")))?.1);
+            self.eat_sym(",");
+        }
+        Ok(options)
     }
 
     /// TYPE and the clauses must agree.

@@ -1,26 +1,31 @@
 //! Sends notifications to the webhooks of integrations, subject to the egress policy.
 
+mod message;
+pub mod options;
+mod template;
+
 use std::time::Duration;
 
-use chrono::{DateTime, SecondsFormat};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::accounts::sponsors::{self, Access, Reference};
-use stevedore_state::catalog;
 use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{self, NotificationIntegration};
+use stevedore_state::{alerts, catalog};
 use stevedore_tables::stores::Stores;
 use stevedore_types::backoff::Backoff;
-use stevedore_types::clock::{DAY_MS, UnixMillis};
+use stevedore_types::clock::DAY_MS;
 use stevedore_types::{Error, Result};
 use url::Url;
+
+pub use self::message::{Message, timestamp};
+use self::template::Placeholders;
 
 /// Limits one attempt, from name resolution to the response headers.
 const DEADLINE: Duration = Duration::from_secs(10);
 pub const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 /// Whether a task or pipe may still send to a webhook. If not, its notification is reported as failed, and must be discarded.
-#[doc(hidden)]
-pub fn may_notify(replica: &Replica, sender: &Reference, name: &str) -> Result<bool> {
+fn may_notify(replica: &Replica, sender: &Reference, name: &str) -> Result<bool> {
     let is_allowed = sponsors::is_allowed(&*replica.local(), sender, &Access::Webhook(name.to_owned()))?;
     if !is_allowed {
         tracing::warn!(integration = name, %sender, "a notification is discarded: USAGE was revoked");
@@ -29,17 +34,14 @@ pub fn may_notify(replica: &Replica, sender: &Reference, name: &str) -> Result<b
     Ok(is_allowed)
 }
 
-/// Makes one attempt. `payload` takes the id of the cluster.
+/// Makes one attempt.
 ///
 /// # Errors
 /// The notification is to be sent again. One that is a day old, or whose integration is disabled or dropped, is not.
-pub async fn notify(
-    replica: &Replica,
-    stores: &Stores,
-    name: &str,
-    created_on_ms: UnixMillis,
-    payload: impl FnOnce(&str) -> serde_json::Value,
-) -> Result<()> {
+pub async fn notify(replica: &Replica, stores: &Stores, name: &str, message: &Message) -> Result<()> {
+    if !may_notify(replica, &message.sender.reference(), name)? {
+        return Ok(());
+    }
     let Some(integration) = tasks::integration(&*replica.local(), name)? else {
         tracing::warn!(integration = name, "a notification cannot be sent: its integration no longer exists");
         return Ok(());
@@ -47,24 +49,31 @@ pub async fn notify(
     if !integration.enabled {
         return Ok(());
     }
-    let cluster = catalog::cluster(&*replica.local())?.map(|cluster| cluster.id).unwrap_or_default();
-    let sent = tokio::time::timeout(DEADLINE, send(stores, &integration, payload(&cluster)))
-        .await
-        .unwrap_or_else(|_| {
-            Err(Error::unavailable(format!(
-                "the webhook of '{name}' did not respond within {} seconds",
-                DEADLINE.as_secs()
-            )))
-        });
+    let body = body(replica, name, message)?;
+    let sent = tokio::time::timeout(DEADLINE, send(stores, &integration, body)).await.unwrap_or_else(|_| {
+        Err(Error::unavailable(format!(
+            "the webhook of '{name}' did not respond within {} seconds",
+            DEADLINE.as_secs()
+        )))
+    });
     let outcome = if sent.is_ok() { "delivered" } else { "failed" };
     metrics::counter!("stevedore_notifications_total", "outcome" => outcome).increment(1);
     match sent {
-        Err(error) if replica.now_ms() - created_on_ms > DAY_MS => {
+        Err(error) if replica.now_ms() - message.due_ms() > DAY_MS => {
             tracing::error!(integration = name, %error, "giving up on a notification after a day");
             Ok(())
         }
         sent => sent,
     }
+}
+
+fn body(replica: &Replica, integration: &str, message: &Message) -> Result<serde_json::Value> {
+    let view = &*replica.local();
+    let Some(template) = alerts::options(view, integration)?.body_template else {
+        return Ok(message.to_json(&catalog::cluster(view)?.map(|cluster| cluster.id).unwrap_or_default()));
+    };
+    let (title, type_name, id) = (message.title(), message.type_name(), message.id.to_string());
+    Placeholders { message: message.text(), title, type_name, id }.render(&template)
 }
 
 async fn send(
@@ -100,9 +109,4 @@ async fn send(
         return Ok(());
     }
     Err(Error::unavailable(format!("the webhook of '{}' returned {}", integration.name, response.status())))
-}
-
-pub fn timestamp(ms: Option<UnixMillis>) -> serde_json::Value {
-    ms.and_then(DateTime::from_timestamp_millis)
-        .map_or(serde_json::Value::Null, |time| time.to_rfc3339_opts(SecondsFormat::Millis, true).into())
 }

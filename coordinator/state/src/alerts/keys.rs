@@ -1,0 +1,36 @@
+//! The keys of alerts, under the tag `N`.
+
+use super::Sender;
+use crate::keys::Key;
+
+fn of_sender(prefix: Key, sender: &Sender) -> Key {
+    match sender {
+        Sender::Pipe(name) => prefix.u8(b'p').text(name),
+        Sender::Task(name) => prefix.u8(b't').text(name),
+    }
+}
+
+pub(super) fn options(integration: &str) -> Key {
+    Key::new(b"Ni").text(integration)
+}
+
+pub(super) fn last_group() -> Key {
+    Key::new(b"Nn")
+}
+
+pub(super) fn details(group: u64) -> Key {
+    Key::new(b"Nd").u64(group)
+}
+
+pub(super) fn outbox(sender: &Sender) -> Key {
+    of_sender(Key::new(b"No"), sender)
+}
+
+/// The senders whose outboxes have groups.
+pub(super) fn waiting_senders() -> Key {
+    Key::new(b"Nw")
+}
+
+pub(super) fn waiting(sender: &Sender) -> Key {
+    of_sender(waiting_senders(), sender)
+}

@@ -1,0 +1,58 @@
+//! Which alerts a webhook receives, how often, and in which form.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::Result;
+
+use super::{Kind, keys};
+use crate::keys::read;
+use crate::view::ReadView;
+use crate::write_set::WriteSet;
+
+const DEFAULT_GROUP_INTERVAL_MS: u64 = 300_000;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AlertOptions {
+    pub events: BTreeSet<Kind>,
+    pub group_interval_ms: Option<u64>,
+    pub body_template: Option<String>,
+}
+
+impl AlertOptions {
+    /// The values of EVENTS. Every webhook receives the other kinds.
+    pub const EVENTS: [(&str, Kind); 5] = [
+        ("REJECTED_ROWS", Kind::RejectedRows),
+        ("SKIPPED_FILES", Kind::SkippedFiles),
+        ("SCHEMA_CHANGES", Kind::SchemaChanges),
+        ("WARNINGS", Kind::Warnings),
+        ("RECOVERIES", Kind::Recoveries),
+    ];
+
+    /// `None` if the webhook receives each failure separately, and nothing else.
+    pub fn interval_ms(&self) -> Option<u64> {
+        self.group_interval_ms.or((!self.events.is_empty()).then_some(DEFAULT_GROUP_INTERVAL_MS))
+    }
+
+    pub(super) fn receives_groups_of(&self, kind: Kind) -> bool {
+        let is_optional = Self::EVENTS.iter().any(|(_, event)| *event == kind);
+        self.events.contains(&kind) || (!is_optional && self.interval_ms().is_some())
+    }
+}
+
+pub fn options(view: &dyn ReadView, integration: &str) -> Result<AlertOptions> {
+    Ok(read(view, &keys::options(integration))?.unwrap_or_default())
+}
+
+/// Defaults are not stored, so released feature levels write nothing.
+pub(crate) fn set_options(writes: &mut WriteSet<'_>, integration: &str, new: &AlertOptions) -> Result<()> {
+    let key = keys::options(integration);
+    if *new != AlertOptions::default() {
+        return writes.put(key, new);
+    }
+    if writes.view().get(&key)?.is_some() {
+        writes.delete(key);
+    }
+    Ok(())
+}

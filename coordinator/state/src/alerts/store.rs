@@ -1,0 +1,158 @@
+//! Raises, resolves and removes alerts.
+
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+
+use super::outbox::{Outbox, Topic};
+use super::{AlertOptions, Detail, Group, Kind, Sender, keys, options};
+use crate::keys::{read, read_all};
+use crate::view::ReadView;
+use crate::warnings::Warning;
+use crate::write_set::WriteSet;
+use crate::{pipes, tasks};
+
+/// Further alerts of a group are only counted.
+const MAX_DETAILS: usize = 50;
+
+pub fn senders_with_alerts(view: &dyn ReadView) -> Result<Vec<Sender>> {
+    read_all(view, &keys::waiting_senders())
+}
+
+/// The group to send next. It must be sealed first.
+pub fn due_group(view: &dyn ReadView, sender: &Sender, now_ms: UnixMillis) -> Result<Option<Group>> {
+    let interval_ms = options_of(view, sender)?.interval_ms().unwrap_or_default();
+    Ok(outbox(view, sender)?.due(interval_ms, now_ms).cloned())
+}
+
+pub fn details(view: &dyn ReadView, group: u64) -> Result<Vec<Detail>> {
+    Ok(read(view, &keys::details(group))?.unwrap_or_default())
+}
+
+fn options_of(view: &dyn ReadView, sender: &Sender) -> Result<AlertOptions> {
+    sender.integration(view)?.map_or_else(|| Ok(AlertOptions::default()), |name| options(view, &name))
+}
+
+fn outbox(view: &dyn ReadView, sender: &Sender) -> Result<Outbox> {
+    Ok(read(view, &keys::outbox(sender))?.unwrap_or_default())
+}
+
+fn put(writes: &mut WriteSet<'_>, sender: &Sender, outbox: &Outbox) -> Result<()> {
+    if outbox.groups.is_empty() {
+        writes.delete(keys::waiting(sender));
+    } else {
+        writes.put(keys::waiting(sender), sender)?;
+    }
+    writes.put(keys::outbox(sender), outbox)
+}
+
+fn remove_groups(writes: &mut WriteSet<'_>, outbox: &mut Outbox, is_removed: impl Fn(&Group) -> bool) {
+    for group in outbox.groups.extract_if(.., |group| is_removed(group)) {
+        writes.delete(keys::details(group.number));
+    }
+}
+
+/// Returns false, and stores nothing, unless the sender's webhook receives groups of this kind.
+pub(crate) fn raise(
+    writes: &mut WriteSet<'_>,
+    sender: &Sender,
+    kind: Kind,
+    new: Vec<Detail>,
+) -> Result<bool> {
+    if !options_of(writes.view(), sender)?.receives_groups_of(kind) {
+        return Ok(false);
+    }
+    let (mut outbox, topic, now_ms) = (outbox(writes.view(), sender)?, Topic::of(kind, &new), writes.now_ms);
+    if !matches!(kind, Kind::SchemaChanges | Kind::Recoveries) {
+        outbox.unresolved.entry(kind).or_insert((now_ms, now_ms)).1 = now_ms;
+        remove_groups(writes, &mut outbox, |group| group.accepts(&Topic::Recovery(kind)));
+    }
+    if let Some(group) = outbox.groups.iter_mut().find(|group| group.accepts(&topic)) {
+        add_details(writes, group, new)?;
+    } else {
+        let number = writes.read::<u64>(&keys::last_group())?.unwrap_or_default() + 1;
+        writes.put(keys::last_group(), &number)?;
+        let mut group =
+            Group { number, topic, created_on_ms: now_ms, count: 0, rejected_rows: 0, sealed_on_ms: None };
+        add_details(writes, &mut group, new)?;
+        outbox.groups.push(group);
+    }
+    put(writes, sender, &outbox)?;
+    Ok(true)
+}
+
+fn add_details(writes: &mut WriteSet<'_>, group: &mut Group, new: Vec<Detail>) -> Result<()> {
+    let mut kept = details(writes.view(), group.number)?;
+    let known = kept.len();
+    for detail in new {
+        let (count, rejected_rows) = match &detail {
+            Detail::Warning(warning) => (warning.count(), warning.rejected_rows),
+            _ => (1, 0),
+        };
+        group.count += count;
+        group.rejected_rows += rejected_rows;
+        if kept.len() < MAX_DETAILS && !kept.iter().any(|earlier| detail.repeats(earlier)) {
+            kept.push(detail);
+        }
+    }
+    if kept.len() == known { Ok(()) } else { writes.put(keys::details(group.number), &kept) }
+}
+
+/// Raises the alert for a new warning, if a pipe or a task ran its load.
+pub(crate) fn on_warning(writes: &mut WriteSet<'_>, warning: &Warning) -> Result<()> {
+    let Some(kind) = Kind::of_code(&warning.code) else { return Ok(()) };
+    let sender = match (&warning.pipe, warning.job) {
+        // The pipe tries these files again, and reports them to every webhook when it gives up.
+        (Some(_), _) if kind == Kind::SkippedFiles => None,
+        (Some((id, name)), _) => pipes::pipe(writes.view(), name)?
+            .filter(|pipe| pipe.id == *id)
+            .map(|pipe| Sender::Pipe(pipe.name)),
+        (None, Some(job)) => tasks::alerts::sender_of_job(writes.view(), job)?,
+        (None, None) => None,
+    };
+    if let Some(sender) = sender {
+        raise(writes, &sender, kind, vec![Detail::Warning(Box::new(warning.clone()))])?;
+    }
+    Ok(())
+}
+
+/// Announces recoveries. `has_ended` takes a kind and the time of its last alert.
+pub(crate) fn resolve(
+    writes: &mut WriteSet<'_>,
+    sender: &Sender,
+    has_ended: impl Fn(Kind, UnixMillis) -> bool,
+) -> Result<()> {
+    let mut outbox = outbox(writes.view(), sender)?;
+    let ended;
+    (ended, outbox.unresolved) = std::mem::take(&mut outbox.unresolved)
+        .into_iter()
+        .partition(|(kind, (_, last_ms))| has_ended(*kind, *last_ms));
+    if !ended.is_empty() {
+        put(writes, sender, &outbox)?;
+    }
+    for (from, (since_ms, _)) in ended {
+        raise(writes, sender, Kind::Recoveries, vec![Detail::Recovered { from, since_ms }])?;
+    }
+    Ok(())
+}
+
+pub(crate) fn seal(writes: &mut WriteSet<'_>, sender: &Sender, group: u64) -> Result<()> {
+    let Some(mut outbox) = writes.read::<Outbox>(&keys::outbox(sender))? else { return Ok(()) };
+    outbox.seal(group, writes.now_ms);
+    put(writes, sender, &outbox)
+}
+
+pub(crate) fn end(writes: &mut WriteSet<'_>, sender: &Sender, number: u64) -> Result<()> {
+    let Some(mut outbox) = writes.read::<Outbox>(&keys::outbox(sender))? else { return Ok(()) };
+    remove_groups(writes, &mut outbox, |group| group.number == number);
+    put(writes, sender, &outbox)
+}
+
+/// Discards the alerts of a dropped sender, because another user may take its name.
+pub(crate) fn forget(writes: &mut WriteSet<'_>, sender: &Sender) -> Result<()> {
+    if let Some(mut outbox) = writes.read::<Outbox>(&keys::outbox(sender))? {
+        remove_groups(writes, &mut outbox, |_| true);
+        writes.delete(keys::waiting(sender));
+        writes.delete(keys::outbox(sender));
+    }
+    Ok(())
+}

@@ -1,0 +1,172 @@
+"""How people learn of bad deliveries: webhooks, metrics, `stevedore status` and the console's overview."""
+
+import functools
+import json
+import os
+import subprocess
+
+import pytest
+import requests
+
+from stevedore_server import Server, binary, run
+from support.coordinator_cluster import Cluster, fails, wait_for
+from support.mocks.webhook import webhook
+from support.pipe_fixture import LocalPipe
+
+POLLING = "MAX_DELAY = 0 AUTO_INGEST = TRUE LIST_INTERVAL = 200 MILLISECOND"
+PASSWORD = "a long password"
+
+
+@pytest.fixture(scope="module")
+def instance(tmp_path_factory, folder):
+    with Server(tmp_path_factory.mktemp("alerts") / "data", allow_fs=[folder], allow_private_network=True) as server:
+        with server.connect() as connection:
+            run(connection, f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
+        yield server
+
+
+@pytest.fixture(scope="module")
+def sql(instance):
+    with instance.connect({"username": "ada", "password": PASSWORD}) as connection:
+        yield functools.partial(run, connection)
+
+
+@pytest.fixture
+def pipe(sql, folder):
+    pipe = LocalPipe(sql, folder)
+    yield pipe
+    for kind in ["PIPE", "TASK", "TABLE"]:
+        sql(f"DROP {kind} IF EXISTS {pipe.name}")
+
+
+def execute(sql, task):
+    sql(f"EXECUTE TASK {task}")
+    wait_for(lambda: sql(f"SELECT completed_time FROM task_history('{task}', 1)")[0]["completed_time"])
+
+
+def test_rejected_rows_are_counted_grouped_and_resolved(instance, sql, pipe):
+    with webhook(sql, "EVENTS = (REJECTED_ROWS, RECOVERIES)") as hook:
+        pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
+        pipe.write("1.csv", 1, "N/A", "N/A")
+        assert "N/A" in hook.expect("ROWS_REJECTED", fileName="1.csv", rejectedRows=2)["message"]
+        for id in [2, 3]:
+            pipe.write(f"{id}.csv", id, "N/A")
+            pipe.wait_for_status(loaded_files=id)
+        pipe.write("good.csv", 4)
+        hook.expect("PIPE_RECOVERED", resolves="ROWS_REJECTED")
+    files = [(body["count"], [item.get("fileName") for item in body["messages"]]) for body in hook.accepted]
+    assert files == [(1, ["1.csv"]), (2, ["2.csv", "3.csv"]), (1, [None])]
+    wait_for(lambda: f'stevedore_rejected_rows_total{{pipe="{pipe.name}"}} 4\n' in instance.http("/metrics"))
+
+
+def test_a_webhook_receives_only_failures_until_it_sets_events(sql, pipe):
+    with webhook(sql) as hook:
+        pipe.write("a.csv", 1, "N/A")
+        pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
+        pipe.wait_for_status(loaded_files=1)
+        pipe.write("a.csv", 2)
+        hook.expect("INGEST_FAILED_FILE", fileName="a.csv")
+        assert " ".join(sorted(hook.accepted[0])) == "messageId messageType messages pipeName tenantId timestamp version"
+
+        sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET EVENTS = ALL")
+        sql(f"DROP TABLE {pipe.table}")
+        hook.expect("PIPE_STALLED")
+        sql(f"UNDROP TABLE {pipe.table}")
+        hook.expect("PIPE_RECOVERED", resolves="PIPE_STALLED")
+    assert hook.types() == ["INGEST_FAILED_FILE", "PIPE_STALLED", "PIPE_RECOVERED"]
+
+
+@pytest.mark.parametrize("body", ["{}", "BEGIN BEGIN TRANSACTION; {}; COMMIT; END"])
+def test_a_task_reports_what_its_loads_skip(sql, pipe, body):
+    with webhook(sql, "EVENTS = ALL") as hook:
+        sql(f"CREATE TASK {pipe.name} {hook.option} AS {body.format(pipe.copy_statement('ON_ERROR = SKIP_FILE'))}")
+        pipe.write("bad.csv", "N/A")
+        pipe.write("good.csv", 1)
+        execute(sql, pipe.name)
+        assert "N/A" in hook.expect("FILES_SKIPPED", fileName="bad.csv")["message"]
+        execute(sql, pipe.name)
+        pipe.write("bad.csv", 2)
+        execute(sql, pipe.name)
+        hook.expect("TASK_RECOVERED", resolves="FILES_SKIPPED")
+    assert hook.types() == ["FILES_SKIPPED", "TASK_RECOVERED"]
+    assert {body["taskName"] for body in hook.accepted} == {pipe.name}
+
+
+def test_a_template_receives_escaped_text_and_counts_as_the_address(instance, sql, pipe):
+    template = json.dumps({"blocks": [{"text": "STEVEDORE_WEBHOOK_MESSAGE"}]})
+    with webhook(sql, f"EVENTS = REJECTED_ROWS WEBHOOK_BODY_TEMPLATE = '{template}'") as hook:
+        pipe.write('R&D "1".csv', 1, "<html>")
+        pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
+        [body] = wait_for(lambda: hook.accepted)
+    title, line = body["blocks"][0]["text"].splitlines()
+    assert title == f"Pipe '{pipe.name}' rejected 1 row in 1 file"
+    assert 'R&amp;D "1".csv' in line and "&lt;html&gt;" in line
+
+    sql(f"CREATE USER operator IDENTIFIED BY '{PASSWORD}'")
+    sql("GRANT SUPER ON *.* TO operator")
+    with instance.connect({"username": "operator", "password": PASSWORD}) as operator, fails("another URL"):
+        run(operator, f"ALTER NOTIFICATION INTEGRATION {hook.name} UNSET WEBHOOK_BODY_TEMPLATE")
+
+
+def test_a_new_leader_sends_the_alerts_that_were_refused_or_held(tmp_path, folder):
+    with Cluster(tmp_path, 3, folder) as cluster:
+        leader, sql = cluster.leader(), cluster.follower().sql
+        with webhook(sql, "EVENTS = ALL") as hook:
+            hook.is_down = True
+            pipe = LocalPipe(sql, folder)
+            pipe.write("refused.csv", 1, "N/A")
+            pipe.create(f"{POLLING} {hook.option}", "ON_ERROR = CONTINUE")
+            wait_for(lambda: hook.refused)
+            pipe.write("held.csv", 2, "N/A")
+            pipe.expect(1, 2)
+            leader.kill()
+            hook.is_down = False
+            pipe.write("good.csv", 3)
+            hook.expect("PIPE_RECOVERED")
+    assert hook.refused == hook.accepted[:1]
+    assert [item.get("fileName") for item in hook.details()] == ["refused.csv", "held.csv", None]
+
+
+def status(instance, *flags, user="ada"):
+    command = [binary(), "status", f"--addr={instance.address}", f"--user={user}", *flags]
+    environment = os.environ | {"STEVEDORE_PASSWORD": PASSWORD}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+
+
+def overview(instance, user="ada"):
+    response = requests.get(f"http://127.0.0.1:{instance.http_port}/", auth=(user, PASSWORD), timeout=60)
+    assert "Running loads" in response.text
+    return response.text
+
+
+def test_status_and_overview_lead_with_the_problems_that_a_user_may_see(instance, sql, pipe):
+    sql(f"CREATE USER bob IDENTIFIED BY '{PASSWORD}'")
+    pipe.write("a.csv", 1, "confidential")
+    pipe.create(POLLING, "ON_ERROR = CONTINUE")
+    pipe.wait_for_status(loaded_files=1)
+    assert "Healthy" not in overview(instance)
+    sql(f"DROP STAGE {pipe.name}")
+    sql(f"CREATE TASK {pipe.name} AS SELECT * FROM missing")
+    execute(sql, pipe.name)
+    pipe.wait_for_status(state="STOPPED_STAGE_DROPPED")
+
+    shown = status(instance)
+    stalled, failing, warning = (line for line in shown.stdout.split("\n\n")[0].splitlines() if pipe.name in line)
+    assert stalled.startswith("! Pipe") and failing.startswith("! Task") and "missing" in failing
+    assert "a.csv" in warning and "confidential" in warning and "Everything works" not in shown.stdout
+    assert (shown.returncode, status(instance, "--check").returncode) == (0, 1)
+    top = overview(instance).partition("Running loads")[0]
+    assert all(text in top for text in ["Needs attention", "Stalled", "Failing", "a.csv", "confidential"])
+
+    assert status(instance, "--check", user="bob").returncode == 0
+    assert pipe.name not in overview(instance, "bob")
+    sql(f"GRANT INSERT ON default.{pipe.table} TO bob")
+    for text in [status(instance, user="bob").stdout, overview(instance, "bob")]:
+        assert "a.csv" in text and "confidential" not in text
+    assert status(instance, "--check", user="bob").returncode == 1
+    assert status(instance, "--check", "--warning-hours=0", user="bob").returncode == 0
+
+    pipe.alter("SET PIPE_EXECUTION_PAUSED = TRUE")
+    sql(f"ALTER TASK {pipe.name} MODIFY AS SELECT 1")
+    execute(sql, pipe.name)
+    assert pipe.name not in status(instance, "--warning-hours=0").stdout
