@@ -98,7 +98,13 @@ impl Transcoder {
 
     /// Switches to the declared encoding, and converts the buffered bytes.
     fn end_prolog(&mut self, each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
-        let Some(prolog) = self.prolog.take() else { return Ok(()) };
+        let Some(mut prolog) = self.prolog.take() else { return Ok(()) };
+        // Some programs add a byte order mark to text that has one.
+        while let Some((_, mark)) = Encoding::for_bom(&prolog)
+            && prolog[mark..].starts_with(&prolog[..mark])
+        {
+            prolog.drain(..mark);
+        }
         if let Some(label) = declared_label(&prolog) {
             let declared = encoding(&label).map_err(|_| {
                 Error::bad_data(format!("the declared encoding '{label}' is not supported"))

@@ -109,6 +109,10 @@ fn formats_differ(
     let like = |model: &FileReport| filter_files(all, |file| file.format == model.format);
     let mismatched =
         if first.is_side_file() || like(first).len() < like(other).len() { like(first) } else { like(other) };
+    let only_titles_differ = first.format.has_header()
+        && first.first_record == other.first_record
+        && first.format.skipped_lines() != other.format.skipped_lines();
+    let together = if only_titles_differ { ", or set HEADER_PATTERN to load them together" } else { "" };
     Error::bad_data(format!(
         "the files differ: '{}' is {}, '{}' is {}",
         first.name,
@@ -116,7 +120,7 @@ fn formats_differ(
         other.name,
         other.format.shown()
     ))
-    .hint(format!("{SEPARATELY} {}", selection(messages, &mismatched, all)))
+    .hint(format!("{SEPARATELY} {}{together}", selection(messages, &mismatched, all)))
 }
 
 /// Fails if a file requires another value of `option` than `expected`, while some file `uses` the expected one.
@@ -154,6 +158,24 @@ pub(crate) fn reject_wider(messages: &dyn Messages, files: &[FileReport], column
         "add columns to the table, or drop the last fields with {}",
         messages.with_options(RAGGED_ROWS)
     )))
+}
+
+/// Fails for a file whose larger table would be skipped, unless the existing `table` is one for the smaller.
+pub(crate) fn reject_several_tables(files: &[FileReport], table: Option<&[String]>) -> Result<()> {
+    let columns = lower_case(table);
+    for file in files {
+        let names = file.names();
+        if let Some(note) = file.notes.iter().find(|note| note.diagnostic.code == Code::SKIPPED_ROWS)
+            && let Some(line) = note.diagnostic.line
+            && 2 * names.iter().filter(|name| columns.contains(*name)).count()
+                <= names.len().min(columns.len())
+        {
+            let message =
+                format!("file '{}': {note}, or SKIP_HEADER = {} to read the other", file.name, line - 1);
+            return Err(Error::bad_data(message).diagnosed(note.diagnostic.clone().with_file(&file.name)));
+        }
+    }
+    Ok(())
 }
 
 fn lower_case(table: Option<&[String]>) -> HashSet<String> {

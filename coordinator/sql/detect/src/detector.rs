@@ -12,9 +12,9 @@ use crate::columns::Column;
 use crate::compare::{self, Expected, HeaderChoice};
 use crate::format::{FormatOptions, Header};
 use crate::notes::{self, REGIONAL_OPTIONS};
-use crate::remembered;
 use crate::report::FileReport;
 use crate::source::Source;
+use crate::{ambiguous, remembered};
 
 /// Number of files that the format is detected from.
 const FIRST_FILES: usize = 4;
@@ -57,6 +57,8 @@ pub struct Detected {
     pub(crate) notes: Vec<Note>,
     /// The files that were checked against the format.
     pub(crate) checked: Vec<FileReport>,
+    /// The options that the user or the stage specified.
+    pub(crate) asked: Option<FormatOptions>,
 }
 
 /// The format of some files, before earlier loads are considered.
@@ -108,7 +110,7 @@ impl<'a, S: Source> Detector<'a, S> {
         let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
         if !format.kind.is_text() {
             let (sample, guesses, notes) = Default::default();
-            return Ok(Detected { format, to_remember: None, sample, guesses, notes, checked });
+            return Ok(Detected { format, to_remember: None, sample, guesses, notes, checked, asked });
         }
         let files = if checked.is_empty() { &first } else { &checked };
         let is_asked = |option| asked.as_ref().is_some_and(|asked| asked.has_option(option));
@@ -129,6 +131,7 @@ impl<'a, S: Source> Detector<'a, S> {
             {
                 compare::reject_wider(self.source, files, known.len())?;
             }
+            format = ambiguous::options_for(format, &first, known);
             earlier = remembered::read(&self.source.table_definition(table).await?)?;
         }
         if let Some(earlier) = &earlier {
@@ -152,7 +155,17 @@ impl<'a, S: Source> Detector<'a, S> {
                 self.source.note(&note);
             }
         }
-        let notes = notes::guesses(&format, &first, header);
+        let mut notes = notes::guesses(&format, &first, header);
+        match self.table {
+            Some((_, known)) => {
+                let for_table = |note| ambiguous::note_for(note, &format, known, earlier.as_ref());
+                notes = notes.into_iter().filter_map(for_table).collect();
+            }
+            None => notes.extend(notes::few_shared_columns(&format, files)),
+        }
+        notes.extend(
+            notes::other_widths(&format, &first, earlier.as_ref()).filter(|_| !is_asked("FIELD_WIDTHS")),
+        );
         Ok(Detected {
             to_remember: remembered::updated(earlier.as_ref(), &format, files),
             guesses: notes.iter().map(Note::to_string).collect(),
@@ -160,6 +173,7 @@ impl<'a, S: Source> Detector<'a, S> {
             checked,
             format,
             sample: first,
+            asked,
         })
     }
 
@@ -177,6 +191,7 @@ impl<'a, S: Source> Detector<'a, S> {
         if !self.is_format_stated(asked)? {
             compare::reject_non_tabular(self.source, &first)?;
         }
+        compare::reject_several_tables(&first, self.known.as_deref())?;
         let format = compare::common_format(self.source, &first)?.ok_or_else(|| self.source.not_found())?;
         self.check_header_flag(format.kind)?;
         let has_more = first.len() > 1 || self.source.needs_several_queries();

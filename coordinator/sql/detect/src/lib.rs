@@ -4,6 +4,7 @@
 
 #![doc(hidden)]
 
+mod ambiguous;
 mod columns;
 mod compare;
 mod detector;

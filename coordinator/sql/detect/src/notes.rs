@@ -2,7 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
-use crate::compare::HeaderChoice;
+use crate::compare::{HeaderChoice, mismatch};
 use crate::format::{FormatOptions, options};
 use crate::remembered::RECORDS;
 use crate::report::FileReport;
@@ -33,7 +33,7 @@ pub(crate) fn guesses(
         files.iter().flat_map(|file| file.problem.iter().chain(&file.notes).map(move |note| (file, note)))
     {
         // Another file may have resolved what is ambiguous in this one.
-        let Diagnostic { code, value, .. } = &note.diagnostic;
+        let Diagnostic { code, value, column, .. } = &note.diagnostic;
         let is_settled = !is_header_open && suggested(note, "PARSE_HEADER").is_some()
             || *code == Code::RECORD_PATH
                 && RECORDS.iter().any(|option| format.get(option) != file.format.get(option))
@@ -46,7 +46,11 @@ pub(crate) fn guesses(
                 .iter()
                 .chain(&["FOOTER_PATTERN"])
                 .any(|option| format.has_option(option) && format.get(option) == suggested(note, option));
-        if !is_settled && notes.iter().all(|other| other.text != note.text) {
+        let repeats = |other: &Note| {
+            other.text == note.text
+                || column.is_some() && (&other.diagnostic.column, &other.diagnostic.code) == (column, code)
+        };
+        if (!is_settled || column.is_some()) && !notes.iter().any(repeats) {
             notes.push(note.clone());
         }
     }
@@ -64,8 +68,58 @@ pub(crate) fn disagreement(files: &[FileReport], option: &str) -> Option<String>
     ))
 }
 
+/// The warning for files of a new table that each have at least as many columns of their own as in common.
+pub(crate) fn few_shared_columns(format: &FormatOptions, files: &[FileReport]) -> Option<Note> {
+    let has_names = format.has_header() || format.kind.is_json();
+    let mut files = files
+        .iter()
+        .filter(|file| has_names && file.field_count > 0 && file.field_count == file.first_record.len());
+    let first = files.next()?;
+    let names = first.names();
+    let other = files.find(|file| {
+        let own = file.names();
+        own != names
+            && 2 * own.iter().filter(|name| names.contains(name)).count() <= own.len().min(names.len())
+    })?;
+    Some(Note::new(
+        mismatch(other, first),
+        format!(
+            "the columns of '{}' ({}) and '{}' ({}) mostly differ; if they are different tables, load them separately",
+            first.name,
+            first.display_record(),
+            other.name,
+            other.display_record()
+        ),
+    ))
+}
+
+/// The warning for a file without a header whose fields are at other positions than in `earlier` loads, or in the other files.
+pub(crate) fn other_widths(
+    format: &FormatOptions,
+    files: &[FileReport],
+    earlier: Option<&FormatOptions>,
+) -> Option<Note> {
+    let used = format.get("FIELD_WIDTHS").filter(|_| !format.has_header())?;
+    let earlier = earlier.and_then(|earlier| earlier.get("FIELD_WIDTHS"));
+    if earlier == Some(used) && !format.has_option("FIELD_GAP") {
+        return None;
+    }
+    let (usual, source) = earlier.map_or((used, "the other files"), |widths| (widths, "earlier loads"));
+    let (file, own) = files
+        .iter()
+        .find_map(|file| Some((file, file.format.get("FIELD_WIDTHS").filter(|own| *own != usual)?)))?;
+    Some(Note::new(
+        Diagnostic::from(Code::FILES_DIFFER).with_file(&file.name),
+        format!(
+            "the field widths of '{}', {own}, differ from those of {source}, {usual}, so values may be in the wrong \
+         columns; declare FIELD_WIDTHS to prevent that",
+            file.base_name()
+        ),
+    ))
+}
+
 /// The value that a note suggests for an option.
-fn suggested<'n>(note: &'n Note, option: &str) -> Option<&'n str> {
+pub(crate) fn suggested<'n>(note: &'n Note, option: &str) -> Option<&'n str> {
     let all = options(note.diagnostic.option.as_deref()?)?;
     all.into_iter().find(|(name, _)| name == option).map(|(_, value)| value)
 }

@@ -1,4 +1,5 @@
-//! Remembers how a table's files write dates, numbers, records and footers, so that an ambiguous file is read like earlier ones.
+//! Remembers how a table's files write dates, numbers, records, footers and fixed widths, so that an ambiguous file is read like
+//! earlier ones.
 //!
 //! The options are stored in the table option LOAD_FORMAT. In order of precedence, a load uses what the user specifies, what the
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
@@ -16,9 +17,12 @@ const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
 const CURRENCY: &[&str] = &["CURRENCY_SYMBOL"];
 const FOOTER: &[&str] = &["FOOTER_PATTERN"];
+const WIDTHS: &[&str] = &["FIELD_WIDTHS", "FIELD_GAP"];
+/// Longer lists of widths might not fit in the table option.
+const MAX_WIDTHS_BYTES: usize = 2048;
 pub(crate) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
 /// Options that apply only together. The first of each group is the one that a file's values can prove.
-const GROUPS: [&[&str]; 5] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER];
+const GROUPS: [&[&str]; 6] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER, WIDTHS];
 
 /// Reads the options from a CREATE TABLE statement.
 pub(crate) fn read(definition: &str) -> Result<Option<FormatOptions>> {
@@ -32,6 +36,11 @@ pub(crate) fn read(definition: &str) -> Result<Option<FormatOptions>> {
 /// `1.250` in a comma-separated file says nothing about `1.250` in a semicolon-separated one.
 fn applies(group: &[&str], remembered: &FormatOptions, format: &FormatOptions) -> bool {
     let same_kind = remembered.kind == format.kind || (remembered.kind.is_json() && format.kind.is_json());
+    if group == WIDTHS {
+        // A header shows where the fields of its own file are.
+        return !format.has_header()
+            && format.get("FIELD_WIDTHS").is_some_and(|list| list.len() <= MAX_WIDTHS_BYTES);
+    }
     group != NUMBERS || (same_kind && remembered.delimiter() == format.delimiter())
 }
 
@@ -57,6 +66,9 @@ pub(crate) fn apply(
             continue;
         }
         if group == FOOTER && format.has_any(&["FOOTER_PATTERN", "SKIP_FOOTER"]) {
+            continue;
+        }
+        if group == WIDTHS && !has_better_widths(remembered, &format) {
             continue;
         }
         let option = group[0];
@@ -92,6 +104,12 @@ pub(crate) fn apply(
         }
     }
     Ok(format)
+}
+
+/// Declared widths, which have no gap, are better than detected ones. So are those with a field that is empty in these files.
+fn has_better_widths(remembered: &FormatOptions, format: &FormatOptions) -> bool {
+    let fields = |format: &FormatOptions| format.get("FIELD_WIDTHS").map(|list| list.split(',').count());
+    !remembered.has_option("FIELD_GAP") || fields(remembered) > fields(format)
 }
 
 /// Whether the files have their records inside a document, as the earlier ones did. Bare records need no option.

@@ -11,7 +11,7 @@ use regex::bytes::Regex;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
-use super::{TextBlock, last_line};
+use super::{TextBlock, last_line, row_count};
 use crate::csv::dialect::{Dialect, Ending};
 use crate::findings::{Finding, Findings};
 
@@ -24,6 +24,8 @@ pub(super) struct Footer {
     pattern: String,
     held: VecDeque<TextBlock>,
     held_bytes: usize,
+    /// The line on which the first block starts.
+    first_line: Option<u64>,
     pub(super) findings: Option<Arc<Findings>>,
 }
 
@@ -43,6 +45,7 @@ impl Footer {
             pattern: format.footer_pattern.clone(),
             held: VecDeque::new(),
             held_bytes: 0,
+            first_line: None,
             findings: None,
         })
     }
@@ -53,6 +56,7 @@ impl Footer {
         block: TextBlock,
         each: &mut dyn FnMut(TextBlock) -> Result<()>,
     ) -> Result<()> {
+        self.first_line.get_or_insert(block.first_line);
         self.held_bytes += block.bytes.len();
         self.held.push_back(block);
         while let Some(first) =
@@ -77,12 +81,18 @@ impl Footer {
         each: &mut dyn FnMut(TextBlock) -> Result<()>,
     ) -> Result<()> {
         let mut excess = self.size(dialect).inspect_err(|_| self.held.clear())?;
+        let mut footer = Vec::new();
         for block in self.held.iter_mut().rev() {
             let removed = excess.min(block.bytes.len());
             excess -= removed;
-            block.bytes.truncate(block.bytes.len() - removed);
+            footer.splice(..0, block.bytes.split_off(block.bytes.len() - removed));
             let next_line = block.first_line + dialect.count_lines(&block.bytes);
             block.last_line = last_line(next_line, &block.bytes, dialect.record_end);
+        }
+        if let (Some(findings), Some(first_line)) = (&self.findings, self.first_line)
+            && let Some(note) = row_count::mismatch(dialect, first_line, &self.held, &footer)
+        {
+            findings.add_note(note);
         }
         self.release(each)
     }

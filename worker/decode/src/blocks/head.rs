@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use regex::bytes::Regex;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
@@ -20,6 +21,9 @@ const MAX_REPEATED_LINES: u64 = 16;
 pub(super) struct Head {
     skip: u64,
     wants_header: bool,
+    /// HEADER_PATTERN, and whether it has skipped any text.
+    pattern: Option<Regex>,
+    has_preamble: bool,
     pub(super) header: Option<Arc<Header>>,
     /// An incomplete record is scanned again when the text reaches this length.
     again_at: usize,
@@ -33,6 +37,11 @@ impl Head {
         Self {
             skip: if is_delimited { format.skip_header } else { 0 },
             wants_header: is_delimited && format.parse_header,
+            // The pattern was validated when the format was created.
+            pattern: Some(&format.header_pattern)
+                .filter(|text| !text.is_empty())
+                .and_then(|text| Regex::new(text).ok()),
+            has_preamble: false,
             header: None,
             again_at: 0,
             texts: Vec::new(),
@@ -41,7 +50,15 @@ impl Head {
 
     /// The state for text that starts after the skipped lines and the header.
     pub(super) fn passed(header: Option<Arc<Header>>) -> Self {
-        Self { skip: 0, wants_header: false, header, again_at: 0, texts: Vec::new() }
+        Self {
+            skip: 0,
+            wants_header: false,
+            pattern: None,
+            has_preamble: false,
+            header,
+            again_at: 0,
+            texts: Vec::new(),
+        }
     }
 
     /// Whether all skipped lines and the header have been consumed.
@@ -85,6 +102,8 @@ impl Head {
                 if dialect.skips_repeated_headers {
                     self.remember_skipped(content);
                 }
+            } else if self.is_preamble(content) {
+                self.has_preamble |= !is_blank;
             } else if let Some(names) = dialect.after_header_prefix(content) {
                 self.set_header(Header::parse_directive(dialect, names, *line, next_line)?, content);
             } else if fields > 0 && !is_ignored {
@@ -100,8 +119,19 @@ impl Head {
             *line = next_line;
             at = record.next;
         }
+        if let Some(pattern) =
+            self.pattern.as_ref().filter(|_| at_end && self.wants_header && self.has_preamble)
+        {
+            return Err(Error::bad_data(format!("no line matches HEADER_PATTERN '{pattern}'")));
+        }
         self.again_at = 2 * (text.len() - at);
         Ok(at)
+    }
+
+    fn is_preamble(&self, line: &[u8]) -> bool {
+        self.pattern
+            .as_ref()
+            .is_some_and(|pattern| !pattern.is_match(line.strip_suffix(b"\r").unwrap_or(line)))
     }
 
     fn remember_skipped(&mut self, line: &[u8]) {

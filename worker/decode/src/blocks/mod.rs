@@ -17,6 +17,7 @@ mod footer;
 mod head;
 mod parts;
 mod record_ends;
+mod row_count;
 mod skipped_values;
 
 use std::ops::Range;

@@ -66,6 +66,15 @@ impl Header {
         self.texts.iter().any(|text| text == line)
     }
 
+    /// Whether a whole line of `records` is a copy of the header. In a single column, the name may also be a value.
+    pub(crate) fn is_repeated_in(&self, records: &[u8], record_end: u8) -> bool {
+        let Some(text) = self.texts.last().filter(|text| self.fields.len() > 1 && !text.is_empty()) else {
+            return false;
+        };
+        memchr::memmem::find(records, text).is_some()
+            && records.split(|byte| *byte == record_end).any(|line| comparable(line) == text)
+    }
+
     /// Parses the record that starts on physical line `line`. The next record starts on `next_line`.
     ///
     /// # Errors

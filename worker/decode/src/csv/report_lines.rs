@@ -61,6 +61,26 @@ const TRAILERS: &[&str] = &[
     "completion time",
 ];
 
+/// Labels of lines that state the number of rows.
+const COUNTS: &[&str] = &[
+    "t",
+    "trailer",
+    "trl",
+    "trlr",
+    "footer",
+    "eof",
+    "count",
+    "rows",
+    "records",
+    "rowcount",
+    "row count",
+    "record count",
+    "total rows",
+    "total records",
+    "number of rows",
+    "number of records",
+];
+
 /// Whether the line is a rule such as `--,----` or `----+---`.
 pub(crate) fn is_rule(line: &[u8], delimiter: &[u8]) -> bool {
     line.iter().all(|byte| b"-=+ \r\n".contains(byte) || delimiter.contains(byte))
@@ -102,6 +122,32 @@ pub(crate) fn is_total_label(field: &str) -> bool {
     is_any(field, TOTALS)
 }
 
+/// Whether the field is like `Total: Account` or `Total (net)`.
+pub(crate) fn is_qualified_total(field: &str) -> bool {
+    field.split_once([':', '(']).is_some_and(|(label, _)| is_total_label(label))
+}
+
+/// Whether the field is like `Total sales` or `North total`. It may still be data.
+pub(crate) fn mentions_total(field: &str) -> bool {
+    field.split(|c: char| !c.is_alphabetic()).any(is_total_label)
+}
+
+/// Whether the line's label is that of a total, without further words.
+pub(crate) fn starts_with_total_label(line: &str) -> bool {
+    is_total_label(split_label(line).1)
+}
+
+/// The integers of a trailer or a row count, one of which is usually the number of rows. Dates and amounts are omitted.
+pub(crate) fn stated_counts(line: &str) -> Vec<u64> {
+    let label = split_label(line).1;
+    if !is_row_count(line) && !is_any(label, COUNTS) {
+        return Vec::new();
+    }
+    let words = line.split(|c: char| !c.is_ascii_digit() && !".-/:".contains(c));
+    let integers = words.filter_map(|word| word.trim_matches([':', '.']).parse().ok());
+    integers.filter(|number| !matches!(number, 19_000_101..=21_001_231 | 10_000_000_000..)).collect()
+}
+
 /// Whether the whole field is a label such as `TRAILER`, or the record type `T`.
 pub(crate) fn is_trailer_label(field: &str) -> bool {
     field == "T" || is_any(field, TRAILERS)
@@ -114,12 +160,24 @@ pub(crate) fn footer_pattern(line: &str) -> Option<String> {
     }
     let (lead, label, rest) = split_label(line);
     let end = match rest.chars().next() {
+        Some(' ') if rest == " " => " $".to_owned(),
         None => "$".to_owned(),
         Some(_) if label.is_empty() => return None,
         Some('0'..='9') => "[0-9]".to_owned(),
+        // A row may start with the same word: `TOTAL TOOLS`.
+        Some(' ') => " [^A-Za-z]".to_owned(),
         Some(next) => literal(next),
     };
     Some(format!("^{}{label}{end}", lead.chars().map(literal).collect::<String>()))
+}
+
+/// Returns a FOOTER_PATTERN for the lines that differ from this one only in their numbers and padding.
+pub(crate) fn exact_footer_pattern(line: &str) -> String {
+    const NUMBER: &str = "[-0-9. ]+";
+    let part = |c: char| if c.is_ascii_digit() || "-. ".contains(c) { NUMBER.to_owned() } else { literal(c) };
+    let mut parts: Vec<String> = line.chars().map(part).collect();
+    parts.dedup_by(|a, b| a == NUMBER && b == NUMBER);
+    format!("^{}$", parts.concat())
 }
 
 /// Avoids backslashes where possible, because SQL and shells each need them doubled.

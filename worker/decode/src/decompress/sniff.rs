@@ -138,7 +138,7 @@ pub(crate) fn is_plain(bytes: &[u8]) -> bool {
 /// The binary format of a file that starts with `bytes`.
 pub(crate) fn binary_format(bytes: &[u8]) -> Option<FormatKind> {
     let head = signature(bytes);
-    if xlsx::is_workbook(head) {
+    if xlsx::is_workbook(bytes) {
         return Some(FormatKind::Xlsx);
     }
     // Most magic bytes are letters, which may also start a header (`ORCID`) or the first name in a tar archive.

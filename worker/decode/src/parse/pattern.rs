@@ -193,6 +193,10 @@ impl KnownPattern {
     pub(crate) fn read(&self, text: &[u8]) -> Option<DateParts> {
         Fields::read(&self.pattern, text)?.validate()
     }
+
+    pub(crate) fn year(&self, text: &[u8]) -> Option<i32> {
+        Fields::read(&self.pattern, text)?.year.try_into().ok()
+    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::Head;
 use crate::charset::{decode_legacy, likely_encoding};
 use crate::decompress::{ContentHead, HeadReader, binary_format};
 use crate::limits::DecompressLimits;
+use crate::xlsx::is_declared_workbook;
 
 /// The number of bytes of text that are examined.
 pub(super) const TEXT_BYTES: usize = 256 << 10;
@@ -99,6 +100,9 @@ pub(super) fn content(
     if let Some(kind) = binary_format(bytes) {
         return Ok(Content::Columnar(kind));
     }
+    if is_declared_workbook(bytes, asked) {
+        return Ok(Content::Columnar(FormatKind::Xlsx));
+    }
     if let Some((_, what, hint)) = FOREIGN.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
         return Err(foreign(what, hint));
     }
@@ -121,11 +125,16 @@ pub(super) fn content(
     let legacy = likely.and_then(|likely| decode_legacy(likely, &text, is_whole));
     let encoding = legacy.as_ref().and(likely).or(unmarked.filter(|_| known.is_none()).map(Encoding::name));
     Ok(Content::Text(Box::new(Text {
-        text: legacy.unwrap_or_else(|| decoded.into_owned()),
+        text: legacy.unwrap_or_else(|| without_repeated_marks(&decoded).to_owned()),
         is_whole,
         encoding,
         malformed,
     })))
+}
+
+/// In other text than XML, a second byte order mark is a part of the first value.
+fn without_repeated_marks(text: &str) -> &str {
+    Some(text.trim_start_matches('\u{feff}')).filter(|rest| rest.starts_with('<')).unwrap_or(text)
 }
 
 /// Returns the end of the last complete character of a sample.

@@ -84,16 +84,16 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         notes.push(guesses::comments(&format));
     }
     let mut records = records::records(&format, text, is_whole, MAX_RECORDS).records;
-    let stated_header = is_asked("PARSE_HEADER").then_some(format.parse_header);
+    let stated_header = title::stated_header(&format);
     let is_prose = !is_delimiter_known && spaces::are_sentences(&records, text, &format.field_delimiter);
     let mut first = 0;
-    if !is_asked("SKIP_HEADER") && !is_log && declared.is_none() {
+    if !is_asked("SKIP_HEADER") && format.header_pattern.is_empty() && !is_log && declared.is_none() {
         if stated_header != Some(false) {
             let footer_lines = text[body.len()..].lines().filter(|line| !line.is_empty()).count();
             let records = &records[..records.len().saturating_sub(footer_lines)];
             first = title::records(records, stated_header.is_some(), is_prose);
             if first > 0 || !is_prose {
-                notes.extend(guesses::title(records, first, above));
+                notes.extend(guesses::title(&format, records, first, above));
             }
         }
         if let Some(top) = records.get(first).filter(|_| first > 0 || above > 0) {
@@ -145,7 +145,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         };
         if header != FoundHeader::No {
             rows.remove(0);
-            reports::remove_repeated_headers(&mut format, top, &mut rows, &mut notes);
+            reports::remove_repeated_headers(&mut format, top, text, &mut rows, &mut notes);
         }
     }
     if header != FoundHeader::No {
@@ -159,7 +159,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     if header == FoundHeader::No && format.error_on_column_count_mismatch {
         notes.extend(guesses::ragged(table, above));
     }
-    values::number_and_date_options(&mut format, below, &mut reasons, &mut notes);
+    let first_record = table.iter().take(1).flat_map(|top| &top.cells).map(|cell| cell.text().into_owned());
+    let first_record = declared.unwrap_or_else(|| first_record.collect());
+    values::number_and_date_options(&mut format, &first_record, below, &mut reasons, &mut notes);
     let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
     if let Some(empty) = below.iter().find(is_empty) {
         let line = above + empty.line;
@@ -183,10 +185,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         false => non_tabular::unfit(text, sample.malformed.is_some(), &format, table, header),
     };
     if asked.is_none() {
-        escapes::prefer_tsv(&mut format, below);
+        notes.extend(escapes::prefer_tsv(&mut format, below));
     }
     notes.extend(escapes::note(&format, text));
-    let first_record = table.iter().take(1).flat_map(|top| &top.cells).map(|cell| cell.text().into_owned());
     let look = SniffResult {
         format,
         confidence,
@@ -196,7 +197,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         records: below.len(),
         notes: Vec::new(),
     };
-    Detection::new(look, notes, declared.unwrap_or_else(|| first_record.collect()), unfit)
+    Detection::new(look, notes, first_record, unfit)
 }
 
 /// Decides whether `top` is a header. `is_skipped` means that SKIP_HEADER already skips one.
@@ -237,6 +238,9 @@ fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -
         format.record_delimiter = "\r".to_owned();
         set(format, "RECORD_DELIMITER");
         reasons.push("lines end with a carriage return only".to_owned());
+    }
+    if let Some(lines) = title::lines_above_pattern(format, text) {
+        return lines;
     }
     if format.is_explicit("SKIP_HEADER") {
         return format.skip_header;

@@ -84,7 +84,7 @@ fn suggested(used: &FileFormat, look: &SniffResult) -> FileFormat {
         found.skip_header = lines_above.max(used.skip_header);
     }
     found.parse_header = used.parse_header;
-    if found.skip_header > 0 || used.skip_header > 0 {
+    if used.header_pattern.is_empty() && (found.skip_header > 0 || used.skip_header > 0) {
         set(&mut found, "SKIP_HEADER");
     }
     found

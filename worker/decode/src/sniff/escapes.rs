@@ -1,7 +1,7 @@
 //! Decides whether backslashes outside quotes are escapes, as MySQL, PostgreSQL and Redshift write them, or data, as in Windows
 //! paths.
 
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::records::Record;
@@ -33,8 +33,8 @@ pub(super) fn has_escaped_values(text: &str) -> bool {
 }
 
 /// Unquoted text is TSV if it has tabs and backslash escapes (`\N`, `\\`), or escapes that only TSV resolves (`\n`, `\0`).
-/// Other text with tabs is CSV, where a backslash is literal.
-pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) {
+/// Other text with tabs is CSV, where a backslash is literal. Returns a note if the text could be either.
+pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Option<Note> {
     let cells = || records.iter().flat_map(|record| &record.cells);
     let escapes = || records.iter().flat_map(|record| escaped(record.text));
     let has_tabs = format.field_delimiter == "\t";
@@ -51,8 +51,38 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) {
     let has_quoting = !is_dump && cells().any(|cell| cell.is_quoted());
     let is_log = format.allow_quoted_nulls || !format.header_prefix.is_empty();
     if !has_escapes || is_log || format.quote != '"' || has_quoting {
-        return;
+        return None;
     }
+    let has_nulls = cells().any(|cell| cell.text() == "\\N");
+    let has_paths = cells().any(|cell| has_unescaped_path(&cell.text()));
+    let has_unknown = escapes().any(|c| c.is_alphanumeric() && !"0NZabfnrtvx".contains(c));
+    let is_open = format.escape.is_none();
+    if is_open && if has_nulls { has_paths && has_unknown } else { has_paths || has_unknown } {
+        let text = "backslashes are loaded as data; use TYPE = TSV to read them as escapes";
+        return (!has_unknown).then(|| guess("TYPE = TSV", text));
+    }
+    set_tsv(format);
+    let (code, option) = (
+        if has_paths { Code::GARBLED_TEXT } else { Code::FORMAT_GUESS },
+        r"TYPE = CSV FIELD_DELIMITER = '\t'",
+    );
+    let text = format!("backslashes are assumed to be escapes; use {option} to keep them");
+    (is_open && (has_paths || !has_nulls)).then(|| Note::suggesting(code, option, text))
+}
+
+/// `C:\temp` or `\\server\share`. A writer of escapes would have doubled these backslashes.
+fn has_unescaped_path(text: &str) -> bool {
+    text.split([' ', '=']).any(|word| match word.as_bytes() {
+        [drive, b':', b'\\', next, ..] => drive.is_ascii_alphabetic() && *next != b'\\',
+        [b'\\', b'\\', host, ..] => {
+            host.is_ascii_alphanumeric() && escaped(word).nth(1).is_some_and(|c| c != '\\')
+        }
+        _ => false,
+    })
+}
+
+fn set_tsv(format: &mut FileFormat) {
+    let has_tabs = format.field_delimiter == "\t";
     let tsv = FileFormat::defaults(FormatKind::Tsv);
     (format.kind, format.escape, format.empty_field_as) = (tsv.kind, tsv.escape, tsv.empty_field_as);
     format.quoting_disabled = false;

@@ -10,6 +10,7 @@ use super::MAX_RECORDS;
 use super::cells::{Class, class, is_date_word};
 use super::footer::without_likely_footer;
 use super::reports::assume;
+use super::title::lines_above_pattern;
 use crate::csv::report_lines::is_rule;
 use crate::parse::notation::is_date;
 
@@ -34,9 +35,13 @@ pub(super) fn format_of(text: &str, is_whole: bool, asked: Option<&FileFormat>) 
     let text = if is_whole { without_likely_footer(text) } else { text.rsplit_once('\n')?.0 };
     let is_comment =
         |line: &str| !format.comment_prefix.is_empty() && line.starts_with(&format.comment_prefix);
+    let stated_top = lines_above_pattern(&format, text);
     let lines = (0..).zip(text.lines()).filter(|(number, line)| {
         let is_solid_rule = is_rule(line.as_bytes(), b"") && !line.trim().contains(' ');
-        *number >= format.skip_header && !line.trim().is_empty() && !is_solid_rule && !is_comment(line)
+        *number >= stated_top.unwrap_or(format.skip_header)
+            && !line.trim().is_empty()
+            && !is_solid_rule
+            && !is_comment(line)
     });
     let (numbers, lines): (Vec<u64>, Vec<&str>) = lines.take(MAX_RECORDS).unzip();
     let is_drawn = lines.iter().all(|line| line.contains('|'));
@@ -49,7 +54,7 @@ pub(super) fn format_of(text: &str, is_whole: bool, asked: Option<&FileFormat>) 
     let chars: Vec<Vec<char>> =
         lines.iter().map(|line| line.trim_start_matches('\x0c').chars().collect()).collect();
     let is_names = |line: &str| line.split_whitespace().all(|word| class(word) == Class::Text);
-    let titles = if format.is_explicit("SKIP_HEADER") { 0 } else { MAX_TITLE_LINES };
+    let titles = if format.is_explicit("SKIP_HEADER") || stated_top.is_some() { 0 } else { MAX_TITLE_LINES };
     let tables = lines.windows(2).enumerate().take(titles + 1).filter_map(|(top, pair)| {
         let has_header = is_names(pair[0]) && !is_rule(pair[0].as_bytes(), b"");
         let has_rule = is_rule(pair[1].as_bytes(), b"");

@@ -3,17 +3,20 @@
 //! The result is a FOOTER_PATTERN, never a number of lines, because the format is also applied to files without a footer. A
 //! last line that may be a damaged or unusual row is not a footer.
 
+use std::ops::Range;
+
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class};
 use super::records::{Record, records};
 use super::table_top::text;
-use super::title::is_typed;
+use super::title::{has_words, is_typed};
 use super::{SniffResult, option_text, set};
 use crate::blocks::{footer_regex, guess_record_start};
 use crate::csv::report_lines::{
-    footer_pattern, is_row_count, is_rule, is_total_label, is_trailer_label, starts_like_footer,
+    exact_footer_pattern, footer_pattern, is_qualified_total, is_row_count, is_rule, is_total_label,
+    is_trailer_label, mentions_total, starts_like_footer, starts_with_total_label,
 };
 use crate::errors::cut;
 use crate::sniff::guesses::guess;
@@ -51,12 +54,16 @@ fn last_records<'a>(format: &FileFormat, text: &'a str) -> Vec<Record<'a>> {
 /// If `tail` ends with a possible footer, returns a line of it and the option that skips it.
 pub(crate) fn unskipped_footer(format: &FileFormat, tail: &str) -> Option<(String, String)> {
     // Most files are not worth parsing.
-    tail.lines().rev().take(MAX_LINES).find(|line| has_footer_label(line))?;
+    tail.lines()
+        .rev()
+        .take(MAX_LINES)
+        .find(|line| has_footer_label(line) || line.starts_with([',', ';', '|', '\t']))?;
     let (table, mut format) = (last_records(format, tail), format.clone());
     let lines = detect(&mut format, &table, false, &mut Vec::new());
-    let first = table[table.len() - lines..].iter().find(|record| !is_spacer(record)).or(table.last())?;
-    let option =
-        if lines > 0 { option_text(&format, "FOOTER_PATTERN") } else { total_option(&format, first)? };
+    let (first, option) = match table[table.len() - lines..].iter().find(|record| !is_spacer(record)) {
+        Some(first) => (first, option_text(&format, "FOOTER_PATTERN")),
+        None => possible_total(&format, &table, table.len(), false)?,
+    };
     Some((cut(first.text.trim()).into_owned(), option))
 }
 
@@ -87,23 +94,19 @@ pub(super) fn detect(
         let (above, footer) = table.split_at(*start);
         Body { top, rows: &above[1..], is_whole_table }.is_followed_by(footer)
     };
-    let Some(start) = (table.len().saturating_sub(MAX_LINES).max(1)..table.len()).find(starts_footer) else {
-        notes.extend(total_option(format, last).map(|option| {
-            let line = last.shown();
-            Note::suggesting(
-                Code::POSSIBLE_TOTAL,
-                &option,
-                format!(
-                    "the last line ('{line}') may be data and is not skipped; if it is a total, use {option}"
-                ),
-            )
-        }));
+    let start = last_positions(table).find(starts_footer).unwrap_or(table.len());
+    notes.extend(possible_total(format, table, start, is_whole_table).map(|(total, option)| {
+        let (which, line) =
+            (if total.line == last.line { "the last line" } else { "a line at the end" }, total.shown());
+        let text =
+            format!("{which} ('{line}') may be data and is not skipped; if it is a total, use {option}");
+        Note::suggesting(Code::POSSIBLE_TOTAL, option, text)
+    }));
+    let (rows, footer) = table.split_at(start);
+    if footer.is_empty() {
         return 0;
-    };
-    let footer = &table[start..];
-    let mut patterns: Vec<String> = footer.iter().filter_map(|record| footer_pattern(record.text)).collect();
-    patterns.dedup();
-    format.footer_pattern = patterns.join("|");
+    }
+    format.footer_pattern = pattern(rows, footer);
     set(format, "FOOTER_PATTERN");
     let shown = cut(footer.iter().find(|record| !is_spacer(record)).unwrap_or(last).text.trim());
     notes.push(guess(
@@ -118,22 +121,66 @@ pub(super) fn detect(
     footer.len()
 }
 
+/// The positions at which a footer can start.
+fn last_positions(table: &[Record<'_>]) -> Range<usize> {
+    table.len().saturating_sub(MAX_LINES).max(1)..table.len()
+}
+
+/// The pattern for `footer`. A line's label alone is used only if none of the `rows` starts like it.
+fn pattern(rows: &[Record<'_>], footer: &[Record<'_>]) -> String {
+    let spares_rows = |pattern: &String| {
+        let Ok(Some(regex)) = footer_regex(pattern) else { return false };
+        !rows[1..].iter().any(|row| !is_spacer(row) && regex.is_match(row.text.as_bytes()))
+    };
+    let of_line =
+        |line: &str| footer_pattern(line).filter(spares_rows).unwrap_or_else(|| exact_footer_pattern(line));
+    let mut patterns: Vec<String> = footer.iter().map(|record| of_line(record.text)).collect();
+    patterns.dedup();
+    patterns.join("|")
+}
+
 /// Removes the last lines if they start like a footer, so that they do not distort the detection of a small table.
 pub(super) fn without_likely_footer(text: &str) -> &str {
     let lines = text.split_inclusive('\n');
     let most = lines.clone().take(MAX_LINES + 2).count().saturating_sub(2);
-    let footer = lines
-        .rev()
-        .take(most)
-        .take_while(|line| line.trim_matches(['\r', '\n']).is_empty() || has_footer_label(line));
+    let mut is_above_total = false;
+    let footer = lines.rev().take(most).take_while(|line| {
+        let is_total = is_total_label(line.trim_matches(|c: char| !c.is_alphabetic()));
+        is_above_total |= is_total;
+        // `Total Tools` above `Total` is a row.
+        let is_row = is_above_total && !is_total && mentions_total(line);
+        line.trim_matches(['\r', '\n']).is_empty() || has_footer_label(line) && !is_row
+    });
     &text[..text.len() - footer.map(str::len).sum::<usize>()]
 }
 
-/// The option that skips a last row that is labeled as a total, but could be data.
-fn total_option(format: &FileFormat, last: &Record<'_>) -> Option<String> {
-    last.cells.iter().find(|cell| !cell.is_empty()).filter(|cell| is_total_label(&cell.text()))?;
-    let format = FileFormat { footer_pattern: footer_pattern(last.text)?, ..format.clone() };
-    Some(option_text(&format, "FOOTER_PATTERN"))
+/// Finds a record that looks like a total but could be data, with only remarks between it and the footer, which starts at `end`.
+/// Also returns the option that skips it.
+fn possible_total<'t, 'a>(
+    format: &FileFormat,
+    table: &'t [Record<'a>],
+    end: usize,
+    is_whole_table: bool,
+) -> Option<(&'t Record<'a>, String)> {
+    let is_total =
+        |at: &usize| Body { top: &table[0], rows: &table[1..*at], is_whole_table }.may_end_with(&table[*at]);
+    let is_remark = |record: &Record<'_>| {
+        table[0].cells.len() > 1 && record.filled() <= 1
+            || is_spacer(record)
+            || starts_like_footer(record.text)
+    };
+    let candidates =
+        last_positions(&table[..end]).rev().take_while(|at| is_remark(&table[*at]) || is_total(at));
+    let (rows, footer) = table.split_at(candidates.filter(is_total).last()?);
+    // Any pattern for a line of only numbers would match rows.
+    let option = match footer[0].filled() == footer[0].cells.len() && !has_words(&footer[0]) {
+        true => format!("SKIP_FOOTER = {}", footer.last()?.line + 1 - footer[0].line),
+        false => option_text(
+            &FileFormat { footer_pattern: pattern(rows, footer), ..format.clone() },
+            "FOOTER_PATTERN",
+        ),
+    };
+    Some((&footer[0], option))
 }
 
 /// A rule, or an empty row of a spreadsheet.
@@ -162,7 +209,33 @@ impl Body<'_> {
                 && last.cells.len() > 2
                 && footer_pattern(record.text).is_some()
         };
-        lines().any(is_excluded) && lines().all(|record| is_excluded(record) || is_remark(record))
+        // A spreadsheet pads the remarks below a total to the width of the table.
+        let gap = footer.windows(2).find(|pair| is_spacer(&pair[0]) || pair[1].line > pair[0].line + 1);
+        let is_below_total = |record: &Record<'_>| {
+            starts_with_total_label(footer[0].text)
+                && gap.is_some_and(|pair| record.line > pair[0].line)
+                && record.filled() == 1
+                && record.text.split_whitespace().count() > 2
+        };
+        lines().any(is_excluded)
+            && lines().all(|record| is_excluded(record) || is_remark(record) || is_below_total(record))
+    }
+
+    /// Whether the record's label or its numbers suggest a total.
+    fn may_end_with(&self, record: &Record<'_>) -> bool {
+        let label = text(record, record.cells.iter().take_while(|cell| cell.is_empty()).count());
+        let columns = || 0..record.cells.len();
+        let lacks_key = || {
+            columns().any(|column| {
+                record.cells[column].is_empty() && self.rows.iter().all(|row| !text(row, column).is_empty())
+            })
+        };
+        let mut numbers = columns().filter(|column| class(&text(record, *column)) == Class::Value).peekable();
+        is_total_label(&label)
+            || is_qualified_total(&label)
+            || (mentions_total(&label) || !has_words(record) && lacks_key()) && self.adds_up_to(record)
+            // Without other evidence, the sum of two terms is often a coincidence.
+            || self.is_whole_table && numbers.peek().is_some() && numbers.all(|column| self.is_sum(record, column, 3))
     }
 
     /// Whether the record cannot be a row. `is_apart` means that it does not directly follow the rows.
@@ -188,6 +261,8 @@ impl Body<'_> {
         let is_misplaced = is_typed(self.rows, column);
         if is_total_label(&label) {
             is_short || is_misplaced || lacks_key || self.adds_up_to(record)
+        } else if is_qualified_total(&label) && self.is_whole_table && self.adds_up_to(record) {
+            true
         } else if is_trailer_label(&label) {
             is_short
                 || is_sparse && (is_misplaced || lacks_key)
@@ -202,9 +277,14 @@ impl Body<'_> {
         }
     }
 
-    /// Whether a number in the record is the sum of its column, or exceeds the sum if only the last rows are known.
     fn adds_up_to(&self, record: &Record<'_>) -> bool {
-        let is_sum = |column: usize, decimal: char| {
+        (0..record.cells.len()).any(|column| self.is_sum(record, column, 1))
+    }
+
+    /// Whether a field is the sum of its column, or exceeds the sum if only the last rows are known. At least `min_terms` must not
+    /// be zero.
+    fn is_sum(&self, record: &Record<'_>, column: usize, min_terms: usize) -> bool {
+        let is_sum = |decimal: char| {
             let number = |record: &Record<'_>| {
                 let mut digits = text(record, column).into_owned();
                 let sign = if digits.contains(['-', '(']) { -1.0 } else { 1.0 };
@@ -213,10 +293,11 @@ impl Body<'_> {
             };
             let terms: Vec<f64> = self.rows.iter().chain([self.top]).filter_map(number).collect();
             let sum: f64 = terms.iter().sum();
-            number(record).filter(|_| terms.len() > 1 && sum != 0.0).is_some_and(|total| {
+            let has_terms = terms.len() > 1 && terms.iter().filter(|term| **term != 0.0).count() >= min_terms;
+            number(record).filter(|_| has_terms && sum != 0.0).is_some_and(|total| {
                 if self.is_whole_table { (total - sum).abs() < 0.005 } else { total / sum >= 1.0 }
             })
         };
-        (0..record.cells.len()).any(|column| is_sum(column, '.') || is_sum(column, ','))
+        is_sum('.') || is_sum(',')
     }
 }

@@ -1,14 +1,14 @@
 //! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
 
-use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_format::FileFormat;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::non_tabular::stray_delimiter;
 use super::option_text;
 use super::records::Record;
 use super::separators::{COMMON, Separation, usual_width};
-use super::table_top::{first_of_table, may_be_name};
-use super::title::{has_usual_name, has_words, is_typed};
+use super::table_top::{first_of_table, may_be_name, text};
+use super::title::{has_usual_name, has_words, is_typed, skipped_table};
 
 /// A [`Separation::lead`] above this is considered certain.
 pub(super) const CLEAR_LEAD: f64 = 0.3;
@@ -31,8 +31,11 @@ pub(super) fn comments(format: &FileFormat) -> Note {
 
 /// The note for the first `skipped` records, or for records that are loaded although they look like a title. The text starts
 /// after `above` lines of the file.
-pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<Note> {
+pub(super) fn title(format: &FileFormat, records: &[Record<'_>], skipped: usize, above: u64) -> Option<Note> {
     let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
+    if let Some(table) = skipped_table(&records[..skipped]) {
+        return other_table(format, table, &records[skipped..], above);
+    }
     if skipped > 0 {
         let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
         let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
@@ -57,6 +60,26 @@ pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Optio
             above + kept.line,
             kept.shown(),
             lines_before(top)?
+        ),
+    ))
+}
+
+/// The warning for a table above the one that is read. If it is the larger one, the diagnostic has the line of the other.
+fn other_table(format: &FileFormat, skipped: &[Record<'_>], read: &[Record<'_>], above: u64) -> Option<Note> {
+    let [first, last, second, end] =
+        [skipped.first()?, skipped.last()?, read.first()?, read.last()?].map(|record| above + record.line);
+    let is_larger = skipped.len() >= read.len();
+    let option = match format.kind {
+        FormatKind::Xlsx => format!("RANGE = '{first}:{last}'"),
+        _ if is_larger => format!("SKIP_HEADER = {} SKIP_FOOTER = {}", first - 1, end - last),
+        // The end of the file may be beyond the sample.
+        _ => "SKIP_HEADER and SKIP_FOOTER".to_owned(),
+    };
+    Some(Note::new(
+        Diagnostic::from(Code::SKIPPED_ROWS).with_line(if is_larger { second } else { 0 }),
+        format!(
+            "there are two tables, and the one in lines {first} to {last} ('{}') is skipped; use {option} to read it",
+            skipped[0].shown()
         ),
     ))
 }
@@ -128,17 +151,31 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
         .collect()
 }
 
-/// The note for a first data row that has only words, or words above numbers.
+/// The note for a first data row that has only words, words above numbers, or years above other numbers.
 pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<Note> {
     let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
-    (has_only_names || names.any(|(column, _)| is_typed(below, column))).then(|| {
+    (has_only_names || has_years_as_names(top, below) || names.any(|(column, _)| is_typed(below, column))).then(|| {
         Note::suggesting(Code::HEADER_GUESS, "PARSE_HEADER = TRUE", format!(
             "line {} ('{}') is assumed to be a data row; use PARSE_HEADER = TRUE to read it as the header",
             above + top.line,
             top.shown()
         ))
     })
+}
+
+/// `region,2024` or `region,2024-05`.
+fn has_years_as_names(top: &Record<'_>, below: &[Record<'_>]) -> bool {
+    let has_year = |record: &Record<'_>, column: usize| {
+        text(record, column).split(['-', '/', ' ']).any(|part| matches!(part.parse(), Ok(1900..=2100_u16)))
+    };
+    let is_value = |column: &usize| !top.cells[*column].is_empty() && !may_be_name(&text(top, *column));
+    let mut values = (0..top.cells.len()).filter(is_value).peekable();
+    values.peek().is_some()
+        && values.all(|column| {
+            has_year(top, column)
+                && 2 * below.iter().filter(|row| has_year(row, column)).count() < below.len()
+        })
 }
 
 /// The note for a delimiter that also occurs in ordinary text, or that barely beats another candidate.

@@ -7,7 +7,7 @@ use serde_json::{Deserializer, Value};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::non_tabular::NonTabular;
-use super::{Confidence, Detection, certain, set, wrapper};
+use super::{Confidence, Detection, certain, keyed_records, set, wrapper};
 use crate::blocks::TextBlock;
 use crate::blocks::elements::ElementSplitter;
 use crate::json::scan::{skip_space, skip_value_of};
@@ -43,6 +43,7 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
         }
     }
     if look.format.record_path.is_empty() {
+        notes.extend(keyed_records::note(text).filter(|_| !look.format.is_explicit("RECORD_PATH")));
         return Some(Detection::new(look, notes, keys(text), None));
     }
     let (records, is_valid) = records_at(text, &look.format.record_path);

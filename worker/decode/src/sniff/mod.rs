@@ -19,6 +19,7 @@ mod fixed_width;
 mod footer;
 mod guesses;
 mod json;
+mod keyed_records;
 mod logs;
 mod non_tabular;
 mod records;

@@ -5,6 +5,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::records::Record;
 use super::set;
+use crate::csv::header::comparable;
 use crate::csv::report_lines::{is_row_count, is_rule};
 use crate::sniff::guesses::guess;
 
@@ -88,15 +89,19 @@ fn underlines(names: &str, rule: &str) -> bool {
 }
 
 /// Removes the rows that repeat the header, as in concatenated files, and sets SKIP_REPEATED_HEADERS if there are any.
+/// `text` is a part of the file, which may extend beyond the rows.
 pub(super) fn remove_repeated_headers(
     format: &mut FileFormat,
     header: &Record<'_>,
+    text: &str,
     rows: &mut Vec<Record<'_>>,
     notes: &mut Vec<Note>,
 ) {
+    let mut copies =
+        text.lines().filter(|line| comparable(line.as_bytes()) == comparable(header.text.as_bytes()));
     // In a single column of words, the name may also be a value.
     if header.cells.len() > 1
-        && rows.iter().any(|row| row.repeats(header))
+        && (rows.iter().any(|row| row.repeats(header)) || copies.nth(1).is_some())
         && assume(format, "SKIP_REPEATED_HEADERS", |format| format.skip_repeated_headers = true)
     {
         notes.push(guess(

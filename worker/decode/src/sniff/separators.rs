@@ -113,6 +113,10 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     widths.dedup();
     // Each additional width lowers the score, and more so if many records have it.
     let pattern = share / (1.0 + (widths.len() as f64 - 1.0) * (1.0 - share) * 2.0);
+    // Below a title, empty last fields would leave too low a score.
+    let is_regular =
+        titles.is_some() && records.iter().all(|record| record.cells.len() == records[0].cells.len());
+    let pattern = if is_regular { 1.0 } else { pattern };
     let breadth = (width as f64 - 1.0) / width as f64;
     let (mut cells, mut good) = (0.0, 0.0);
     for record in records {

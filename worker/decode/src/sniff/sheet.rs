@@ -11,7 +11,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::delimited::guess_header;
 use super::records::{Record, records};
-use super::table_top::{FirstRecord, first_record, text};
+use super::table_top::{FirstRecord, MAX_PREAMBLE_ROWS, first_record, text};
 use super::{
     Confidence, Detection, FoundHeader, HEAD_BYTES, MAX_RECORDS, SniffResult, TAIL_BYTES, certain, footer,
     guesses, reports, set, title, values,
@@ -25,8 +25,6 @@ use crate::xlsx::Package;
 use crate::xlsx::lines::{Layout, Remarks};
 use crate::xlsx::workbook::{MAX_SEARCHED_SHEETS, Workbook};
 
-/// The maximum number of rows on a cover sheet, or in a block of report parameters.
-const MAX_PREAMBLE_ROWS: usize = 30;
 /// NULL_IF lists all of these if one occurs, so that it also suits the other files of a load.
 const COMMON_ERRORS: [&str; 7] = ["#DIV/0!", "#N/A", "#NAME?", "#NULL!", "#NUM!", "#REF!", "#VALUE!"];
 
@@ -45,6 +43,8 @@ pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection>
     let SniffResult { format, reasons, .. } = &mut look;
     let sample = Sample::read(&mut workbook, &sheet, format.clone(), true)?;
     let mut rows = records(format, &sample.head, true, MAX_RECORDS).records;
+    let above = title::lines_above_pattern(format, &sample.head).unwrap_or_default();
+    rows.retain(|row| row.line > above);
     if sample.is_whole {
         let footer_rows = footer::detect(format, &rows, true, notes);
         rows.truncate(rows.len() - footer_rows);
@@ -56,11 +56,11 @@ pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection>
     };
     if format.parse_header {
         rows.remove(0);
-        reports::remove_repeated_headers(format, &top, &mut rows, notes);
+        reports::remove_repeated_headers(format, &top, &sample.tail, &mut rows, notes);
     }
     notes.extend(errors_as_null(format, sample.remarks));
-    values::number_and_date_options(format, &rows, reasons, notes);
     let fields = Header::parse(&Dialect::new(format), top.text.as_bytes(), top.line, top.line + 1)?;
+    values::number_and_date_options(format, fields.fields(), &rows, reasons, notes);
     look.records = rows.len();
     Ok(Detection::new(look, found_notes, fields.fields().to_vec(), None))
 }
@@ -127,13 +127,14 @@ fn choose_sheet(workbook: &mut Workbook, look: &mut SniffResult, notes: &mut Vec
 fn title_and_header(text: &str, look: &mut SniffResult, notes: &mut Vec<Note>) {
     let SniffResult { format, reasons, header, confidence, .. } = look;
     let rows = records(format, footer::without_likely_footer(text), true, MAX_RECORDS).records;
-    let stated_header = format.is_explicit("PARSE_HEADER").then_some(format.parse_header);
+    let stated_header = title::stated_header(format);
     let (is_skipped, mut first) = (format.skip_header > 0, 0);
-    let is_top_stated =
-        format.is_explicit("SKIP_HEADER") || format.range.is_some_and(|range| range.first_row > 0);
+    let is_top_stated = format.is_explicit("SKIP_HEADER")
+        || !format.header_pattern.is_empty()
+        || format.range.is_some_and(|range| range.first_row > 0);
     if !is_top_stated && stated_header != Some(false) {
         first = title::records(&rows, stated_header.is_some(), false).max(preamble(&rows));
-        notes.extend(guesses::title(&rows, first, 0));
+        notes.extend(guesses::title(format, &rows, first, 0));
     }
     let Some((top, below)) = rows[first..].split_first() else { return };
     if first > 0 {

@@ -10,6 +10,8 @@ use super::separators::usual_width;
 const MAX_NAME: usize = 48;
 /// The maximum length of a column name above values of another type, such as a survey question.
 const MAX_QUESTION: usize = 512;
+/// The maximum number of rows on a cover sheet, or in a block of report parameters.
+pub(super) const MAX_PREAMBLE_ROWS: usize = 30;
 
 /// The classification of a table's first record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,13 +24,23 @@ pub(super) enum FirstRecord {
     Data,
 }
 
-/// The number of lines without any delimiter above a header and its rows. They may outnumber the rows.
+/// The number of titles and report parameters above a wider header and its rows. They may outnumber the rows.
 pub(super) fn lines_above_header(records: &[Record<'_>]) -> Option<usize> {
-    let lines = records.iter().take_while(|record| record.cells.len() == 1).count();
-    let (names, below) = records[lines..].split_first().filter(|_| lines > 0)?;
-    let (width, share) = usual_width(&records[lines..]);
-    let is_table = names.width() == width && width > 1 && share >= 0.9;
-    (is_table && first_record(names, below) == FirstRecord::NamesAboveValues).then_some(lines)
+    let narrower = |width: usize| records.iter().take_while(|record| record.cells.len() < width).count();
+    let widest = records.iter().take(MAX_PREAMBLE_ROWS).map(Record::width).max()?;
+    [narrower(2), narrower(widest)].into_iter().filter(|lines| *lines > 0).find(|lines| {
+        let Some((names, below)) = records[*lines..].split_first() else { return false };
+        let (width, share) = usual_width(&records[*lines..]);
+        let is_full = |row: &Record<'_>| row.cells.len() == names.cells.len();
+        let is_regular = names.width() == width && share >= 0.9;
+        // Below lines with delimiters, which may be short rows, numbers do not count as names.
+        let has_only_names = names.cells.iter().all(|cell| cell.is_empty() || may_be_name(&cell.text()));
+        let is_table = match has_only_names {
+            true => is_regular || below.iter().all(is_full),
+            false => is_regular && *lines == narrower(2),
+        };
+        is_table && names.width() > 1 && first_record(names, below) == FirstRecord::NamesAboveValues
+    })
 }
 
 /// Returns the index of the first record that has the table's shape. Earlier ones may be titles or sparse rows.

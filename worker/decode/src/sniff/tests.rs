@@ -1,5 +1,6 @@
 use super::*;
 
+mod ambiguity;
 mod guesses;
 mod reports;
 

@@ -1,6 +1,9 @@
 //! Detects title lines above a table. A line is skipped only if it cannot be a row: a header follows it, or it has words in a
 //! column of numbers or dates.
 
+use regex::Regex;
+use stevedore_types::file_format::FileFormat;
+
 use super::cells::{Class, class};
 use super::records::Record;
 use super::table_top::{FirstRecord, first_of_table, first_record, text};
@@ -61,6 +64,39 @@ pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) 
     let skippable = above.iter().take_while(|record| record.filled() == 0 || cannot_be_data(record, table));
     // An empty record after the last title may be a row of NULLs.
     skippable.enumerate().filter(|(_, record)| record.filled() > 0).last().map_or(0, |(at, _)| at + 1)
+}
+
+/// Whether there is a header, if the user's options say so.
+pub(super) fn stated_header(format: &FileFormat) -> Option<bool> {
+    (format.is_explicit("PARSE_HEADER") || !format.header_pattern.is_empty()).then_some(format.parse_header)
+}
+
+/// The number of lines above the one that HEADER_PATTERN selects.
+pub(super) fn lines_above_pattern(format: &FileFormat, text: &str) -> Option<u64> {
+    let pattern = Regex::new(Some(&format.header_pattern).filter(|pattern| !pattern.is_empty())?).ok()?;
+    let lines = text.split(format.record_delimiter.chars().next_back()?);
+    (0..).zip(lines).find_map(|(above, line)| {
+        (above >= format.skip_header && pattern.is_match(line.trim_end_matches('\r'))).then_some(above)
+    })
+}
+
+/// Returns the header and the rows of a table among the records that precede another.
+pub(super) fn skipped_table<'a>(above: &'a [Record<'a>]) -> Option<&'a [Record<'a>]> {
+    /// Report parameters, such as `Period,May`, rarely have this many values of one type, or this many lines.
+    const MIN_TYPED_ROWS: usize = 3;
+    const MIN_TEXT_ROWS: usize = 10;
+    let blocks = above.chunk_by(|a, b| b.line == a.line + 1 && b.filled() > 0);
+    let tables = blocks.filter_map(|block| {
+        let table = &block[block.iter().position(|record| record.filled() > 1)?..];
+        let min_rows = match first_record(&table[0], &table[1..]) {
+            FirstRecord::NamesAboveValues => MIN_TYPED_ROWS,
+            FirstRecord::NamesByForm if has_usual_name(&table[0]) => MIN_TEXT_ROWS,
+            _ => return None,
+        };
+        let has_labels = table.iter().any(|row| text(row, 0).ends_with(':'));
+        (table.len() > min_rows && !has_labels).then_some(table)
+    });
+    tables.max_by_key(|table| table.len())
 }
 
 /// Whether any field is text.

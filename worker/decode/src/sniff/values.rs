@@ -1,18 +1,24 @@
 //! Detects how numbers, dates and missing values are written, from all columns of a table.
+//!
+//! An option applies to every column, but the evidence for it may come from one. Each other column that it would change gets a
+//! note with its name: either that it stays text, which the load planner enforces with its type, or a warning.
 
 mod amounts;
+mod dates;
+mod lookalikes;
 mod patterns;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat, FormatKind};
+use stevedore_types::file_format::{DecimalSeparator, FileFormat, FormatKind};
 
 use self::amounts::Amounts;
 use super::cells::{Class, class, day_and_month, decimal_comma};
 use super::records::Record;
 use super::set;
+use crate::csv::header::column_names;
 use crate::parse::notation::{self, Notation};
 use crate::parse::null_markers::{is_missing, is_zero_date, null_if_option};
 use crate::sniff::guesses::guess;
@@ -20,12 +26,17 @@ use crate::sniff::guesses::guess;
 /// Statistics of a column's values.
 #[derive(Debug, Default)]
 struct Column {
+    /// The name that schema inference gives it.
+    name: String,
+    place: usize,
     values: usize,
     texts: usize,
     /// Numbers with a decimal comma.
     decimal_commas: usize,
     /// Numbers whose comma could be a decimal or thousands separator.
     either_commas: usize,
+    /// Whether its commas more likely separate the items of lists.
+    has_lists: bool,
     /// Numbers with a decimal point.
     decimal_points: usize,
     /// Numbers whose point could be a thousands separator: `1.840`.
@@ -98,7 +109,7 @@ impl Column {
     }
 
     fn is_of_numbers_with_commas(&self) -> bool {
-        self.texts == 0 && self.decimal_commas > 0 && self.decimal_points == 0
+        self.texts == 0 && self.decimal_commas > 0 && self.decimal_points == 0 && !self.has_lists
     }
 
     fn is_of_numbers_with_points(&self) -> bool {
@@ -108,6 +119,28 @@ impl Column {
     /// Whether the column has integers as written in a decimal-comma locale: `250`, `1.840`.
     fn is_of_thousands(&self) -> bool {
         self.texts == 0 && self.either_points > 0 && self.whole > 0 && self.decimal_points == 0
+    }
+
+    /// The note for a column that stays text unless the user sets `option`. `doubt` follows "values like …".
+    fn kept_as_text(&self, value: &str, doubt: &str, option: &str) -> Note {
+        let name = &self.name;
+        Note::new(
+            Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE)
+                .with_column(name)
+                .with_value(value)
+                .with_option(option),
+            format!(
+                "column '{name}' stays text, because values like {value} {doubt}; use {option} to convert them"
+            ),
+        )
+    }
+
+    /// The warning for a column that is converted although its own values do not show how.
+    fn ambiguous(&self, code: Code, value: &str, reading: &str) -> Note {
+        Note::new(
+            Diagnostic::from(code).with_column(&self.name).with_value(value),
+            format!("values like {value} in column '{}' are ambiguous, and are read {reading}", self.name),
+        )
     }
 
     fn is_of_dates(&self) -> bool {
@@ -133,13 +166,7 @@ fn is_unset(format: &FileFormat, option: &str) -> bool {
     !format.is_explicit(option) && FileFormat::allowed_options(format.kind).contains(&option)
 }
 
-/// Sets the options for numbers and dates if the columns agree, and adds notes for ambiguous cases.
-pub(super) fn number_and_date_options(
-    format: &mut FileFormat,
-    table: &[Record<'_>],
-    reasons: &mut Vec<String>,
-    notes: &mut Vec<Note>,
-) {
+fn columns(header: &[String], table: &[Record<'_>]) -> Vec<Column> {
     let mut columns: Vec<Column> = Vec::new();
     for record in table {
         if columns.len() < record.cells.len() {
@@ -150,12 +177,33 @@ pub(super) fn number_and_date_options(
             column.add(&text, cell.is_quoted());
         }
     }
+    let names = column_names(header, columns.len(), false);
+    for (place, (column, name)) in columns.iter_mut().zip(names).enumerate() {
+        (column.place, column.name) = (place, name);
+    }
+    columns
+}
+
+/// Sets the options for numbers and dates if the columns agree, and adds notes for ambiguous cases. `header` is the first record.
+pub(super) fn number_and_date_options(
+    format: &mut FileFormat,
+    header: &[String],
+    table: &[Record<'_>],
+    reasons: &mut Vec<String>,
+    notes: &mut Vec<Note>,
+) {
+    let mut columns = columns(if format.parse_header { header } else { &[] }, table);
+    let is_stated = format.is_explicit("DECIMAL_SEPARATOR") || format.is_explicit("THOUSANDS_SEPARATOR");
     if is_unset(format, "DECIMAL_SEPARATOR") && format.thousands_separator != "," {
+        lookalikes::find_lists(format, table, &mut columns, notes);
         decimal_separator(format, &columns, reasons, notes);
     }
     amounts::detect(format, table, &columns, notes);
-    date_order(format, table, &columns, reasons, notes);
-    patterns::detect(format, table, columns.len(), notes);
+    if !is_stated {
+        notes.extend(columns.iter().filter_map(|column| lookalikes::unproven(format, table, column)));
+    }
+    dates::detect(format, table, &columns, reasons, notes);
+    patterns::detect(format, table, &columns, notes);
     text_column_notes(format, table, &columns, notes);
     for option in required_options(table, &columns) {
         let reason = format!("the values require {option}");
@@ -170,10 +218,10 @@ fn required_options(table: &[Record<'_>], columns: &[Column]) -> impl Iterator<I
     let has_points = columns.iter().enumerate().any(|(place, column)| {
         column.is_of_numbers_with_points() || amounts::has_grouped_decimal_points(table, place, column)
     });
-    let day_first = columns.iter().any(|column| {
-        column.is_of_dates() && column.first_above_12 && column.maybe_year_first < column.dates
-    });
-    let month_first = columns.iter().any(|column| column.is_of_dates() && column.second_above_12);
+    let dates =
+        || columns.iter().filter(|column| column.is_of_dates() && !dates::may_be_versions(table, column));
+    let day_first = dates().any(|column| column.first_above_12 && column.maybe_year_first < column.dates);
+    let month_first = dates().any(|column| column.second_above_12);
     [
         (has_commas != has_points).then_some(if has_commas {
             "DECIMAL_SEPARATOR = ','"
@@ -246,6 +294,7 @@ fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Colum
     let null_if = null_if_option(markers.map(String::as_str), are_quoted);
     for (place, column) in columns.iter().enumerate().filter(|(_, column)| column.values > 0) {
         if column.either_commas == 0
+            && !column.has_lists
             && let Some(odd) = odd_one(table, place, notation)
         {
             notes.push(Note::new(
@@ -278,61 +327,4 @@ fn odd_one(table: &[Record<'_>], place: usize, notation: Notation) -> Option<Str
         }
     }
     first.filter(|_| read > others).map(Cow::into_owned)
-}
-
-fn date_order(
-    format: &mut FileFormat,
-    table: &[Record<'_>],
-    columns: &[Column],
-    reasons: &mut Vec<String>,
-    notes: &mut Vec<Note>,
-) {
-    if !is_unset(format, "DATE_ORDER") {
-        return;
-    }
-    // DATE_FORMAT or TIMESTAMP_FORMAT may already describe a column.
-    let notation = Notation::of(format);
-    let is_read =
-        |place| values_of(table, place).any(|text| notation::day_type(text.as_bytes(), notation).is_some());
-    let unread =
-        columns.iter().enumerate().filter(|(place, column)| column.is_of_dates() && !is_read(*place));
-    let dates: Vec<&Column> = unread.map(|(_, column)| column).collect();
-    if dates.is_empty() {
-        return;
-    }
-    let short_year = dates.iter().find_map(|column| column.short_year.as_ref());
-    if let Some(date) =
-        short_year.filter(|_| dates.iter().all(|column| column.maybe_year_first == column.dates))
-    {
-        return notes.push(Note::suggesting(Code::AMBIGUOUS_DATES, "DATE_ORDER = DMY", format!(
-            "dates like {date} are ambiguous (the year may come first), so they stay text; DATE_ORDER = DMY \
-             or MDY reads them as dates"
-        )));
-    }
-    let day_first = dates.iter().any(|column| column.first_above_12);
-    let month_first = dates.iter().any(|column| column.second_above_12);
-    let with_points = dates.iter().all(|column| column.dates_with_points == column.dates);
-    let (order, said) = match (day_first, month_first) {
-        (true, false) => (DateOrder::Dmy, "dates begin with the day"),
-        (false, false) if with_points => (DateOrder::Dmy, "dates separated by dots begin with the day"),
-        (false, true) => (DateOrder::Mdy, "dates begin with the month"),
-        _ => {
-            notes.push(Note::suggesting(
-                Code::AMBIGUOUS_DATES,
-                "DATE_ORDER = DMY",
-                "dates like 01/02/2024 are ambiguous (day or month first), so they stay text; DATE_ORDER = \
-                 DMY or MDY reads them as dates",
-            ));
-            return;
-        }
-    };
-    format.date_order = order;
-    set(format, "DATE_ORDER");
-    reasons.push(said.to_owned());
-    notes.extend(short_year.map(|date| {
-        guess("DATE_ORDER = YMD", format!(
-            "values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
-             as text"
-        ))
-    }));
 }

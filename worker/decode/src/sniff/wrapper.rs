@@ -126,11 +126,11 @@ fn array_starts_with(value: &str, first: char) -> bool {
 }
 
 /// The value at the start of `text`, or all of `text` if that value is truncated or invalid.
-fn first_value(text: &str) -> &str {
+pub(super) fn first_value(text: &str) -> &str {
     skip_value_of::<true>(text.as_bytes(), 0, usize::MAX).map_or(text, |(end, _)| &text[..end])
 }
 
-fn members(object: &str) -> impl Iterator<Item = Member<'_>> {
+pub(super) fn members(object: &str) -> impl Iterator<Item = Member<'_>> {
     let (bytes, mut at) = (object.as_bytes(), 0);
     std::iter::from_fn(move || {
         let after = |at, token| {

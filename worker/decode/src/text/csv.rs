@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -112,6 +113,22 @@ impl CsvDecoder {
         is_short && bytes.last() != Some(&self.dialect.record_end)
     }
 
+    /// A copy of the header is a bad row, unless all columns are text.
+    fn report_repeated_header(&self, block: &TextBlock) {
+        const OPTION: &str = "SKIP_REPEATED_HEADERS = TRUE";
+        let spec = &self.plan.spec;
+        if let (Some(findings), Some(header)) = (&spec.findings, &block.header)
+            && !spec.format.is_explicit("SKIP_REPEATED_HEADERS")
+            && !self.dialect.skips_repeated_headers
+            && self.dialect.header_prefix.is_empty()
+            && spec.columns.iter().all(|column| matches!(column.ty, None | Some(SqlType::String)))
+            && header.is_repeated_in(&block.bytes, self.dialect.record_end)
+        {
+            let text = format!("a copy of the header was read as a row; use {OPTION} to skip it");
+            findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, OPTION, text));
+        }
+    }
+
     /// Appends the n-th column, which the file does not have.
     fn append_missing(&self, n: usize, rows: usize, builder: &mut dyn Builder, marks: &mut Marks<'_>) {
         let spec = &self.plan.spec;
@@ -137,6 +154,7 @@ impl BlockDecoder for CsvDecoder {
         if !bytes.is_empty() {
             self.plan.spec.report_missing(|column| layout.positions[column].is_none());
         }
+        self.report_repeated_header(&block);
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields)

@@ -19,7 +19,7 @@ use stevedore_types::file_format::FileFormat;
 
 use self::lines::Layout;
 pub use self::package::{Package, WorkbookLimits};
-pub(crate) use self::signature::{is_workbook, refuse_other_spreadsheet};
+pub(crate) use self::signature::{is_declared_workbook, is_workbook, refuse_other_spreadsheet};
 use self::workbook::{Workbook, label};
 use crate::blocks::{BlockSplitter, TextBlock};
 pub use crate::sniff::sheet::detect;

@@ -1,7 +1,7 @@
 //! Tells workbooks from other ZIP archives and from other kinds of spreadsheet, by their first bytes.
 
 use memchr::memmem;
-use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use crate::decompress::container_error;
@@ -9,24 +9,51 @@ use crate::decompress::container_error;
 const ZIP_ENTRY: &[u8] = b"PK\x03\x04";
 /// The offset of the name in a ZIP entry.
 const NAME_OFFSET: usize = 30;
+const NAME_LENGTH_OFFSET: usize = 26;
+/// No part of a workbook has a longer name.
+const MAX_NAME_BYTES: usize = 256;
 /// The container of .xls files and of encrypted workbooks.
 const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
+const CONTENT_TYPES: &str = "[content_types].xml";
 /// Writers store the parts in any order, so a workbook may start with any of these.
-const PARTS: [&[u8]; 5] = [b"[Content_Types].xml", b"_rels/", b"docProps/", b"customXml/", b"xl/"];
+const PARTS: [&str; 8] = [
+    CONTENT_TYPES,
+    "_rels/",
+    "docprops/",
+    "customxml/",
+    "xl/worksheets/",
+    "xl/theme/",
+    "xl/media/",
+    "xl/drawings/",
+];
 
 fn first_entry(head: &[u8]) -> &[u8] {
     head.get(NAME_OFFSET..).filter(|_| head.starts_with(ZIP_ENTRY)).unwrap_or_default()
 }
 
+/// The name of the ZIP entry that starts `bytes`, in lower case and with forward slashes.
+fn entry_name(bytes: &[u8]) -> Option<String> {
+    let length = u16::from_le_bytes(*bytes.get(NAME_LENGTH_OFFSET..)?.first_chunk()?);
+    let name = first_entry(bytes).get(..usize::from(length)).filter(|name| name.len() <= MAX_NAME_BYTES)?;
+    Some(String::from_utf8_lossy(name).to_ascii_lowercase().replace('\\', "/"))
+}
+
 /// Whether a file starts like an Office Open XML package.
 pub(crate) fn is_workbook(head: &[u8]) -> bool {
-    let entry = first_entry(head);
-    // An ordinary archive may have a directory named `xl`.
-    let has_part = || {
-        let names = [".xml", "xl/worksheets/", "xl/theme/", "xl/media/", "xl/drawings/"];
-        names.iter().any(|name| memmem::find(entry, name.as_bytes()).is_some())
+    let Some(first) = entry_name(head) else { return false };
+    let is_part = |name: &str| {
+        PARTS.iter().any(|part| name.starts_with(part)) || name.starts_with("xl/") && name.contains(".xml")
     };
-    PARTS.iter().any(|part| entry.starts_with(part)) && (!entry.starts_with(b"xl/") || has_part())
+    let mut names = memmem::find_iter(head, ZIP_ENTRY).filter_map(|at| entry_name(&head[at..]));
+    // An ordinary archive may have a directory named `xl`, or XML files.
+    is_part(&first)
+        || first.starts_with("xl/") && names.any(|name| is_part(&name))
+        || first.ends_with(".xml") && names.any(|name| name == CONTENT_TYPES)
+}
+
+/// Whether the user says that a ZIP archive is a workbook.
+pub(crate) fn is_declared_workbook(head: &[u8], asked: Option<&FileFormat>) -> bool {
+    head.starts_with(ZIP_ENTRY) && asked.is_some_and(|asked| asked.kind == FormatKind::Xlsx)
 }
 
 pub(super) fn unsupported(what: &str) -> Error {

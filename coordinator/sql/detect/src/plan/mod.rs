@@ -8,6 +8,7 @@ mod column_types;
 mod detection;
 mod exclusion;
 mod files;
+mod later_records;
 mod request;
 mod sampling;
 mod server;
@@ -30,7 +31,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, Result};
 
-use crate::{Column, Detected, FormatOptions, Messages, Source, check_new_columns};
+use crate::{Column, Detected, FormatOptions, Messages, Source, ambiguous, check_new_columns};
 
 /// The most files that are examined while a user waits.
 pub const MAX_FILES: usize = 1_000;
@@ -95,20 +96,20 @@ impl<'a> Planner<'a> {
         let other_options = self.copy_options()?;
         let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
         let known = if request.new_table { None } else { table_columns(self.server, &request.table).await? };
-        let detected = self.detect(known.as_deref()).await?;
+        let mut detected = self.detect(known.as_deref()).await?;
         self.check_column_order(&detected, known.as_deref().unwrap_or_default()).await?;
-        let Detected { format, to_remember, sample, .. } = detected;
         let (new_columns, is_sampled) = match &known {
             Some(known) => {
                 types.difference(&request.table, known)?.inspect(|note| self.note(note));
-                self.note_unknown_fields(&format, known).await;
+                self.note_unknown_fields(&detected.format, known).await;
                 (None, false)
             }
             None => self
-                .new_columns(&format, &types)
+                .new_columns(&mut detected, &types)
                 .await
                 .map(|(columns, is_sampled)| (Some(columns), is_sampled))?,
         };
+        let Detected { format, to_remember, sample, .. } = detected;
 
         let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
         let mut load_format = to_remember
@@ -158,8 +159,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Also returns whether they come from a sample of the records.
-    async fn new_columns(&self, format: &FormatOptions, types: &ColumnTypes) -> Result<(Vec<Column>, bool)> {
-        let files = &self.request.files;
+    async fn new_columns(&self, detected: &mut Detected, types: &ColumnTypes) -> Result<(Vec<Column>, bool)> {
+        let (files, format) = (&self.request.files, &detected.format);
         let mut depth = Depth::choose(self.request, &self.listing, format);
         let mut columns = infer_columns(self.server, files, format, depth).await?;
         // A field may first appear beyond the sample.
@@ -172,9 +173,23 @@ impl<'a> Planner<'a> {
                 "the columns are inferred from a sample; a later value that does not fit them is a bad row",
             );
         }
+        let mut columns = self.skip_later_headers(detected, columns, depth).await?;
+        ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
         let columns = types.apply(columns)?;
+        self.check_later_points(detected, &columns, depth).await?;
+        self.convert_stated_columns(detected, &columns);
         check_new_columns(&columns, &files.location)?;
-        Ok((columns, depth != Depth::Whole && format.kind.is_text()))
+        Ok((columns, depth != Depth::Whole && detected.format.kind.is_text()))
+    }
+
+    /// A stated type, like that of an existing table, resolves values that detection would keep as text.
+    fn convert_stated_columns(&self, detected: &mut Detected, columns: &[Column]) {
+        detected.format = ambiguous::options_for(detected.format.clone(), &detected.sample, columns);
+        for note in self.findings().notes.iter_mut() {
+            if let Some(warning) = ambiguous::note_for(note.clone(), &detected.format, columns, None) {
+                *note = warning;
+            }
+        }
     }
 
     /// Warns of the first file's fields that the table lacks. The load reports those of other files, and unreadable files.

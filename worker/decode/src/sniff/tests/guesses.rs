@@ -70,7 +70,7 @@ fn guesses_name_the_option_that_overrides_them() {
         ("Ada,unknown\nBob,3\nCy,5\n", "PARSE_HEADER = FALSE"),
         ("price\n1,5\n2,75\n3\n", "FIELD_DELIMITER = ','"),
         ("id,d\n1,24-12-25\n2,23-01-13\n", "they stay text"),
-        ("id,d\n1,25/12/65\n", "DATE_ORDER = YMD"),
+        ("id,d\n1,25/12/75\n", "DATE_ORDER = YMD"),
         ("id;n\n1;1.250\n2;2.500\n", "DECIMAL_SEPARATOR = ','"),
         ("id,t\n1,'90s'\n2,'tis'\n", "QUOTE = '\"'"),
         ("id,t\n1,\"say \\\"hi\\\"\"\n2,x\n", "ESCAPE = ''"),

@@ -11,7 +11,7 @@ fn footers_become_patterns() {
         (BY_ID, "T,2\n", "^T,"),
         (BY_ID, "TRAILER,2,\n", "^TRAILER,"),
         (BY_ID, ",,\n,Total,5\n", "^,,$|^,Total,"),
-        (BY_ID, "\nAll prices exclude tax.\nPage 1\n", "^All prices exclude tax[.]|^Page "),
+        (BY_ID, "\nAll prices exclude tax.\nPage 1\n", "^All prices exclude tax[.]|^Page [^A-Za-z]"),
         (BY_NAME, "\"Total\",,5\n", "^\"Total\""),
         (BY_NAME, "\nShops\nDo not distribute\n", "^Shops$|^Do not distribute$"),
         ("H|20250105\nD|axle|2\nD|cog|3\n", "T|2\n", "^T[|]"),

@@ -77,7 +77,8 @@ pub(super) fn detect(
     notes: &mut Vec<Note>,
 ) {
     let has_decimal_commas = columns.iter().any(Column::is_of_numbers_with_commas);
-    let numeric = || columns.iter().enumerate().filter(|(_, column)| column.amounts.are_numbers());
+    let numeric =
+        || columns.iter().enumerate().filter(|(_, column)| column.amounts.are_numbers() && !column.has_lists);
     for (place, column) in numeric() {
         if is_unset(format, "THOUSANDS_SEPARATOR")
             && format.decimal_separator == DecimalSeparator::Point
@@ -118,7 +119,7 @@ pub(super) fn has_grouped_decimal_points(table: &[Record<'_>], place: usize, col
         && reads_all(table, place, column, grouped)
 }
 
-fn thousands_separator(column: &Column) -> Option<char> {
+pub(super) fn thousands_separator(column: &Column) -> Option<char> {
     let amounts = &column.amounts;
     // The option also enables accounting signs, and larger amounts may follow the sample.
     let implied = (amounts.has_accounting_sign || amounts.has_currency()).then_some(',');

@@ -2,20 +2,27 @@
 
 use stevedore_types::datetime_pattern::Element;
 use stevedore_types::diagnostic::Note;
-use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_format::{FileFormat, quoted};
 
-use super::{is_unset, values_of};
+use super::dates::{UNKNOWN_CENTURY, UNLIKELY_YEARS};
+use super::{Column, is_unset, values_of};
 use crate::parse::notation::{Notation, type_of};
 use crate::parse::pattern::KnownPattern;
 use crate::sniff::guesses::guess;
 use crate::sniff::records::Record;
 use crate::sniff::set;
 
-pub(super) fn detect(format: &mut FileFormat, table: &[Record<'_>], columns: usize, notes: &mut Vec<Note>) {
-    for place in 0..columns {
+pub(super) fn detect(
+    format: &mut FileFormat,
+    table: &[Record<'_>],
+    columns: &[Column],
+    notes: &mut Vec<Note>,
+) {
+    let asked = format.clone();
+    for (place, column) in columns.iter().enumerate() {
         let Some(first) = values_of(table, place).next() else { continue };
         let first = first.trim();
-        if type_of(first.as_bytes(), Notation::of(format)).is_some() {
+        if type_of(first.as_bytes(), Notation::of(&asked)).is_some() {
             continue;
         }
         let reads_all = |known: &KnownPattern| {
@@ -29,6 +36,20 @@ pub(super) fn detect(format: &mut FileFormat, table: &[Record<'_>], columns: usi
         let elements = known.pattern.elements();
         let has_time = elements.contains(&Element::Minute);
         let option = if has_time { "TIMESTAMP_FORMAT" } else { "DATE_FORMAT" };
+        let is_unlikely = |text: &str| {
+            known.year(text.trim().as_bytes()).is_some_and(|year| UNLIKELY_YEARS.contains(&year))
+        };
+        if elements.contains(&Element::ShortYear)
+            && is_unset(&asked, option)
+            && let Some(value) = values_of(table, place).find(|text| is_unlikely(text))
+        {
+            notes.push(column.kept_as_text(
+                &value,
+                UNKNOWN_CENTURY,
+                &format!("{option} = {}", quoted(&known.text)),
+            ));
+            continue;
+        }
         if !is_unset(format, option) {
             continue;
         }

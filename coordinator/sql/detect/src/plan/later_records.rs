@@ -1,0 +1,97 @@
+//! Checks the guesses of detection, which sees the first records, against the types that are inferred from all of them.
+
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
+
+use super::{Depth, Planner, infer_columns};
+use crate::ambiguous::TEXT;
+use crate::notes::suggested;
+use crate::{Column, Detected, FormatOptions};
+
+const SEPARATOR: &str = "DECIMAL_SEPARATOR";
+const REPEATED_HEADERS: &str = "SKIP_REPEATED_HEADERS";
+const FRACTIONS: &str = "DOUBLE";
+
+impl Planner<'_> {
+    async fn infer(&self, format: &FormatOptions, depth: Depth) -> Result<Vec<Column>> {
+        infer_columns(self.server, &self.request.files, format, depth).await
+    }
+
+    /// Sets SKIP_REPEATED_HEADERS if a copy of the header is what makes all `columns` text. Returns the columns to use.
+    pub(super) async fn skip_later_headers(
+        &self,
+        detected: &mut Detected,
+        columns: Vec<Column>,
+        depth: Depth,
+    ) -> Result<Vec<Column>> {
+        // Columns for partition directories follow the fields.
+        let fields = detected.sample.iter().map(|file| file.field_count).max().unwrap_or_default();
+        let format = &mut detected.format;
+        if !format.has_header()
+            || format.has_option(REPEATED_HEADERS)
+            || columns.iter().take(fields).any(|column| column.ty != TEXT)
+        {
+            return Ok(columns);
+        }
+        let skipping = format.clone().or(REPEATED_HEADERS, "true");
+        let typed = self.infer(&skipping, depth).await?;
+        if typed != columns {
+            *format = skipping;
+        }
+        Ok(typed)
+    }
+
+    /// Looks for a column in which every point could separate thousands, and that no note covers.
+    ///
+    /// # Errors
+    /// If a semicolon-separated file has one, and nothing shows its decimal separator.
+    pub(super) async fn check_later_points(
+        &self,
+        detected: &Detected,
+        columns: &[Column],
+        depth: Depth,
+    ) -> Result<()> {
+        let format = &detected.format;
+        let has_comma = format.get(SEPARATOR) == Some("','");
+        if !is_separator_open(detected, has_comma) || columns.iter().all(|column| column.ty != FRACTIONS) {
+            return Ok(());
+        }
+        let other = format.clone().without(SEPARATOR).or(SEPARATOR, if has_comma { "'.'" } else { "','" });
+        let is_noted = |column: &Column| {
+            detected.notes.iter().any(|note| note.diagnostic.column.as_ref() == Some(&column.name))
+        };
+        let mut ambiguous: Vec<&Column> =
+            columns.iter().filter(|column| column.ty == FRACTIONS && !is_noted(column)).collect();
+        let (inferred, fractional) = (self.infer(&other, depth).await?, ambiguous.len());
+        ambiguous.retain(|column| inferred.contains(column));
+        let Some(Column { name, .. }) = ambiguous.first() else { return Ok(()) };
+        let diagnostic = Diagnostic::from(Code::AMBIGUOUS_NUMBERS)
+            .with_column(name)
+            .with_option("DECIMAL_SEPARATOR = ','");
+        let finding = format!("later records have ambiguous numbers like 1.840 in column '{name}'");
+        if !has_comma && ambiguous.len() == fractional {
+            return Err(Error::bad_data(finding).diagnosed(diagnostic).hint(
+                "use DECIMAL_SEPARATOR = ',' if the point separates thousands, and otherwise DECIMAL_SEPARATOR = '.'",
+            ));
+        }
+        let reading = if has_comma { "thousands separator" } else { "decimal point" };
+        self.findings()
+            .notes
+            .push(Note::new(diagnostic, format!("{finding}; the point is read as a {reading}")));
+        Ok(())
+    }
+}
+
+/// Whether a point may separate thousands, and neither an option nor a note says how it is read.
+fn is_separator_open(detected: &Detected, has_comma: bool) -> bool {
+    let Detected { format, sample, notes, asked, .. } = detected;
+    let has_points = sample.iter().any(|file| file.required(SEPARATOR) == Some("'.'"));
+    let is_of_points =
+        |note: &Note| note.diagnostic.code == Code::FORMAT_GUESS && suggested(note, SEPARATOR).is_some();
+    (has_comma || format.delimiter() == "';'" && !has_points)
+        && format.kind != FormatKind::Xlsx
+        && !format.has_any(&["THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"])
+        && !asked.as_ref().is_some_and(|asked| asked.has_option(SEPARATOR))
+        && !notes.iter().any(is_of_points)
+}
