@@ -113,6 +113,7 @@ impl Envelope {
 /// A change to the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[allow(clippy::large_enum_variant, reason = "released variants cannot be boxed")]
 pub enum Command {
     /// Does nothing. Used as a barrier.
     Noop,
