@@ -38,6 +38,11 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
         Err(error) => Err(error.without_position()),
     }?;
     let load = server.load;
+    // Readers look for a total only where detection cannot.
+    let total = plan.notes.iter().find(|note| note.diagnostic.code == Code::POSSIBLE_TOTAL);
+    if let Some((on_warning, total)) = load.on_warning.as_ref().zip(total) {
+        on_warning.check(std::slice::from_ref(total))?;
+    }
     Ok(plan.with_rules(&CopyOptions {
         on_warning: load.on_warning.clone(),
         rescued_data_column: load.rescued_data_column.clone(),

@@ -212,3 +212,12 @@ def test_abort_stops_a_pipe_until_the_file_is_fixed(loads, connection):
     assert pipe.ids() == []
     pipe.write("empty", 2)
     pipe.expect(1, 2)
+
+
+def test_load_aborts_for_a_possible_total_and_for_a_copy(loads):
+    loads.create("item VARCHAR, amount INT")
+    rows = "item,amount\na,1\nb,2\nc,3\n"
+    loads.write({"total.csv": rows + "Total,9\n", "a.csv": rows, "b.csv": rows})
+    assert "possible_total" in loads.failed("--on-warning", "abort", path="total.csv")
+    loads.loaded("--on-warning", "abort", path="a.csv")
+    assert "duplicate_content" in loads.failed("--on-warning", "abort", path="b.csv")
