@@ -280,6 +280,8 @@ fn texts(folder: &Path) -> Done {
     for (n, sql) in [
         "COPY INTO t (a, b) FROM (SELECT $1:a::INT, metadata$filename FROM @s/p/ (FILE_FORMAT => 'ndjson') x WHERE a > 1) PATTERN = '.*' ON_ERROR = SKIP_FILE_10%",
         "CREATE OR REPLACE TABLE IF NOT EXISTS d.t (a DECIMAL(10, 2) NOT NULL DEFAULT 1, b TUPLE(x INT, y MAP(VARCHAR, ARRAY(INT)))) PARTITION BY (bucket(3, a))",
+        "CREATE TABLE t (a INT DEFAULT 1 CHECK (a > 0), v VARIANT, CONSTRAINT c CHECK (v:k[0] IN (1, a) /* x */ OR \"A\" IS NULL))",
+        "ALTER TABLE t ADD COLUMN d DATE CONSTRAINT c CHECK (date_trunc(month, d) = d); ALTER TABLE t DROP CONSTRAINT IF EXISTS c",
         "CREATE STAGE s URL = 's3://b/p/' CONNECTION = (ACCESS_KEY_ID = 'x' SECRET_ACCESS_KEY = 'y') FILE_FORMAT = (TYPE = CSV FIELD_DELIMITER = '\\t')",
         "WITH x AS (SELECT 1) SELECT a:b['c'][0]::STRING, CASE WHEN 1 THEN 2 END FROM t JOIN x ON true GROUP BY 1 ORDER BY 1 LIMIT 5; SHOW TABLES",
         "INSERT INTO t VALUES (1, 'a''b', NULL), (?, $$x$$, {'a': 1})",

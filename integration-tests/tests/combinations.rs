@@ -2,6 +2,7 @@
 
 mod adoption;
 mod bad_files;
+mod constraints;
 mod corrections;
 mod overwrites;
 mod purge;

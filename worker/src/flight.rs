@@ -139,6 +139,10 @@ impl FlightService for WorkerFlight {
         }
         let progress = Arc::default();
         let (schema, stream) = match &spec.check {
+            // Without files, the request is about the constraints of its table.
+            Some(check) if check.copy.is_none() => {
+                Box::pin(self.runner.validate_constraints(&spec)).instrument(span).await.map_err(status_of)?
+            }
             Some(check) => self
                 .runner
                 .with_standby_thread()

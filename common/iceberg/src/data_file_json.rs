@@ -61,6 +61,23 @@ pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Res
     Ok(json)
 }
 
+/// Adds the digests of the CHECK constraints that the file's writer has enforced.
+#[doc(hidden)]
+pub fn add_enforced_checks(json: &mut String, digests: &[u64]) {
+    if let Some(end) = json.rfind('}').filter(|_| !digests.is_empty()) {
+        json.insert_str(end, &format!(",\"checks\":{}", serde_json::json!(digests)));
+    }
+}
+
+#[doc(hidden)]
+pub fn enforced_checks(json: &str) -> Vec<u64> {
+    #[derive(Deserialize)]
+    struct Enforced {
+        checks: Vec<u64>,
+    }
+    serde_json::from_str(json).map_or(Vec::new(), |enforced: Enforced| enforced.checks)
+}
+
 /// Decodes a data file from JSON.
 ///
 /// # Errors

@@ -37,6 +37,8 @@ pub enum RejectCode {
     ExpressionError,
     /// The file, or the rest of it, cannot be read.
     FileError,
+    /// The row violates a CHECK constraint.
+    CheckViolation,
 }
 
 impl RejectCode {
@@ -52,6 +54,7 @@ impl RejectCode {
             Self::InvalidEncoding => "invalid_encoding",
             Self::ExpressionError => "expression_error",
             Self::FileError => "file_error",
+            Self::CheckViolation => "check_violation",
         }
     }
 }

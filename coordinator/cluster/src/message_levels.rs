@@ -8,7 +8,7 @@ use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
-    SchemaScan, SliceSpec, StageScan, StorageAccess, UnloadSource,
+    SchemaScan, SliceSpec, StageScan, StorageAccess, TableTarget, UnloadSource,
 };
 use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_storage::SSE_TYPE;
@@ -16,7 +16,7 @@ use stevedore_storage::renewable::RENEWAL_ID;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
-use stevedore_types::schema::SOURCE_COLUMNS;
+use stevedore_types::schema::{SOURCE_COLUMNS, checks};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{connection_options, load_rules, scan_optimizations};
 
@@ -77,9 +77,9 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         }
         Some(Source::Ingest(_)) | None => 0,
     };
-    let of_warehouse = highest(target.iter().flat_map(|target| &target.warehouse).map(of_warehouse));
+    let of_target = highest(target.iter().map(of_target));
     of_source
-        .max(of_warehouse)
+        .max(of_target)
         .max(load_rules::level(settings.get(load_rules::SETTING)))
         .max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
@@ -99,8 +99,8 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         tell_progress: _,
     } = spec;
     let of_check = |check: &CopyCheck| {
-        let CopyCheck { copy, target: _, kind: _, rows: _, max_records_per_file: _, max_records: _ } = check;
-        highest(copy.iter().map(of_copy))
+        let CopyCheck { copy, target, kind: _, rows: _, max_records_per_file: _, max_records: _ } = check;
+        highest(copy.iter().map(of_copy).chain(target.iter().map(of_target)))
     };
     let of_portion = |portion: &Portion| {
         let Portion { slice: _, copy, target: _ } = portion;
@@ -127,6 +127,10 @@ pub(crate) fn of_data_files(query: &QuerySpec, unlisted_columns: bool) -> u32 {
         Some(Target::Stage(_) | Target::Schema(_) | Target::Rows(_)) | None => false,
     };
     if unlisted_columns && query.relations.iter().any(reads_them) { UNLISTED_COLUMNS } else { 0 }
+}
+
+fn of_target(target: &TableTarget) -> u32 {
+    highest(target.warehouse.iter().map(of_warehouse)).max(checks::level(&target.properties))
 }
 
 fn of_copy(copy: &CopySource) -> u32 {
@@ -220,6 +224,17 @@ mod tests {
         };
         let copy = CopySource { scan: Some(scan), ..CopySource::default() };
         SliceSpec { source: Some(Source::Copy(copy)), ..SliceSpec::default() }
+    }
+
+    #[test]
+    fn older_workers_get_no_table_with_constraints() {
+        let target = Some(TableTarget {
+            properties: [(checks::key("c"), String::new())].into(),
+            ..Default::default()
+        });
+        assert_eq!(of_slice(&SliceSpec { target: target.clone(), ..SliceSpec::default() }), 3);
+        let check = Some(CopyCheck { target, ..CopyCheck::default() });
+        assert_eq!(of_query(&QuerySpec { check, ..QuerySpec::default() }), 3);
     }
 
     #[test]

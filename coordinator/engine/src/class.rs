@@ -203,6 +203,7 @@ impl<'a> Class<'a> {
             | Statement::AlterTableDropColumn { .. }
             | Statement::AlterTableRenameColumn { .. }
             | Statement::AlterTableModifyColumns { .. }
+            | Statement::AlterTableConstraints { .. }
             | Statement::AlterTableAddColumn { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }

@@ -89,6 +89,9 @@ impl Engine {
             Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column } => {
                 self.add_column(handle, &table, if_exists, if_not_exists, column).await
             }
+            Statement::AlterTableConstraints { table, if_exists, change } => {
+                self.alter_constraints(handle, &table, if_exists, &change).await
+            }
             Statement::AlterTableDropMissingFiles { table, if_exists } => {
                 self.drop_missing_files(handle, &table, if_exists).await
             }

@@ -16,6 +16,7 @@ use stevedore_tables::committer::Committer;
 use stevedore_tables::stores::Stores;
 use stevedore_tables::{scope, staging};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::schema::checks;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -104,6 +105,7 @@ impl TableRegistrar {
         let files = WarehouseFiles::new(Rights::of(view.clone(), &handle.who)?, store)?;
         files.require_readable(&store.path_of_uri(location).ok())?;
         let existing = self.committer.read_existing(store, location).await?;
+        self.replica.require_level(checks::level(existing.properties()), "a CHECK constraint")?;
         let path = self.path_for_table(existing.location())?;
         let directory = store.uri(&path);
         let neighbors = external::tables_at(&*view, &format!("{directory}/"))?;

@@ -6,6 +6,7 @@
 #![doc(hidden)]
 
 mod compat;
+pub mod constraints;
 pub mod loads;
 pub mod maintenance;
 pub mod planner;

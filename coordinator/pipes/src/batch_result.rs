@@ -100,6 +100,7 @@ impl BatchResult {
                             .clone()
                             .retryable(error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE)),
                     ),
+                    Some(error) if error.has_code(&Code::CONSTRAINT_ADDED) => continue,
                     Some(error) if result.size == 1 || (is_one_delivery && error.file().is_none()) => {
                         transition.failed(&error.clone().retryable(true))
                     }

@@ -265,7 +265,7 @@ impl Loader {
             self.abort = Some(Abort { file: result.file_at_fault, schema_id, on_ms: now_ms });
             return self.stall(StallCause::Execution, error).await;
         }
-        if result.file_at_fault.is_some() {
+        if result.file_at_fault.is_some() || error.has_code(&Code::CONSTRAINT_ADDED) {
             return Ok(());
         }
         self.batching.failed(result.size);

@@ -87,10 +87,11 @@ def number_depth_first(proxy, java):
 def test_defaults_and_types_follow_the_ids_that_the_catalog_assigns(lake, proxy, java, failed_commits):
     number_depth_first(proxy, java)
     proxy.on(lambda request: request.is_commit, lambda _: error_response(500), times=failed_commits)
-    lake.sql(f"CREATE TABLE {lake.t} (tags ARRAY(INT), a TINYINT DEFAULT 1, b INT DEFAULT 2, c INT)")
+    lake.sql(f"CREATE TABLE {lake.t} (tags ARRAY(INT), a TINYINT DEFAULT 1, b INT DEFAULT 2 CHECK (b > 1), c INT)")
     assert [row["Type"] for row in lake.sql(f"DESC {lake.t}")][1:] == ["TINYINT", "INT", "INT"]
     lake.sql(f"INSERT INTO {lake.t} (tags) VALUES ([7])")
     assert lake.sql(f"SELECT a, b, c FROM {lake.t}") == [{"a": 1, "b": 2, "c": None}]
+    assert "b = 1" in lake.error(f"INSERT INTO {lake.t} (b) VALUES (1)")
     defaults = {key: value for key, value in lake.table().properties.items() if key.endswith(".default")}
     assert defaults == {"stevedore.field.3.default": "1", "stevedore.field.4.default": "2"}
 

@@ -33,8 +33,9 @@ pub fn value(id: u32) -> &'static str {
     if id.is_multiple_of(10) { "first" } else { "other" }
 }
 
+/// An invalid number, or one that violates a CHECK constraint.
 pub fn bad_record(delivery: usize) -> String {
-    format!("bad{delivery},other")
+    format!("{}{delivery},other", if delivery.is_multiple_of(2) { "bad" } else { "-" })
 }
 
 impl Content {

@@ -30,7 +30,7 @@ const OTHERS: &[Draw] = &[
     |g| g.pipe(),
     |g| g.pick(&[Op::Pause, Op::Resume, Op::Refresh, Op::Retry, Op::DropPipe]),
     |g| g.pick(&[Op::Truncate, Op::Truncate, Op::Recreate]),
-    |g| g.pick(&[Op::DropAndUndrop, Op::RenameAndBack, Op::AddColumn, Op::RecreateStage]),
+    |g| g.pick(&[Op::DropAndUndrop, Op::RenameAndBack, Op::AddColumn, Op::AddConstraint, Op::RecreateStage]),
     |g| Op::ChangeEndpoint { alias: g.chance(0.5) },
     |g| Op::Withdraw(g.used_name()),
     |_| Op::Restart,

@@ -54,6 +54,8 @@ pub enum Op {
     DropAndUndrop,
     RenameAndBack,
     AddColumn,
+    /// One that all rows satisfy.
+    AddConstraint,
     /// A type change that rewrites the data files.
     RewriteColumn,
     /// Promotes that column to BIGINT, or converts it back from VARCHAR.

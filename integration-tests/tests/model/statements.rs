@@ -7,7 +7,7 @@ use super::operations::{Dml, Op, Opt, Options, Reversal, skips_deliveries};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
-const COLUMNS: &str = "(id INT, v VARCHAR, n INT, p TUPLE(a INT), token VARCHAR DEFAULT uuid())";
+const COLUMNS: &str = "(id INT CHECK (id >= 0), v VARCHAR, n INT CHECK (n::INT = 0), p TUPLE(a INT), token VARCHAR DEFAULT uuid())";
 
 /// No delivery is a duplicate or empty, so those codes must never stop one.
 const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, empty_file)";
@@ -106,6 +106,7 @@ pub fn of(intent: &Intent) -> String {
         Op::DropAndUndrop => "DROP TABLE t; UNDROP TABLE t".into(),
         Op::RenameAndBack => format!("RENAME TABLE t TO {name}; RENAME TABLE {name} TO t"),
         Op::AddColumn => format!("ALTER TABLE t ADD COLUMN {name} INT"),
+        Op::AddConstraint => format!("ALTER TABLE t ADD CHECK (v <> '{name}')"),
         Op::RewriteColumn => "ALTER TABLE t MODIFY COLUMN n VARCHAR".into(),
         Op::NumberColumn => "ALTER TABLE t MODIFY COLUMN n BIGINT".into(),
         Op::EnableEvolution => "ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)".into(),

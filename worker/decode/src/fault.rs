@@ -31,6 +31,7 @@ pub enum FaultKind {
     Expression,
     /// Neither the file nor its path has a Hive partition column.
     MissingPartition,
+    CheckViolation,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +150,7 @@ impl Fault {
             FaultKind::UnknownField => RejectCode::UnknownField,
             FaultKind::Undescribed | FaultKind::Quotes | FaultKind::Malformed => RejectCode::MalformedRecord,
             FaultKind::Expression => RejectCode::ExpressionError,
+            FaultKind::CheckViolation => RejectCode::CheckViolation,
         }
     }
 
@@ -193,6 +195,7 @@ impl fmt::Display for Fault {
             (FaultKind::Undescribed, ..) => {
                 f.write_str("invalid row; too many errors nearby to describe each")
             }
+            (FaultKind::CheckViolation, ..) => f.write_str(reason),
             (_, Some(value), Some((number, name))) => {
                 write!(f, "invalid value '{value}' for column {number} ({name} {ty}): {reason}")
             }

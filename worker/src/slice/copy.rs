@@ -644,7 +644,7 @@ async fn load_rows(
     let defaults = stored.as_ref().and_then(|_| Transform::defaults_of_files(&input.transform, &input.names));
     let transform = Some(Arc::clone(&input.transform)).filter(|transform| transform.takes_decoded());
     let joining =
-        transform.map(|transform| Joining::new(move |rows| Some(transform.as_decoded(rows)?.batch)));
+        transform.map(|transform| Joining::new(move |rows| Some(transform.as_checked(rows)?.batch)));
     let mut ready = input.read_all(ReadOptions { stored, joining, defaults, ..ReadOptions::default() });
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;

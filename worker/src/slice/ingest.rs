@@ -73,7 +73,8 @@ impl SliceRunner {
                         &columns,
                         "the ingested data",
                     )?;
-                    insert.insert(Arc::new(compiled)).clone()
+                    let checks = self.checks_of(target, table).await?;
+                    insert.insert(Arc::new(compiled.with_checks(checks))).clone()
                 }
             };
             for piece in pieces(batch) {

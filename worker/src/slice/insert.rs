@@ -24,7 +24,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{SliceCounters, SliceFailure, SliceRunner};
-use crate::transform::DefaultValue;
+use crate::transform::{Checks, DefaultValue};
 
 impl SliceRunner {
     /// Runs the query and writes its rows to the sink.
@@ -36,6 +36,7 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<(), SliceFailure> {
+        let checks = self.checks_of(target, table).await?;
         let types = target_types(target, table);
         let cast_values = move |statement: &mut Statement| {
             if let Statement::Query(query) = statement {
@@ -47,8 +48,8 @@ impl SliceRunner {
         let rows_of = "the query";
         let insert =
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;
-        let insert = Arc::new(insert.with_formats(planned.field_formats()));
-        if let Some(sources) = insert.sources() {
+        let insert = Arc::new(insert.with_formats(planned.field_formats()).with_checks(checks));
+        if let Some(sources) = insert.sources().filter(|_| insert.checks.is_empty()) {
             planned = self.pass_through(query, planned, &sources, table, sink, counters).await?;
         }
         let mut first = 0;
@@ -104,6 +105,7 @@ pub(super) struct Insert {
     formats: Vec<Option<FieldFormat>>,
     schema: SchemaRef,
     cast: CastOptions,
+    checks: Checks,
     /// The name of the rows' source in error messages.
     rows_of: &'static str,
 }
@@ -166,12 +168,17 @@ impl Insert {
             formats: Vec::new(),
             schema: table.to_arrow(),
             cast,
+            checks: Checks::default(),
             rows_of,
         })
     }
 
     pub(super) fn with_formats(self, formats: &[Option<FieldFormat>]) -> Self {
         Self { formats: formats.to_vec(), ..self }
+    }
+
+    pub(super) fn with_checks(self, checks: Checks) -> Self {
+        Self { checks, ..self }
     }
 
     /// Also rejects values that a cast would round.
@@ -197,9 +204,16 @@ impl Insert {
             .enumerate()
             .map(|(index, (column, source))| self.column(batch, first, index, column, source))
             .collect::<Result<Vec<ArrayRef>>>()?;
+        if let Some((row, error)) = self.checks.first_error(&columns)? {
+            return Err(self.in_row(error, first, row));
+        }
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
             .map_err(|e| Error::internal(format!("rows do not match the table schema: {e}")))
+    }
+
+    fn in_row(&self, error: Error, first: u64, row: usize) -> Error {
+        error.context(format!("row {} of {}", first + row as u64 + 1, self.rows_of))
     }
 
     fn column(
@@ -210,9 +224,7 @@ impl Insert {
         column: &Column,
         source: &ValueSource,
     ) -> Result<ArrayRef> {
-        let bad_row = |row: usize, message: String| {
-            Error::bad_data(message).context(format!("row {} of {}", first + row as u64 + 1, self.rows_of))
-        };
+        let bad_row = |row: usize, message: String| self.in_row(Error::bad_data(message), first, row);
         let (number, values) = match source {
             ValueSource::Default(None) => {
                 (index + 1, new_null_array(&column.ty.to_arrow(), batch.num_rows()))

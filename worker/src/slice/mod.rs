@@ -10,6 +10,7 @@
 
 mod advice;
 mod check;
+mod constraints;
 mod copy;
 mod errors;
 mod filtered_files;

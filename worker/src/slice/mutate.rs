@@ -31,13 +31,14 @@ use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::row_set::RowSet;
 use stevedore_query::scans::table_scan::DataFileInfo;
 use stevedore_types::row_action::RowAction;
-use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::{Error, Result};
 
 use self::sources::{SourceTranslator, select_stored_source};
 use super::insert::{Insert, target_types};
 use super::lineage::Lineage;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
+use crate::transform::Checks;
 
 /// The columns that precede the new row's values: file, row and action, followed by the row's source and lineage.
 const LEADING: usize = 3;
@@ -222,6 +223,7 @@ impl SliceRunner {
                     &Arc::new(new_rows),
                     "the query",
                 )?
+                .with_checks(self.checks_of(target, table).await?)
                 .with_formats(&planned.field_formats()[LEADING + SOURCE_AND_LINEAGE..]),
             )),
         };
@@ -252,6 +254,26 @@ impl SliceRunner {
         Ok(changes.finish())
     }
 
+    /// The constraints on the columns that ALTER TABLE converts. Other values only move, so they stay even if another engine has
+    /// written them in violation of a constraint.
+    async fn checks_of_converted(
+        &self,
+        query: &QuerySpec,
+        source: &MutationSource,
+        target: &TableTarget,
+        table: &TableSchema,
+    ) -> Result<Checks> {
+        if !query.sql.is_empty() || !source.rewritten.is_empty() {
+            return Ok(Checks::default());
+        }
+        let old = self.engine.table(target_scan(query, &source.target)?).await?.metadata();
+        let mut checks = checks::applicable(&target.properties, table)?;
+        checks.retain(|check| {
+            check.columns.iter().any(|column| old.current_schema().field_by_id(column.id).is_none())
+        });
+        self.compile_checks(checks, table).await
+    }
+
     /// Writes the unchanged rows of the affected files.
     #[allow(clippy::too_many_arguments, reason = "what a slice works with, and what is found by then")]
     async fn copy_staying(
@@ -264,6 +286,7 @@ impl SliceRunner {
         counters: &SliceCounters,
         mut changes: Changes,
     ) -> Result<Changes, SliceFailure> {
+        let checks = self.checks_of_converted(query, source, target, table).await?;
         let files = changes.to_copy();
         if files.is_empty() {
             return Ok(changes);
@@ -296,7 +319,8 @@ impl SliceRunner {
             &Arc::new(Schema::new(kept)),
             "the table",
         )?;
-        let (all, changes, origins) = (Arc::new(all.lossless()), Arc::new(changes), planned.origins());
+        let (all, changes, origins) =
+            (Arc::new(all.lossless().with_checks(checks)), Arc::new(changes), planned.origins());
         let mut rows = self.engine.execute(planned).await?;
         let mut seen = 0;
         while let Some(batch) = rows.next().await {

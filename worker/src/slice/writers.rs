@@ -10,9 +10,10 @@ use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::{BatchSink, FileOptions, TableWriter, WriteTarget, WrittenFile};
 use stevedore_iceberg::metrics_modes::MetricsModes;
-use stevedore_iceberg::{encryption, row_lineage, row_source};
+use stevedore_iceberg::{data_file_json, encryption, row_lineage, row_source};
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{CopySource, RejectedRow, SliceSpec, TableTarget};
+use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::{Error, Result};
 
 use super::load_sink::LoadOutput;
@@ -22,6 +23,8 @@ use super::{SliceRunner, TargetTable, attempt_of, missing};
 pub(super) struct Writers {
     pub(super) target: TableWriter,
     pub(super) rejects: Option<RejectsWriter>,
+    /// The digests of the constraints that the slice enforces on new rows.
+    checks: Vec<u64>,
 }
 
 /// The data files of both tables.
@@ -42,6 +45,7 @@ impl SliceRunner {
             // Rows carried over from other files keep their lineage columns.
             Some(Source::Mutation(_)) => schema = row_lineage::with_lineage(&schema)?,
             Some(Source::Copy(CopySource { rejects: Some(table), scan: Some(scan), .. })) => {
+                table.target.iter().try_for_each(check_unconstrained)?;
                 rejects = Some(self.rejects_writer(spec, table, &scan.files)?);
             }
             _ => {}
@@ -49,7 +53,9 @@ impl SliceRunner {
         if self.writes_sources(spec)? {
             schema = row_source::with_source(&schema)?;
         }
-        Ok(Writers { target: self.table_writer(spec, target, schema, parsed.spec.clone())?, rejects })
+        let checks =
+            checks::applicable(&target.properties, &parsed.table)?.iter().map(Check::digest).collect();
+        Ok(Writers { target: self.table_writer(spec, target, schema, parsed.spec.clone())?, rejects, checks })
     }
 
     pub(super) fn table_writer(
@@ -83,6 +89,13 @@ impl SliceRunner {
     }
 }
 
+/// A rejected row that the rejects table refused would have nowhere to go.
+fn check_unconstrained(rejects: &TableTarget) -> Result<()> {
+    let Some(check) = checks::stored(&rejects.properties)?.pop() else { return Ok(()) };
+    Err(Error::not_supported(format!("a CHECK constraint on the rejects table '{}'", rejects.name))
+        .hint(checks::drop_hint(&check.name)))
+}
+
 impl Writers {
     /// The output for a portion that starts at these offsets.
     pub(super) fn at(&mut self, offsets: Offsets) -> impl LoadOutput {
@@ -91,6 +104,7 @@ impl Writers {
 
     pub(super) async fn finish(&mut self) -> Result<Written> {
         let mut files = self.target.finish().await?;
+        files.iter_mut().for_each(|file| data_file_json::add_enforced_checks(&mut file.json, &self.checks));
         let target_rows = files.iter().map(|file| file.rows).sum();
         if let Some(rejects) = &mut self.rejects {
             files.extend(rejects.writer.finish().await?);

@@ -31,11 +31,12 @@ use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::row_filter::{exact_row_filter, row_filter};
 use stevedore_query::session::QueryEngine;
 use stevedore_types::file_format::MissingFieldAs;
-use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::schema::{Column, TableSchema, checks};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::analyze::analyze;
+use super::checks::Checks;
 use super::defaults::DefaultValue;
 use super::expand::Level;
 use super::input::InputColumns;
@@ -60,6 +61,8 @@ impl Transform {
         request: TransformRequest<'_>,
         rules: &LoadRules,
     ) -> Result<Self> {
+        let checks = checks::applicable(&rules.checks, request.table)?;
+        let checks = Checks::compile(engine, &checks, request.table).await?;
         let state = engine.session(request.settings)?;
         let mut cast = functions::cast_options(request.settings)?;
         cast.invalid_json_as_null = request.disable_variant_check;
@@ -134,6 +137,7 @@ impl Transform {
             levels: compiled.levels,
             has_empty_expansions: Arc::clone(&rules.has_empty_expansions),
             outputs,
+            checks,
             schema: request.table.to_arrow(),
             foreign_types: Vec::new(),
             cast,

@@ -31,13 +31,13 @@ use super::rows::{BadRow, TableRows};
 use super::{Output, OutputSource, Transform};
 
 /// A row that the transform rejects.
-struct Reject<'a> {
-    column: Option<&'a str>,
-    fault: Fault,
+pub(super) struct Reject<'a> {
+    pub(super) column: Option<&'a str>,
+    pub(super) fault: Fault,
 }
 
 /// Rejects by row index in the current batch. The first one for a row is kept.
-type Rejects<'a> = BTreeMap<usize, Reject<'a>>;
+pub(super) type Rejects<'a> = BTreeMap<usize, Reject<'a>>;
 
 impl Output {
     fn reject(&self, fault: Fault) -> Reject<'_> {
@@ -156,6 +156,7 @@ impl Rows {
         // The input is no longer needed, so it is not filtered.
         self.batch = self.batch.project(&[])?;
         let columns = self.reject(rejects, columns, failures)?;
+        let columns = self.reject(transform.checks.violations(&columns)?, columns, failures)?;
         let options = RecordBatchOptions::new().with_row_count(Some(self.numbers.len()));
         let batch = RecordBatch::try_new_with_options(Arc::clone(&transform.schema), columns, &options)
             .map_err(|e| Error::internal(format!("rows do not match the table schema: {e}")))?;

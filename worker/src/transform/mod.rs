@@ -1,5 +1,5 @@
 //! Turns decoded rows into table rows: applies the SELECT of a COPY, casts to the target types, fills in defaults and enforces
-//! NOT NULL.
+//! NOT NULL and CHECK constraints.
 //!
 //! This module decides what to decode (only the columns that are used, directly in their final type if the result is the same),
 //! evaluates expressions on batches, and finds the rows that fail. It takes the source of a COPY and the table. It returns
@@ -10,6 +10,7 @@
 
 mod aliases;
 mod analyze;
+mod checks;
 mod compile;
 mod defaults;
 mod evaluate;
@@ -27,6 +28,7 @@ use std::sync::atomic::AtomicBool;
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, SchemaRef};
+pub(crate) use checks::Checks;
 pub(crate) use compile::target_columns;
 use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
@@ -35,7 +37,9 @@ pub(crate) use expand::ExpandingRows;
 pub(crate) use rows::{BadRow, RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_compute::functions::cast::FieldFormat;
-use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
+use stevedore_decode::parquet::{
+    ColumnDefaults, EncodedRowGroup, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter, ValuesOf,
+};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError, SharedColumn};
 use stevedore_files::read::FileDefaults;
 use stevedore_query::scans::file_columns::{FileColumn, wanted_files};
@@ -127,6 +131,7 @@ pub struct Transform {
     decoded_for: Vec<Option<String>>,
     /// One for each column of the table.
     outputs: Vec<Output>,
+    checks: Checks,
     schema: SchemaRef,
     /// By column index, the storage type that values must also fit. Empty if there are no such constraints.
     foreign_types: Vec<Option<DataType>>,
@@ -258,6 +263,11 @@ impl Transform {
 
     /// Equivalent to [`Transform::table_rows`] for rows that are valid as decoded. Inspects no values.
     pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<TableRows> {
+        self.checks.is_empty().then(|| self.as_checked(decoded))?
+    }
+
+    /// Like [`Transform::as_decoded`], but also for a table with constraints, which makes it CPU-bound.
+    pub(crate) fn as_checked(&self, decoded: &DecodedBatch) -> Option<TableRows> {
         let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
         if !is_good || !self.takes_decoded() {
             return None;
@@ -269,7 +279,7 @@ impl Transform {
             .map(|column| decoded.batch.columns().get((*column)?).cloned());
         // This rejects NULL in a NOT NULL column.
         let batch = RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Option<_>>()?).ok()?;
-        Some(TableRows {
+        self.checks.hold(batch.columns()).then(|| TableRows {
             batch,
             row_numbers: decoded.row_numbers.clone(),
             errors: Vec::new(),
@@ -303,7 +313,7 @@ impl Transform {
         if self.expands() {
             return Err(Error::not_supported("FLATTEN or unnest into a single batch"));
         }
-        evaluate::apply(self, decoded, file)
+        self.as_checked(&decoded).map_or_else(|| evaluate::apply(self, decoded, file), Ok)
     }
 }
 
@@ -328,6 +338,14 @@ impl Transform {
 }
 
 impl ColumnDefaults for Transform {
+    fn has_checks(&self) -> bool {
+        !self.checks.is_empty()
+    }
+
+    fn accepts(&self, group: &EncodedRowGroup, values: &ValuesOf<'_>) -> bool {
+        self.checks.hold_in_group(group, values)
+    }
+
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.output(column)?;
         match self.path_fallback(output) {
@@ -344,6 +362,14 @@ struct OfFile {
 }
 
 impl ColumnDefaults for OfFile {
+    fn has_checks(&self) -> bool {
+        self.transform.has_checks()
+    }
+
+    fn accepts(&self, group: &EncodedRowGroup, values: &ValuesOf<'_>) -> bool {
+        self.transform.accepts(group, values)
+    }
+
     /// Fails if rows would be rejected, because that requires row-by-row loading.
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.transform.output(column)?;

@@ -102,7 +102,11 @@ impl TableRows {
                 code: error.fault.code(),
                 message: error.message(),
                 raw_record: self.records.get(index).cloned(),
-                field: error.fault.column_name().map(str::to_owned),
+                field: error
+                    .fault
+                    .column_name()
+                    .map(str::to_owned)
+                    .or_else(|| error.column.clone().filter(|_| error.fault.value.is_some())),
                 value: error.fault.value.clone(),
                 // The row cannot be found without its member.
                 reason: if error.is_in_archive { error.message() } else { error.fault.explanation() },

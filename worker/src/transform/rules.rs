@@ -13,6 +13,7 @@ use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::checks;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::sql_type::SqlType;
 
@@ -24,6 +25,8 @@ pub(crate) struct LoadRules {
     places: HashMap<i32, usize>,
     /// EPOCH_UNIT.
     stated: Epochs,
+    /// The table properties that hold CHECK constraints.
+    pub(super) checks: HashMap<String, String>,
     pub(super) findings: Option<Arc<Findings>>,
     pub(super) has_empty_expansions: Arc<AtomicBool>,
 }
@@ -54,8 +57,10 @@ impl LoadRules {
             column.default.is_some() || properties.contains_key(&inferred_type_property(column.id))
         };
         let optional = table.columns.iter().filter(is_optional).map(|column| column.name.clone()).collect();
+        let checks = properties.iter().filter(|(key, _)| key.starts_with(checks::PREFIX));
         Self {
             columns,
+            checks: checks.map(|(key, json)| (key.clone(), json.clone())).collect(),
             places: table.columns.iter().map(|column| column.id).zip(0..).collect(),
             stated: stated.unwrap_or_default(),
             findings: Some(Arc::new(Findings::with_optional_columns(optional))),

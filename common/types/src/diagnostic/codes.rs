@@ -12,6 +12,7 @@ impl Code {
     pub const MALFORMED_RECORD: Self = Self::new("malformed_record");
     pub const INVALID_ENCODING: Self = Self::new("invalid_encoding");
     pub const EXPRESSION_ERROR: Self = Self::new("expression_error");
+    pub const CHECK_VIOLATION: Self = Self::new("check_violation");
 
     // Files.
     pub const FAILED_DELIVERY: Self = Self::new("failed_delivery");
@@ -38,6 +39,7 @@ impl Code {
     pub const EXISTING_TABLE: Self = Self::new("existing_table");
     pub const MISSING_OBJECT: Self = Self::new("missing_object");
     pub const EXISTING_OBJECT: Self = Self::new("existing_object");
+    pub const CONSTRAINT_ADDED: Self = Self::new("constraint_added");
     pub const STORE_FAILURE: Self = Self::new("store_failure");
     pub const UPLOAD_FAILURE: Self = Self::new("upload_failure");
     pub const REJECTED_CREDENTIALS: Self = Self::new("rejected_credentials");

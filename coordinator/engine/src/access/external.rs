@@ -23,6 +23,7 @@ pub(super) fn check_supported<'a>(
         | Statement::ExplainCopy { .. }
         | Statement::CreateDatabase { .. }
         | Statement::CreateTable(_)
+        | Statement::AlterTableConstraints { .. }
         | Statement::AlterTableAddColumn { .. }
         | Statement::AlterTableDropColumn { .. }
         | Statement::AlterTableRenameColumn { .. }

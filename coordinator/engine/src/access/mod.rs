@@ -81,6 +81,8 @@ fn runs_on_workers(statement: &Statement) -> bool {
     );
     class.is_job
         || asks
+        || matches!(statement, Statement::CreateTable(create) if create.has_checks())
+        || matches!(statement, Statement::AlterTableConstraints { change, .. } if change.adds())
         || matches!(
             statement,
             Statement::SetVariables { .. }

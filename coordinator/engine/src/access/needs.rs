@@ -174,6 +174,13 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 needs.on(P::Create, On::DatabaseOf(to.clone()));
             }
         }
+        Statement::AlterTableConstraints { table, if_exists, change } => {
+            needs.existing(P::Alter, On::Relation(table.clone()), *if_exists);
+            // An error shows the values of a row.
+            if change.adds() {
+                needs.existing(P::Select, On::Relation(table.clone()), *if_exists);
+            }
+        }
         Statement::AlterTableDropMissingFiles { table, if_exists } => {
             needs.existing(P::Delete, On::Relation(table.clone()), *if_exists);
         }

@@ -7,6 +7,7 @@ use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::streams;
+use stevedore_tables::committer::constraints;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
@@ -76,9 +77,9 @@ impl Listings {
             if let Some(comment) = &column.comment {
                 text.push_str(&format!(" COMMENT {}", text_literal(comment)));
             }
-            text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "\n" });
+            text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "" });
         }
-        text.push(')');
+        text.push_str(&(constraints::clauses(&metadata, &schema)? + "\n)"));
         let partitions: Vec<String> = partition_fields(&metadata, &schema.columns)
             .into_iter()
             .map(|field| ast::PartitionField { column: quoted_name(&field.column), ..field }.to_string())

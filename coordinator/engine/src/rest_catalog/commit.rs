@@ -23,6 +23,7 @@ use stevedore_tables::context::Context;
 use stevedore_tables::staging::Staging;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::checks;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{Authorized, ExternalCommit, RestCatalog, TableName};
@@ -127,6 +128,7 @@ impl CommitTables<'_> {
         let Some(ExternalPlan { pending, metadata, replaces, privileges }) = planned.await? else {
             return Ok(None);
         };
+        replica.require_level(checks::level(metadata.properties()), "a CHECK constraint")?;
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);
         let comment = comment.cloned().unwrap_or_default();

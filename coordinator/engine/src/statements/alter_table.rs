@@ -191,15 +191,24 @@ impl Engine {
         let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };
+        self.check_new_names(handle, &table, &edit.new_names()).await?;
+        self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
+    }
+
+    pub(super) async fn check_new_names(
+        &self,
+        handle: &StatementHandle,
+        table: &Table,
+        names: &[&str],
+    ) -> Result<()> {
         let seen = self.access.seen(&handle.who).await?;
-        for name in edit.new_names() {
+        for name in names {
             check_column_name(name)?;
             if let Some(error) = streams::hides_column(&*seen, table.id, name)? {
                 return Err(error.context(format!("table '{}'", table.name)));
             }
         }
-        drop(seen);
-        self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
+        Ok(())
     }
 
     pub(crate) async fn rename_table(

@@ -11,7 +11,7 @@ use stevedore_state::catalog;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_tables::committer;
-use stevedore_tables::committer::{Created, check_column_name, options};
+use stevedore_tables::committer::{Created, check_column_name, constraints, options};
 use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
@@ -73,7 +73,7 @@ pub(super) fn definition(
         partition_by,
         properties: Default::default(),
     };
-    Ok((new, options::checked(&create.options)?))
+    Ok((new, options::checked(&create.table_options())?))
 }
 
 /// Applies IF NOT EXISTS to the result of creating an external table.
@@ -90,6 +90,7 @@ impl Engine {
     /// Writes the first metadata file of a table.
     pub(crate) async fn write_new_table(
         &self,
+        handle: &StatementHandle,
         create: &CreateTable,
         database: &str,
         columns: Vec<Column>,
@@ -99,6 +100,7 @@ impl Engine {
         }
         let (mut new, options) = definition(create, columns)?;
         self.require_known_table_options(&options)?;
+        self.add_constraints(handle, create, &mut new).await?;
         let view = self.replica.local();
         existing_database(&*view, database)?;
         let database = catalog::database(&*view, database)?.ok_or_else(|| no_database(database))?;
@@ -138,7 +140,8 @@ impl Engine {
             return Ok(Execution::nothing());
         }
         let create = alike.as_ref().unwrap_or(create);
-        let (created, options) = self.write_new_table(create, &database, create.columns.clone()).await?;
+        let (created, options) =
+            self.write_new_table(handle, create, &database, create.columns.clone()).await?;
         let command = Command::CreateTable(NewTable {
             database,
             name,
@@ -165,12 +168,14 @@ impl Engine {
     async fn expand_like(&self, like: &ResolvedTable, create: &CreateTable) -> Result<CreateTable> {
         let metadata = self.tables.metadata_of(like).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
-        Ok(CreateTable {
+        let mut create = CreateTable {
             partition_by: partition_fields(&metadata, &columns),
             columns: columns.iter().map(|column| Column { id: 0, ..column.clone() }).collect(),
             options: like.options.clone().into_iter().collect(),
             ..create.clone()
-        })
+        };
+        create.add_checks(&constraints::for_copy_of(&metadata)?);
+        Ok(create)
     }
 
     pub(crate) async fn create_table_as(
@@ -235,7 +240,7 @@ impl Engine {
             let plan = query_plan(handle, query.sql.clone(), relations, field_ids, None);
             return self.insert_job(handle, &database, table, plan).await;
         }
-        let (created, options) = self.write_new_table(create, &database, columns).await?;
+        let (created, options) = self.write_new_table(handle, create, &database, columns).await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let field_ids = created.schema.columns.iter().map(|column| column.id).collect();
         let new_table = NewTablePlan {

@@ -81,6 +81,7 @@ impl Engine {
         check_options(&options)?;
         new.properties = as_properties(&options);
         new.properties.extend(create.comment.clone().map(|comment| (COMMENT.to_owned(), comment)));
+        self.add_constraints(handle, create, &mut new).await?;
         self.tables.require_external_database(&name.catalog, &name.database).await?;
         match ExternalTable::create(self.tables.catalog_client(&name.catalog)?, name, new, handle.id).await? {
             (table, true) => Ok(table),

@@ -282,7 +282,8 @@ impl Engine {
             let or_replace = request.mode != IngestMode::Create && request.mode != IngestMode::CreateOrAppend;
             let mode = if or_replace { CreateMode::OrReplace } else { CreateMode::Create };
             let create = new_table(table, mode, schema)?;
-            let (created, options) = self.write_new_table(&create, &database, create.columns.clone()).await?;
+            let (created, options) =
+                self.write_new_table(handle, &create, &database, create.columns.clone()).await?;
             plan.field_ids = created.schema.columns.iter().map(|column| column.id).collect();
             plan.new_table = Some(NewTablePlan {
                 database: database.clone(),

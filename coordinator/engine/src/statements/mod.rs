@@ -5,6 +5,7 @@ pub(crate) mod adopt;
 pub(crate) mod alter_table;
 mod catalog;
 mod connections;
+mod constraints;
 pub(crate) mod copy;
 mod create_table;
 mod event_sources;

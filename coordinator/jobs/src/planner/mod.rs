@@ -8,9 +8,9 @@ mod content;
 pub mod copy;
 mod copy_files;
 pub mod copy_questions;
-mod duplicates;
 #[doc(hidden)]
 pub mod deliveries;
+mod duplicates;
 mod earlier_uploads;
 pub mod evolution;
 pub mod level;

@@ -5,6 +5,7 @@
 
 mod tallies;
 
+use iceberg::spec::TableMetadata;
 use sha2::{Digest, Sha256};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::catalog::Table;
@@ -20,7 +21,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::signatures;
 use stevedore_types::quote::literal;
-use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{Error, Result};
@@ -43,7 +44,8 @@ pub const CHANGED_UNDER_PURGE: &str = "skipped, although changed since the last 
 ///
 /// # Errors
 /// Internal if the plan cannot be encoded.
-pub fn fingerprint(plan: &CopyPlan, schema: &TableSchema) -> Result<String> {
+pub fn fingerprint(plan: &CopyPlan, table: &TableMetadata) -> Result<String> {
+    let schema = (TableSchema::from_metadata(table)?, checks::stored(table.properties())?);
     let CopyPlan {
         source,
         format,

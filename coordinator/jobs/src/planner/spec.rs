@@ -423,7 +423,7 @@ fn json(error: serde_json::Error) -> Error {
 }
 
 /// Describes a table for a worker, including the load's new columns but without an output location.
-pub(super) fn table_target(
+pub(crate) fn table_target(
     metadata: &TableMetadata,
     schema: &Schema,
     columns: &[Column],

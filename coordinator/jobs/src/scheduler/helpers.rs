@@ -73,8 +73,12 @@ impl Helpers {
             groups.entry(lane.view.group.clone()).or_default().push(lane);
         }
         for (group, lanes) in groups {
+            // Helpers receive the holder's spec, parts of which an older worker would ignore.
+            let holding =
+                workers.iter().filter(|worker| worker.group == group && holders.contains(&worker.id));
+            let level = holding.map(|worker| worker.level).fold(LEVEL, u32::max);
             let can_help =
-                |worker: &&WorkerView| worker.group == group && worker.level >= LEVEL && !worker.is_troubled;
+                |worker: &&WorkerView| worker.group == group && worker.level >= level && !worker.is_troubled;
             let idle = workers
                 .iter()
                 .filter(can_help)
@@ -196,5 +200,7 @@ mod tests {
         (all[1].running, all[2].is_troubled, all[3].level) = (1, true, 1);
         all[4].group = WorkerGroup::parse("etl").unwrap();
         assert_eq!(pass(&mut Helpers::default(), "A", &all), ["f"]);
+        all[0].level += 1;
+        assert_eq!(pass(&mut Helpers::default(), "A", &all), [""]);
     }
 }

@@ -7,7 +7,6 @@ use stevedore_state::ledger::LedgerChange;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::ids::{FileIndex, JobId};
-use stevedore_types::schema::TableSchema;
 
 use super::columns;
 use crate::planner::plan::{CopyPlan, JobPlan};
@@ -22,7 +21,7 @@ pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) 
         return Ok(None);
     }
     let metadata = columns::metadata_of(context, job).await?;
-    screening::fingerprint(plan, &TableSchema::from_metadata(&metadata)?).map(Some)
+    screening::fingerprint(plan, &metadata).map(Some)
 }
 
 /// Records the files of a job whose slices are accepted.

@@ -145,6 +145,7 @@ impl Resolver<'_> {
             | S::AlterTableDropColumn { table, .. }
             | S::AlterTableRenameColumn { table, .. }
             | S::AlterTableModifyColumns { table, .. }
+            | S::AlterTableConstraints { table, .. }
             | S::AlterTableAddColumn { table, .. }
             | S::AlterTableSetOptions { table, .. }
             | S::DropView { view: table, .. }

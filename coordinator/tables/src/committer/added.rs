@@ -17,7 +17,7 @@ use stevedore_types::{Error, Result};
 
 use super::manifests::{files_per_manifest, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
-use super::{Committer, failed};
+use super::{Committer, constraints, failed};
 
 /// Manifests written concurrently.
 const CONCURRENCY: usize = 4;
@@ -60,7 +60,9 @@ impl AddedFiles {
             spec.partition_type(&schema).map_err(|e| failed("binding the partition spec", e))?;
         let bounded = source_bounds::with_bound_fields(&schema)?;
         let layout = Arc::new(Layout { schema, bounded, spec_id, partition_type });
+        let checks = if json.is_empty() { Vec::new() } else { constraints::in_force(metadata)? };
         off_the_runtime(move || {
+            constraints::require_enforced(&checks, json.iter().map(|json| &**json))?;
             let (mut seen, mut change) = (HashSet::new(), Change::default());
             for json in &json {
                 let file = layout.parse(json)?;

@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 use self::widening::{check_widening, widened};
 use super::column_uses::{check_not_identifier, check_unused, contains, moved_properties};
 use super::pending::schema_updates;
-use super::{Committer, PendingCommit, check_writable};
+use super::{Committer, PendingCommit, check_writable, constraints};
 
 /// The prefix of the internal columns that row-changing statements carry alongside the table's columns.
 const OWN_PREFIX: &str = "__target_";
@@ -143,6 +143,7 @@ impl Committer {
         let (_, mut removed) = moved_properties(metadata, &field, None);
         // Keep the property with its exact type, because snapshots that have the column can still be read.
         removed.push(default_property(field.id));
+        removed.extend(constraints::dropped_with(metadata, field.id, &field.name)?);
         self.change_schema(metadata, schema, HashMap::new(), &removed).await
     }
 

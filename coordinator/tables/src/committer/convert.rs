@@ -10,7 +10,7 @@ use iceberg::spec::{MAIN_BRANCH, NestedField, Schema, TableMetadata, TableMetada
 use stevedore_iceberg::converted_fields::{Predecessor, predecessors};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, converts_to, default_property, type_property,
+    Column, ColumnChange, TableSchema, checks, converts_to, default_property, type_property,
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -83,6 +83,10 @@ impl Conversion {
             new.id = column.id;
             *field = new.into();
         }
+        let ids = || schema.as_struct().fields().iter().zip(&fields);
+        properties.extend(checks::renumbered(metadata.properties(), |id| {
+            Some(ids().find(|(old, _)| old.id == id)?.1.id)
+        }));
         Ok((rebuilt(&schema, fields)?, properties))
     }
 }

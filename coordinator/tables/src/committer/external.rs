@@ -16,7 +16,7 @@ use stevedore_iceberg::{encryption, partitioning, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::{Error, Result};
 
 use super::external_files::NewFiles;
@@ -25,7 +25,8 @@ use super::options::OPTION_PREFIX;
 use super::pending::build;
 use super::refs::refs_of;
 use super::{
-    Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name, external_limits, external_requirements,
+    Committer, EXTERNAL_PREFIX, PendingCommit, check_column_name, constraints, external_limits,
+    external_requirements,
 };
 use crate::rest_client::assigned_ids::CREATED_BY;
 
@@ -146,6 +147,9 @@ impl ExternalCommit {
         }
         let has_schema = self.updates.iter().any(|update| matches!(update, TableUpdate::AddSchema { .. }));
         check_properties(base.properties(), metadata.properties(), has_schema)?;
+        if constraints::in_force(base).is_ok() {
+            constraints::in_force(&metadata)?;
+        }
         check_field_ids(base, &metadata, reserved.last_field_id)?;
         check_supported(&metadata)?;
         Ok(Some(Applied { commit: self, metadata, privileges }))
@@ -306,7 +310,9 @@ pub(super) fn check_properties(
             .hint("set the warehouse option sse_kms_key_id, or the bucket's default encryption"));
     }
     let is_writable = |key: &str| {
-        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY].iter().any(|prefix| key.starts_with(prefix))
+        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX]
+            .iter()
+            .any(|prefix| key.starts_with(prefix))
             || (has_schema && key.starts_with("stevedore.field."))
     };
     let is_changed =

@@ -13,6 +13,8 @@ mod alter;
 mod append;
 mod column_uses;
 mod completeness;
+#[doc(hidden)]
+pub mod constraints;
 mod convert;
 mod create;
 mod evolve;

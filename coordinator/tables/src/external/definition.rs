@@ -99,14 +99,16 @@ impl ExternalTable {
         self.commit_properties(&moves).await.map_err(|failure| final_error(failure, context))
     }
 
-    /// Commits a change without a snapshot. Returns `Err` with the newer table if the change must be planned again.
+    /// Commits a change that adds no rows. Returns `Err` with the newer table if the change must be planned again.
     pub async fn alter(&self, pending: PendingCommit) -> Result<Result<Self, Self>> {
         let base = self.metadata();
         let wanted = pending.apply(base, None)?.metadata;
         let PendingCommit { mut requirements, updates, .. } = pending;
-        // Appends by others do not affect it.
-        requirements
-            .retain(|requirement| !matches!(requirement, TableRequirement::RefSnapshotIdMatch { .. }));
+        // Appends by others do not affect it, unless it has a fence.
+        if wanted.current_snapshot_id() == base.current_snapshot_id() {
+            requirements
+                .retain(|requirement| !matches!(requirement, TableRequirement::RefSnapshotIdMatch { .. }));
+        }
         let failure = match self.commit(&requirements, &for_catalog(updates, base, &wanted)?).await {
             Ok(table) => return table.with_assigned_ids(base, &wanted).await.map(Ok),
             Err(failure) => failure,
@@ -117,8 +119,10 @@ impl ExternalTable {
         let is_set = |(key, value)| {
             base.properties().get(key) == Some(value) || current.properties().get(key) == Some(value)
         };
+        let is_left = |key| !wanted.properties().contains_key(key) && current.properties().contains_key(key);
         if current.current_schema().as_struct() == wanted.current_schema().as_struct()
             && wanted.properties().iter().all(is_set)
+            && !base.properties().keys().any(is_left)
         {
             return Ok(Ok(table));
         }

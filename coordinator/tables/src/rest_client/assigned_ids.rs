@@ -1,15 +1,15 @@
-//! Moves the exact types and defaults of columns to the field ids that a catalog has assigned.
+//! Moves the exact types, defaults and constraints of columns to the field ids that a catalog has assigned.
 //!
 //! CREATE TABLE keys these properties by the ids 1…n, which most catalogs give to the columns. Nessie numbers nested fields in
 //! between. Such a table is corrected whenever it is loaded, until a commit has stored the correction. So its defaults are
 //! right even if CREATE TABLE was interrupted.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
 use stevedore_iceberg::table_updates;
-use stevedore_types::schema::{default_property, inferred_type_property, type_property};
+use stevedore_types::schema::{checks, default_property, inferred_type_property, type_property};
 
 /// The property of an external table with the id of the statement that created it.
 pub(crate) const CREATED_BY: &str = "stevedore.created-by";
@@ -18,8 +18,10 @@ const RENUMBERED: &str = "stevedore.field.renumbered";
 
 /// The updates that move the properties of each column from the first id to the second.
 pub(crate) fn moves(metadata: &TableMetadata, ids: impl Iterator<Item = (i32, i32)>) -> Vec<TableUpdate> {
-    let (mut updates, mut removals) = (HashMap::new(), Vec::new());
-    for (planned, assigned) in ids.filter(|(planned, assigned)| planned != assigned) {
+    let ids: BTreeMap<i32, i32> = ids.filter(|(planned, assigned)| planned != assigned).collect();
+    let (mut updates, mut removals) =
+        (checks::renumbered(metadata.properties(), |id| ids.get(&id).copied()), Vec::new());
+    for (planned, assigned) in ids {
         for key in [type_property, default_property, inferred_type_property] {
             if let Some(value) = metadata.properties().get(&key(planned)) {
                 updates.insert(key(assigned), value.clone());

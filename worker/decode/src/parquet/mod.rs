@@ -50,6 +50,8 @@ pub use passthrough::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, ColumnStats, EncodedChunk, EncodedColumn, EncodedRowGroup,
     Extremes, MIN_ROWS, ParquetLayout, PassthroughTarget, RowGroupColumn, SourceChunk, StoredPlan,
 };
+#[doc(hidden)]
+pub use passthrough::{ColumnValues, ValuesOf};
 pub use row_group::RowGroupDecoder;
 
 pub use crate::columnar::FileColumn;

@@ -70,5 +70,14 @@ pub(super) async fn encoded_row_group(
     columns.sort_by_key(|(index, _)| *index);
     let columns = columns.into_iter().map(|(_, column)| column).collect();
     let group = EncodedRowGroup { rows: plan.rows(), columns, input_bytes: task.input_bytes() };
-    Ok(Some(Content::Stored(Box::new(group), plan.row_numbers(task.first_row))))
+    let row_numbers = plan.row_numbers(task.first_row);
+    let (has_checks, file, task) = (target.defaults.has_checks(), Arc::clone(file), Arc::clone(task));
+    let checked = move || {
+        let values = |index| {
+            let bytes = bytes.of(&file.column_task(&task, &plan, index)).ok()?;
+            file.stored_values(&task, &bytes, &plan, index)
+        };
+        Ok(target.defaults.accepts(&group, &values).then(|| Content::Stored(Box::new(group), row_numbers)))
+    };
+    if has_checks { cpu.run(checked).await } else { checked() }
 }

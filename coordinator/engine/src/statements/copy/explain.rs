@@ -205,7 +205,7 @@ impl Engine {
             plan,
             manifest: manifest_scope(copy),
         };
-        let found = self.listed(&bound, &load_options, schema).await;
+        let found = self.listed(&bound, &load_options).await;
         let Some(found) = report.check("files", found) else { return report.finish() };
         if load_options.on_change == Some(OnChange::Error)
             && let Some((name, ..)) =
@@ -222,15 +222,11 @@ impl Engine {
         report.finish()
     }
 
-    async fn listed(
-        &self,
-        bound: &BoundCopy,
-        options: &LoadOptions,
-        schema: &TableSchema,
-    ) -> Result<ListingSummary> {
+    async fn listed(&self, bound: &BoundCopy, options: &LoadOptions) -> Result<ListingSummary> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
-        let fingerprint = async { fingerprint(&bound.plan, schema).map(Some) };
+        let fingerprint =
+            async { fingerprint(&bound.plan, &*self.tables.metadata_of(&bound.table).await?).map(Some) };
         let mut screening =
             Screening::open(&self.replica, &bound.table, &source, rule, options, fingerprint).await?;
         let (mut found, mut taken, mut listed) = (ListingSummary::default(), 0u32, 0usize);

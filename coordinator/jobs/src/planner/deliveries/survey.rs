@@ -46,15 +46,32 @@ impl<'a> Survey<'a> {
         options: &'a LoadOptions,
     ) -> Result<Self> {
         let verdicts = Arc::new(SourceLedger::open(&*replica.local(), table, source)?.verdicts);
-        let markers =
-            options.marker_file.as_ref().map(|name| MarkerFiles::new(source.store.clone(), &source.prefix, name));
-        Ok(Self { replica, source, options, rule, verdicts, markers, numbers: HashMap::new(), found: Vec::new() })
+        let markers = options
+            .marker_file
+            .as_ref()
+            .map(|name| MarkerFiles::new(source.store.clone(), &source.prefix, name));
+        Ok(Self {
+            replica,
+            source,
+            options,
+            rule,
+            verdicts,
+            markers,
+            numbers: HashMap::new(),
+            found: Vec::new(),
+        })
     }
 
     pub(super) fn listing(&self) -> Result<DataFiles> {
         let (replica, verdicts) = (self.replica.clone(), self.verdicts.clone());
         // A manifest outlives the files that PURGE deletes.
-        let was_loaded = move |path: &str| Ok(verdicts.ledger().loads(&*replica.local(), path)?.iter().any(|load| load.outcome == LoadOutcome::Loaded));
+        let was_loaded = move |path: &str| {
+            Ok(verdicts
+                .ledger()
+                .loads(&*replica.local(), path)?
+                .iter()
+                .any(|load| load.outcome == LoadOutcome::Loaded))
+        };
         Ok(self.source.files_to_load(self.options.manifest)?.collecting_faults(Box::new(was_loaded)))
     }
 
@@ -65,7 +82,8 @@ impl<'a> Survey<'a> {
             }
             return Ok(());
         }
-        let (cutoff_ms, mut listing) = (settled_until_ms(self.options, self.replica.clock()), self.listing()?);
+        let (cutoff_ms, mut listing) =
+            (settled_until_ms(self.options, self.replica.clock()), self.listing()?);
         while let Some(file) = listing.next().await? {
             let manifest = listing.manifest();
             self.add(&file, manifest, cutoff_ms).await?;
@@ -104,8 +122,10 @@ impl<'a> Survey<'a> {
     fn is_first_attempt(&self, FileEntry { path, version }: &FileEntry) -> Result<bool> {
         let view = &*self.replica.local();
         let status = self.verdicts.of(view, path, version)?.status;
-        Ok(matches!(self.rule.decide(self.options.on_change, status, &[], version, 0), ClaimOutcome::Claimed(_))
-            && self.verdicts.attempts(view, path, version, LoadOutcome::Failed)?.is_empty()
+        Ok(matches!(
+            self.rule.decide(self.options.on_change, status, &[], version, 0),
+            ClaimOutcome::Claimed(_)
+        ) && self.verdicts.attempts(view, path, version, LoadOutcome::Failed)?.is_empty()
             && self.verdicts.attempts(view, path, version, LoadOutcome::Empty)?.is_empty())
     }
 

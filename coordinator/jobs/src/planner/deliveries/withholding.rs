@@ -52,9 +52,11 @@ pub(crate) async fn withhold(
     let groups = by_fault(files, members, faults);
     for (fault, files) in &groups {
         for files in files.chunks(CHUNK) {
-            let error = fault.map_or_else(|| "the delivery changed while it was listed".to_owned(), Fault::to_string);
+            let error =
+                fault.map_or_else(|| "the delivery changed while it was listed".to_owned(), Fault::to_string);
             let file_at_fault = fault.map(|fault| fault.file.clone());
-            propose(replica, job, DeliveryStep::Withhold { files: files.to_vec(), error, file_at_fault }).await?;
+            propose(replica, job, DeliveryStep::Withhold { files: files.to_vec(), error, file_at_fault })
+                .await?;
         }
     }
     Ok(!groups.is_empty())

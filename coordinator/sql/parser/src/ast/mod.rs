@@ -52,6 +52,8 @@ use stevedore_types::ids::JobId;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
+#[doc(hidden)]
+pub use table::ConstraintChange;
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
 #[doc(hidden)]
 pub use task::{AlertOption, ConfigureWebhook, WebhookAction};
@@ -222,6 +224,12 @@ pub enum Statement {
     AlterTableDropMissingFiles {
         table: ObjectRef,
         if_exists: bool,
+    },
+    #[doc(hidden)]
+    AlterTableConstraints {
+        table: ObjectRef,
+        if_exists: bool,
+        change: Box<ConstraintChange>,
     },
     AlterTableDropColumn {
         table: ObjectRef,
@@ -566,6 +574,7 @@ impl Statement {
             Self::AlterTableDropColumn { .. } => "ALTER TABLE DROP COLUMN",
             Self::AlterTableRenameColumn { .. } => "ALTER TABLE RENAME COLUMN",
             Self::AlterTableModifyColumns { .. } => "ALTER TABLE MODIFY COLUMN",
+            Self::AlterTableConstraints { change, .. } => change.statement_name(),
             Self::AlterTableAddColumn { .. } => "ALTER TABLE ADD COLUMN",
             Self::AlterTableSetOptions { .. } => "ALTER TABLE SET OPTIONS",
             Self::CreateConnection { .. } => "CREATE CONNECTION",

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::schema::Column;
+use stevedore_types::schema::checks::Check;
+use stevedore_types::{Error, Result};
 
 use super::{AnalyzedQuery, CreateMode, ObjectRef};
 
@@ -34,6 +36,55 @@ pub struct CreateTable {
     pub as_query: Option<AnalyzedQuery>,
     /// LIKE: the table to copy columns, partitioning and options from. If set, the statement has none of its own.
     pub like: Option<ObjectRef>,
+}
+
+/// The released [`CreateTable`] cannot gain a field, so each constraint is stored as JSON in an option of this name.
+const CHECK: &str = "check";
+
+#[doc(hidden)]
+impl CreateTable {
+    pub fn add_checks(&mut self, checks: &[Check]) {
+        self.options.extend(checks.iter().map(|check| (CHECK.to_owned(), check.property().1)));
+    }
+
+    pub fn has_checks(&self) -> bool {
+        self.options.iter().any(|(name, _)| name == CHECK)
+    }
+
+    pub fn checks(&self) -> Result<Vec<Check>> {
+        let checks =
+            self.options.iter().filter(|(name, _)| name == CHECK).map(|(_, json)| serde_json::from_str(json));
+        checks
+            .collect::<Result<_, _>>()
+            .map_err(|e| Error::internal(format!("a constraint cannot be read: {e}")))
+    }
+
+    /// The options without the constraints.
+    pub fn table_options(&self) -> Vec<(String, String)> {
+        self.options.iter().filter(|(name, _)| name != CHECK).cloned().collect()
+    }
+}
+
+/// What ALTER TABLE does to the CHECK constraints.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConstraintChange {
+    Add(Check),
+    AddColumn { column: Column, if_not_exists: bool, checks: Vec<Check> },
+    Drop { name: String, if_exists: bool },
+}
+
+impl ConstraintChange {
+    pub fn adds(&self) -> bool {
+        !matches!(self, Self::Drop { .. })
+    }
+
+    pub(super) fn statement_name(&self) -> &'static str {
+        match self {
+            Self::Add(_) => "ALTER TABLE ADD CONSTRAINT",
+            Self::AddColumn { .. } => "ALTER TABLE ADD COLUMN",
+            Self::Drop { .. } => "ALTER TABLE DROP CONSTRAINT",
+        }
+    }
 }
 
 /// One field of PARTITION BY.

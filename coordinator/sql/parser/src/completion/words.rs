@@ -241,7 +241,7 @@ pub(super) const TYPES: &[&str] = &[
 ];
 
 /// Keywords that can follow a column's type.
-pub(super) const COLUMN: &[&str] = &["COMMENT", "DEFAULT", "NOT NULL", "NULL"];
+pub(super) const COLUMN: &[&str] = &["CHECK", "COMMENT", "DEFAULT", "NOT NULL", "NULL"];
 
 /// The keywords of the dialect, in alphabetical order.
 pub fn keywords() -> BTreeSet<&'static str> {

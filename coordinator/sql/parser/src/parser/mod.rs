@@ -6,6 +6,7 @@
 
 mod account;
 mod catalog;
+mod constraint;
 mod copy;
 mod insert;
 mod kill;

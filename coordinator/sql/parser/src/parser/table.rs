@@ -2,11 +2,13 @@
 
 use std::collections::HashSet;
 
+use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    CreateMode, CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform, Statement,
+    ConstraintChange, CreateMode, CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform,
+    Statement,
 };
 use crate::lexer::{Tok, Token};
 use crate::query;
@@ -15,6 +17,8 @@ use crate::syntax::{Parser, read_type, type_extent};
 const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
                              CHANGE_TRACKING, LOAD_FORMAT";
+
+const OTHER_CONSTRAINTS: &str = "constraints other than [CONSTRAINT name] CHECK (…)";
 
 impl<'a> Parser<'a> {
     pub(super) fn create_table(&mut self, or_replace: bool, transient: bool) -> Result<Statement> {
@@ -109,14 +113,16 @@ impl<'a> Parser<'a> {
     /// Parses `(col TYPE …, …)`. Returns a description of an unsupported feature, if it finds one.
     fn column_definitions(&mut self, create: &mut CreateTable) -> Result<Option<String>> {
         self.expect_sym("(")?;
-        let (mut unsupported, mut names) = (None, HashSet::new());
+        let (mut unsupported, mut names, mut checks) = (None, HashSet::new(), Vec::new());
         loop {
-            if let Some(what) = self.index_definition() {
+            if let Some(check) = self.check_constraint()? {
+                checks.push(check);
+            } else if let Some(what) = self.index_definition() {
                 unsupported = Some(what);
                 self.skip_to_comma()?;
             } else {
                 let token = self.peek();
-                let (column, missing) = self.column_definition()?;
+                let (column, missing) = self.column_definition(&mut checks)?;
                 unsupported = unsupported.or(missing);
                 if !names.insert(column.name.to_ascii_lowercase()) {
                     let error = Error::invalid(format!("duplicate column '{}'", column.name));
@@ -132,10 +138,11 @@ impl<'a> Parser<'a> {
             return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT, ',' or ')'"));
         }
         self.pos += 1;
+        create.add_checks(&checks);
         Ok(unsupported)
     }
 
-    /// `[ASYNC|SYNC] [INVERTED|NGRAM|VECTOR] INDEX name (…)` and constraints.
+    /// `[ASYNC|SYNC] [INVERTED|NGRAM|VECTOR] INDEX name (…)` and constraints other than CHECK.
     fn index_definition(&self) -> Option<String> {
         for kind in ["INVERTED", "NGRAM", "VECTOR", "SPATIAL", "ASYNC", "SYNC"] {
             if self.is_kw(kind)
@@ -147,13 +154,12 @@ impl<'a> Parser<'a> {
         if self.is_kw("PRIMARY") && self.is_kw_at(1, "KEY") {
             return Some("PRIMARY KEY".into());
         }
-        ((self.is_kw("CONSTRAINT") && !self.peek_at(2).is_some_and(|t| t.is_sym(",") || t.is_sym(")")))
-            || (self.is_kw("CHECK") && self.peek_at(1).is_some_and(|t| t.is_sym("("))))
-        .then(|| "constraints".into())
+        (self.is_kw("CONSTRAINT") && !self.peek_at(2).is_some_and(|t| t.is_sym(",") || t.is_sym(")")))
+            .then(|| OTHER_CONSTRAINTS.into())
     }
 
     /// Skips to the next `,` or `)` at this depth.
-    fn skip_to_comma(&mut self) -> Result<()> {
+    pub(super) fn skip_to_comma(&mut self) -> Result<()> {
         let mut depth = 0usize;
         while let Some(token) = self.peek() {
             match &token.tok {
@@ -168,9 +174,9 @@ impl<'a> Parser<'a> {
         Err(self.expected("')'"))
     }
 
-    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…']`, the attributes in any order.
-    fn column_definition(&mut self) -> Result<(Column, Option<String>)> {
-        let (attributes, unsupported) = self.column_attributes()?;
+    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)]`, the attributes in any order.
+    fn column_definition(&mut self, checks: &mut Vec<Check>) -> Result<(Column, Option<String>)> {
+        let (attributes, unsupported) = self.column_attributes(checks)?;
         let ColumnChange { name, ty, nullable, default, comment } = attributes;
         let Some(ty) = ty else {
             return Err(self.expected(&format!("the type of column '{name}'")));
@@ -180,9 +186,9 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a column definition in which only the name is required.
-    fn column_attributes(&mut self) -> Result<(ColumnChange, Option<String>)> {
+    fn column_attributes(&mut self, checks: &mut Vec<Check>) -> Result<(ColumnChange, Option<String>)> {
         let name = self.name("the name of a column")?.text;
-        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT"];
+        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT", "CHECK"];
         let has_type = !attributes.iter().any(|word| self.is_kw(word));
         let mut ty = None;
         if has_type {
@@ -214,17 +220,13 @@ impl<'a> Parser<'a> {
                 self.eat_sym("=");
                 let text = self.string("a comment in quotes")?;
                 self.once(&mut comment, text, "COMMENT", token)?;
-            } else if [
-                "AUTOINCREMENT",
-                "AUTO_INCREMENT",
-                "IDENTITY",
-                "UNIQUE",
-                "PRIMARY",
-                "REFERENCES",
-                "CHECK",
-            ]
-            .iter()
-            .any(|word| self.is_kw(word))
+            } else if let Some(check) = self.check_constraint()? {
+                checks.push(check);
+            } else if self.eat_kw("CHECK") {
+                return Err(self.expected("a condition in parentheses"));
+            } else if ["AUTOINCREMENT", "AUTO_INCREMENT", "IDENTITY", "UNIQUE", "PRIMARY", "REFERENCES"]
+                .iter()
+                .any(|word| self.is_kw(word))
                 || (self.is_kw("AS") && self.peek_at(1).is_some_and(|t| t.is_sym("(")))
             {
                 let word = self.name("an attribute")?.text.to_ascii_uppercase();
@@ -382,13 +384,23 @@ impl<'a> Parser<'a> {
             parser.skip_rest();
             Ok(Statement::NotSupportedYet(format!("ALTER TABLE {what}")))
         };
+        let constraints = |table, change| {
+            Ok(Statement::AlterTableConstraints { table, if_exists, change: Box::new(change) })
+        };
+        if let Some(change) = self.drop_constraint()? {
+            return constraints(table, change);
+        }
         if self.eat_kw("ADD") {
+            if let Some(check) = self.check_constraint()? {
+                return constraints(table, ConstraintChange::Add(check));
+            }
             if self.is_kw("CONSTRAINT") || (self.is_kw("ROW") && self.is_kw_at(1, "ACCESS")) {
-                return not_yet(self, "ADD CONSTRAINT");
+                return not_yet(self, &format!("ADD with {OTHER_CONSTRAINTS}"));
             }
             self.eat_kw("COLUMN");
             let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);
-            let (column, unsupported) = self.column_definition()?;
+            let mut checks = Vec::new();
+            let (column, unsupported) = self.column_definition(&mut checks)?;
             if let Some(what) = unsupported {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(what));
@@ -398,6 +410,9 @@ impl<'a> Parser<'a> {
             }
             if !self.at_end() {
                 return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT or the end of the statement"));
+            }
+            if !checks.is_empty() {
+                return constraints(table, ConstraintChange::AddColumn { column, if_not_exists, checks });
             }
             return Ok(Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column });
         }
@@ -462,7 +477,7 @@ impl<'a> Parser<'a> {
                 return not_yet(self, what);
             }
         }
-        Err(self.expected("ADD COLUMN, SET OPTIONS, DROP, RENAME or MODIFY"))
+        Err(self.expected("ADD COLUMN, ADD CONSTRAINT, SET OPTIONS, DROP, RENAME or MODIFY"))
     }
 
     /// After MODIFY: `[COLUMN] name [TYPE] [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'], …`.
@@ -471,7 +486,13 @@ impl<'a> Parser<'a> {
         loop {
             self.eat_kw("COLUMN");
             let token = self.peek();
-            let (change, unsupported) = self.column_attributes()?;
+            let mut checks = Vec::new();
+            let (change, unsupported) = self.column_attributes(&mut checks)?;
+            if !checks.is_empty() {
+                let error =
+                    Error::not_supported("CHECK in MODIFY COLUMN").hint("use ALTER TABLE … ADD CHECK (…)");
+                return Err(self.at_token(error, token));
+            }
             if let Some(what) = unsupported {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(what));
@@ -538,6 +559,8 @@ fn default_extent(tokens: &[Token]) -> usize {
                 if word.eq_ignore_ascii_case("COMMENT")
                     || word.eq_ignore_ascii_case("NULL")
                     || (word.eq_ignore_ascii_case("NOT") && next_is_null)
+                    || word.eq_ignore_ascii_case("CHECK")
+                    || word.eq_ignore_ascii_case("CONSTRAINT")
                     || word.eq_ignore_ascii_case("FIRST")
                     || word.eq_ignore_ascii_case("AFTER")
                 {

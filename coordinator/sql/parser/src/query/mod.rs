@@ -5,6 +5,7 @@
 //! names.
 
 mod aliases;
+mod check;
 mod dialect;
 mod flatten;
 mod mutation;
@@ -23,6 +24,7 @@ mod values;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+pub(crate) use check::analyze_check;
 use dialect::QueryDialect;
 pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
 use prepare::{Prepared, prepare};

@@ -46,6 +46,8 @@ const WORDS: &[&str] = &[
     "ALTER",
     "ADD",
     "COLUMN",
+    "CHECK",
+    "CONSTRAINT",
     "SET",
     "OPTIONS",
     "SHOW",

@@ -7,6 +7,7 @@
 //! row-by-row path, which reports the error. Memory use is the fetched bytes, one batch or page for each column in progress,
 //! and the encoded chunks.
 
+mod bounds;
 mod chunks;
 mod copyable;
 mod encodings;
@@ -31,6 +32,7 @@ use stevedore_types::error::Result;
 
 pub use self::chunks::{EncodedChunk, EncodedColumn, EncodedRowGroup, RowGroupColumn, SourceChunk};
 use self::encodings::{allows_chunk, allows_page_version};
+pub use self::values::Values as ColumnValues;
 use self::values::{encoded, sample};
 use super::chunks::GroupBytes;
 use super::file::{ParquetFile, RowGroupTask};
@@ -173,7 +175,22 @@ pub trait ColumnDefaults: Send + Sync {
     /// # Errors
     /// Fails if evaluating the default fails.
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef>;
+
+    /// Whether [`Self::accepts`] has work to do.
+    #[doc(hidden)]
+    fn has_checks(&self) -> bool {
+        false
+    }
+
+    /// Whether a row group is known to satisfy the table's constraints. CPU-bound.
+    #[doc(hidden)]
+    fn accepts(&self, _group: &EncodedRowGroup, _values: &ValuesOf<'_>) -> bool {
+        true
+    }
 }
+
+/// [`ParquetFile::stored_values`] for one row group.
+pub type ValuesOf<'a> = dyn Fn(usize) -> Option<ColumnValues<'a>> + 'a;
 
 /// The plan for writing each column of a row group to the table.
 #[derive(Debug)]
@@ -415,6 +432,27 @@ impl ParquetFile {
             None => None,
         };
         guarded(what, || Ok(make())).ok().flatten()
+    }
+
+    /// Decodes the values of [`Self::stored_column`]. Returns `None` for a default, which may differ each time.
+    #[doc(hidden)]
+    pub fn stored_values(
+        &self,
+        task: &RowGroupTask,
+        bytes: &GroupBytes,
+        plan: &StoredPlan,
+        index: usize,
+    ) -> Option<ColumnValues<'_>> {
+        match plan.columns.get(index)? {
+            ColumnStrategy::Copy { column, output, .. } | ColumnStrategy::Encode { column, output } => {
+                self.values(task, bytes, *column, *output, plan.wanted.as_ref())
+            }
+            ColumnStrategy::Null { output } => {
+                let ty = self.columns.outputs.get(*output)?.ty.to_arrow();
+                Some(Box::new(self.pieces(plan.rows).map(move |rows| Some(new_null_array(&ty, rows)))))
+            }
+            ColumnStrategy::Default => None,
+        }
     }
 
     /// The part of a row group that is needed for one table column.

@@ -273,7 +273,7 @@ fn range<T: Ord + Copy>(mut values: impl Iterator<Item = T>) -> Option<(T, T)> {
 }
 
 /// A big-endian integer of at most 16 bytes.
-fn decimal(bytes: &[u8]) -> i128 {
+pub(super) fn decimal(bytes: &[u8]) -> i128 {
     let negative = bytes.first().is_some_and(|byte| byte & 0x80 != 0);
     let mut whole = [if negative { 0xFF } else { 0 }; 16];
     if let Some(start) = whole.len().checked_sub(bytes.len()) {

@@ -21,7 +21,7 @@ const SAMPLE_ROWS: usize = 32 << 10;
 const SAMPLE_BYTES: usize = 32 << 20;
 
 /// Yields batches of values, or a `None` item for a batch with a bad row or damage.
-pub(super) type Values<'a> = Box<dyn Iterator<Item = Option<ArrayRef>> + 'a>;
+pub type Values<'a> = Box<dyn Iterator<Item = Option<ArrayRef>> + 'a>;
 
 impl ParquetFile {
     /// Returns the values of an output column in the `wanted` rows, or in all rows if that is `None`.

@@ -133,6 +133,9 @@ impl Rewriter {
             self.positions.push((qualifier, number, line_and_column_of(ident)));
             return;
         }
+        if let Some(references) = &mut self.references {
+            references.insert(line_and_column_of(ident), ident.value.to_lowercase());
+        }
         let name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
         if self.seen_columns.insert(name.clone()) {
             self.columns.push(name);

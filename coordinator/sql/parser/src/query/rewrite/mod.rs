@@ -10,7 +10,7 @@ mod parentheses;
 pub(super) mod relations;
 mod subqueries;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use expressions::{Qualifiers, literal};
@@ -56,6 +56,8 @@ pub(super) struct Rewriter {
     /// Columns read by name, in order of appearance.
     pub(super) columns: Vec<String>,
     seen_columns: HashSet<String>,
+    /// If set, receives the lower-case name of each column reference, by its position in the text.
+    pub(super) references: Option<HashMap<(u32, u32), String>>,
     is_view: bool,
     /// How much text the function rewrites have duplicated.
     copied_bytes: usize,
@@ -88,6 +90,7 @@ impl Rewriter {
             positions: Vec::new(),
             columns: Vec::new(),
             seen_columns: HashSet::new(),
+            references: None,
             is_view: prepared.is_view,
             copied_bytes: 0,
             error: None,

@@ -1,0 +1,64 @@
+//! CHECK constraints in CREATE TABLE and ALTER TABLE.
+
+use async_trait::async_trait;
+use futures::{FutureExt, TryStreamExt};
+use stevedore_jobs::constraints::{AlterConstraints, RunOnWorker, compile_request};
+use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
+use stevedore_proto::v1::QuerySpec;
+use stevedore_tables::committer::{NewTable, constraints};
+use stevedore_types::Result;
+use stevedore_types::schema::checks::LEVEL;
+
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::session::handle::StatementHandle;
+use crate::statement_results::key_of;
+
+impl Engine {
+    pub(crate) async fn alter_constraints(
+        &self,
+        handle: &StatementHandle,
+        table: &ObjectRef,
+        if_exists: bool,
+        change: &ConstraintChange,
+    ) -> Result<Execution> {
+        self.replica.require_level(LEVEL, "a CHECK constraint")?;
+        if let Some(table) = self.table_to_alter(handle, table, if_exists).await? {
+            if let ConstraintChange::AddColumn { column, .. } = change {
+                self.check_new_names(handle, &table, &[&column.name]).await?;
+            }
+            let (context, worker) = (&self.context(), &Relay(self, handle));
+            let alter =
+                AlterConstraints { context, statement: key_of(handle), table: &table, change, worker };
+            alter.run(table.external.as_ref()).boxed().await?;
+        }
+        Ok(Execution::nothing())
+    }
+
+    pub(super) async fn add_constraints(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+        new: &mut NewTable,
+    ) -> Result<()> {
+        if !create.has_checks() {
+            return Ok(());
+        }
+        self.replica.require_level(LEVEL, "a CHECK constraint")?;
+        let metadata = constraints::add_to_new(new, &create.table.name, create.checks()?)?;
+        if create.like.is_none() {
+            Relay(self, handle).run(compile_request(&metadata, &create.table.name)?).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs requests like queries, so that they are listed and can be cancelled.
+struct Relay<'a>(&'a Engine, &'a StatementHandle);
+
+#[async_trait]
+impl RunOnWorker for Relay<'_> {
+    async fn run(&self, spec: QuerySpec) -> Result<()> {
+        self.0.relay(self.1, &spec).await?.batches.try_next().await.map(drop)
+    }
+}

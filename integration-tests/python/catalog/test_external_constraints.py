@@ -1,0 +1,64 @@
+"""CHECK constraints on the tables of an external catalog."""
+
+import threading
+
+import pyarrow as pa
+
+from catalog import test_external_catalogs as external
+from stevedore_server import run
+from support.databend_clients import wait_until
+from support.mocks.catalog_proxy import error_response
+
+java, proxy, site, detached = external.java, external.proxy, external.site, external.detached
+
+
+def is_commit(request):
+    return request.is_commit
+
+
+def test_a_row_that_arrives_before_the_commit_is_checked(detached, proxy):
+    lake, table = detached, detached.create()
+    lake.attach(proxy.url)
+
+    def append_first(request):
+        table.append(pa.table({"id": [-1]}))
+        return proxy.forward(request)
+
+    proxy.on(is_commit, append_first, times=1)
+    assert "id = -1" in lake.error(f"ALTER TABLE {lake.t} ADD CHECK (id > 0)")
+    lake.sql(f"ALTER TABLE {lake.t} ADD COLUMN n INT CONSTRAINT c CHECK (n > id)")
+    proxy.on(is_commit, lambda _: error_response(403), times=1)
+    lake.error(f"ALTER TABLE {lake.t} DROP CONSTRAINT c")
+    assert "is violated" in lake.error(f"INSERT INTO {lake.t} VALUES (2, 1)")
+    table.refresh().update_schema().delete_column("n").commit()
+    assert "DROP CONSTRAINT c" in lake.error(f"INSERT INTO {lake.t} VALUES (2)")
+    lake.sql(f"ALTER TABLE {lake.t} DROP CONSTRAINT c")
+    lake.sql(f"INSERT INTO {lake.t} VALUES (2)")
+    assert lake.ids() == [-1, 2]
+
+
+def test_a_batch_that_a_new_constraint_overtakes_is_loaded_again(detached, proxy):
+    lake, is_written, is_added = detached, threading.Event(), threading.Event()
+    lake.attach(proxy.url)
+    lake.create()
+    lake.put("a.csv", 1, -1, 2)
+
+    def commit_batch(request):
+        is_written.set()
+        is_added.wait(60)
+        return proxy.forward(request)
+
+    def commit_constraint(request):
+        proxy.on(is_commit, commit_batch, times=1)
+        with lake.site.server.connect() as other:
+            copy = f"COPY INTO {lake.t} FROM {lake.stage} ON_ERROR = CONTINUE"
+            run(other, f"CREATE PIPE p AUTO_INGEST = TRUE MAX_DELAY = 0 AS {copy}")
+        is_written.wait(60)
+        return proxy.forward(request)
+
+    proxy.on(is_commit, commit_constraint, times=1)
+    lake.sql(f"ALTER TABLE {lake.t} ADD CHECK (id > 0)")
+    assert is_written.is_set()
+    is_added.set()
+    wait_until(lake.ids)
+    assert lake.ids() == [1, 2]
