@@ -15,8 +15,10 @@ const MAX_PARSED_BYTES: usize = 64 << 10;
 const PLAN_CODES: &[Code] = &[
     Code::AMBIGUOUS_DATES,
     Code::AMBIGUOUS_NUMBERS,
+    Code::CELL_VALUES,
     Code::CHANGED_FILE,
     Code::FILES_DIFFER,
+    Code::GARBLED_TEXT,
     Code::HEADER_GUESS,
     Code::LOAD_PLAN,
     Code::NOT_TABULAR,
@@ -27,6 +29,7 @@ const PLAN_CODES: &[Code] = &[
     Code::RECORD_PATH,
     Code::REQUIRED_OPTION,
     Code::SKIPPED_REVERTED,
+    Code::SKIPPED_ROWS,
     Code::TEXT_BECAUSE_OF_VALUE,
 ];
 

@@ -340,7 +340,17 @@ impl<'a> Work<'a> {
         error: Error,
     ) -> Result<()> {
         let request = LoadRequest { new_table: true, all_records: true, ..request };
-        let Ok(plan) = self.plan(&request).await else { return Err(error) };
+        let plan = match self.plan(&request).await {
+            Ok(plan) => plan,
+            Err(cause) if cause.has_code(&Code::AMBIGUOUS_NUMBERS) => return Err(cause),
+            Err(_) => return Err(error),
+        };
+        for note in plan.notes.iter().filter(|note| !sampled.notes.contains(note)) {
+            print_note(&hints::with_flags(&note.text));
+        }
+        if plan.format != sampled.format && plan.new_columns == sampled.new_columns {
+            return self.run_job(&plan, &request.files, ready, out).await;
+        }
         let Some(sql) =
             plan.create_table(Layout::OneLine).filter(|_| plan.new_columns != sampled.new_columns)
         else {
