@@ -23,6 +23,7 @@ mod ledger_status;
 mod lister;
 pub mod listing;
 mod loader;
+pub mod problems;
 mod reload;
 mod routes;
 mod selection;

@@ -66,7 +66,9 @@ def test_a_webhook_receives_only_failures_until_it_sets_events(sql, pipe):
         pipe.wait_for_status(loaded_files=1)
         pipe.write("a.csv", 2)
         hook.expect("INGEST_FAILED_FILE", fileName="a.csv")
-        assert " ".join(sorted(hook.accepted[0])) == "messageId messageType messages pipeName tenantId timestamp version"
+        assert (
+            " ".join(sorted(hook.accepted[0])) == "messageId messageType messages pipeName tenantId timestamp version"
+        )
 
         sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET EVENTS = ALL")
         sql(f"DROP TABLE {pipe.table}")

@@ -29,7 +29,7 @@ mod objects;
 pub(crate) mod pipe_files;
 mod pipe_status;
 mod pipes;
-pub(crate) mod problems;
+mod problems;
 mod show;
 pub(crate) mod snapshots;
 mod streams;

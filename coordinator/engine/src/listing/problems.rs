@@ -1,9 +1,7 @@
 //! What needs attention among the pipes, tasks and tables that a user may see.
 
-use chrono::{DateTime, Utc};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use stevedore_cluster::supervisor::blocking;
+use stevedore_pipes::problems::{DEFAULT_WARNING_HOURS, Problem, ProblemFilter, ProblemKind};
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::warnings::{self, Summary};
 use stevedore_state::{pipes, tasks};
@@ -15,41 +13,6 @@ use super::external_catalogs::loaded_tables;
 use super::load_history::may_select;
 use super::pipe_status::{PipeState, PipeStatus};
 use super::system_tables::all_tables;
-use crate::access::row_values::WITHHELD_ERROR;
-
-pub const DEFAULT_WARNING_HOURS: u32 = 24;
-
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct ProblemFilter {
-    /// Includes the load warnings of this many hours. The default is 24.
-    pub warning_hours: Option<u32>,
-}
-
-/// The most urgent is first. `failing` is about a task, `warning` about a table, and the others about a pipe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ProblemKind {
-    Stalled,
-    Failing,
-    FailedFiles,
-    Idle,
-    Warning,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Problem {
-    pub kind: ProblemKind,
-    pub database: Option<String>,
-    pub name: String,
-    pub cause: String,
-    pub load: Option<String>,
-    pub time: Option<DateTime<Utc>>,
-}
-
-fn problem(kind: ProblemKind, name: String, cause: String, time_ms: Option<UnixMillis>) -> Problem {
-    let time = time_ms.and_then(DateTime::from_timestamp_millis);
-    Problem { kind, database: None, name, cause, load: None, time }
-}
 
 fn of_pipe(name: String, status: PipeStatus) -> Option<Problem> {
     let (kind, cause) = match (status.execution_state, status.failed_file_count + status.skipped_file_count) {
@@ -65,7 +28,7 @@ fn of_pipe(name: String, status: PipeStatus) -> Option<Problem> {
         _ => (ProblemKind::Stalled, status.error.unwrap_or_default()),
     };
     let time = if kind == ProblemKind::Idle { None } else { status.last_pipe_error_timestamp };
-    Some(problem(kind, name, cause, time.map(|time| time.0)))
+    Some(Problem::new(kind, name, cause, time.map(|time| time.0)))
 }
 
 /// One for each table and code, under the privileges of the load history.
@@ -77,13 +40,8 @@ fn of_warnings(rights: &Rights, since_ms: UnixMillis) -> Result<Vec<Problem>> {
         let index = tables.binary_search_by_key(&last.table, |(_, table)| table.id).ok();
         let Some(index) = index.filter(|_| last.code.is_warning()) else { continue };
         let (database, table) = &tables[index];
-        let message = if may_select(rights, database, table)? { &last.message } else { WITHHELD_ERROR };
-        let file = last.file.map(|file| format!("file '{file}': ")).unwrap_or_default();
-        let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
-        let cause = format!("{file}{message} ({}{more})", last.code.as_str());
-        let problem = problem(ProblemKind::Warning, table.name.clone(), cause, Some(last.time_ms));
-        let (database, load) = (Some(database.clone()), last.job.map(|job| job.to_string()));
-        found.push(Problem { database, load, ..problem });
+        let last = last.seen_by(rights, may_select(rights, database, table)?)?;
+        found.push(Problem::of_warnings(database, &table.name, count, last));
     }
     Ok(found)
 }
@@ -104,7 +62,7 @@ impl Listings {
                 let failure = run.and_then(|run| Some((run.error?.to_string(), run.completed_on_ms)));
                 let wait = task.live.and(awaited.remark(&task.definition.warehouse)).map(|why| (why, None));
                 found.extend(
-                    failure.or(wait).map(|(why, ms)| problem(ProblemKind::Failing, task.name, why, ms)),
+                    failure.or(wait).map(|(why, ms)| Problem::new(ProblemKind::Failing, task.name, why, ms)),
                 );
             }
             if hours > 0 {

@@ -24,6 +24,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::AuditLog;
+#[doc(hidden)]
+pub use stevedore_pipes::problems::{DEFAULT_WARNING_HOURS, Problem, ProblemFilter, ProblemKind};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Error;
 
@@ -31,8 +33,6 @@ use crate::access::Authorizer;
 use crate::core::Engine;
 use crate::external::TableResolver;
 use crate::listing::Listings;
-#[doc(hidden)]
-pub use crate::listing::problems::{DEFAULT_WARNING_HOURS, Problem, ProblemFilter, ProblemKind};
 
 /// Converts milliseconds since 1970.
 pub fn time(ms: i64) -> DateTime<Utc> {

@@ -5,7 +5,9 @@ use serde_json::{Map, Value, json};
 use stevedore_state::alerts::{Detail, Group, Kind, Sender};
 use stevedore_state::pipes::{Alert, Pipe};
 use stevedore_state::tasks::Run;
+use stevedore_state::warnings::Warning;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::derived_id;
 use uuid::Uuid;
 
@@ -149,7 +151,7 @@ fn detail_json(detail: &Detail, sender: &Sender) -> Value {
         Detail::Warning(warning) => json!({
             "fileName": warning.file,
             "code": warning.code,
-            "message": warning.message,
+            "message": message_of(warning),
             "rejectedRows": warning.rejected_rows,
             "jobId": warning.job.map(|job| job.to_string()),
         }),
@@ -168,11 +170,19 @@ fn detail_text(detail: &Detail) -> String {
         }
         Detail::FailedRun(run) => run.error.as_ref().map(ToString::to_string).unwrap_or_default(),
         Detail::Warning(warning) => match &warning.file {
-            Some(name) => format!("file '{name}': {}", warning.message),
-            None => warning.message.clone(),
+            Some(name) => format!("file '{name}': {}", message_of(warning)),
+            None => message_of(warning).to_owned(),
         },
         Detail::Recovered { from, .. } => recovery_text(*from).to_owned(),
     }
+}
+
+/// A webhook must not learn the names of other users' streams.
+fn message_of(warning: &Warning) -> &str {
+    if warning.code == Code::APPEND_ONLY_STREAM {
+        return "the consumers of append-only streams keep removed rows; system.load_warnings names the streams";
+    }
+    &warning.message
 }
 
 fn recovery_text(from: Kind) -> &'static str {
