@@ -439,7 +439,13 @@ impl SliceRunner {
         let input = match self.prepare(source, target, table, settings, None).await? {
             Prepared::Input(input) => Input { checksums, ..*input },
             Prepared::Unreadable(errors) => {
-                states.iter_mut().for_each(|file| file.whole = true);
+                let on_warning = load_rules::LoadRules::from_settings(settings)?.on_warning;
+                for (file, task) in states.iter_mut().zip(&scan.files) {
+                    file.whole = true;
+                    if let Some(note) = source.listing_notes.get(&task.file) {
+                        file.skip_for(&on_warning, super::warnings::note_of(note));
+                    }
+                }
                 for (index, error) in errors {
                     let file = state_of(&mut states, index)?;
                     file.whole = false;

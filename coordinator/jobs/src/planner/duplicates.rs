@@ -133,6 +133,9 @@ impl<'a> Duplicates<'a> {
     /// Returns `None` if the content is unknown, or cannot be that of another file.
     async fn content_of(&mut self, file: &FileEntry) -> Result<Option<Content>> {
         let (size, listed) = (file.version.size, Content::of_listed(&file.path, &file.version));
+        if size == 0 {
+            return Ok(None);
+        }
         if listed.is_some() || size.max(MIN_READ_BYTES) > self.read_budget {
             return Ok(listed);
         }

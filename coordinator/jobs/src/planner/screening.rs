@@ -107,7 +107,7 @@ pub struct Screened {
     pub comparisons: Vec<(LoadId, Comparison)>,
     /// The load whose file PURGE had left, and this one has overwritten. The ledger does not record that yet.
     pub superseded: Option<LoadId>,
-    /// The notes on a file that is to be loaded, for ON_WARNING.
+    /// The notes on a file that is empty or to be loaded, for ON_WARNING.
     pub(super) notes: Vec<Note>,
 }
 
@@ -316,7 +316,10 @@ impl<'a> Screening<'a> {
             (Some(SkipReason::Rejected), _) => tallies.rejected.add(path),
             (Some(SkipReason::Reverted), _) => tallies.reverted.add(path),
             (Some(SkipReason::Empty), VersionStatus::Changed) if replaces => tallies.emptied.add(path),
-            (Some(SkipReason::Empty), _) => tallies.empty.add(path),
+            (Some(SkipReason::Empty), _) => {
+                tallies.empty.add(path);
+                screened.notes.push(Note::new(Code::EMPTY_FILE, "the file has 0 bytes"));
+            }
             // An upload's path includes a hash of its content: only the time of the upload has changed.
             (Some(SkipReason::Changed), _) if path.starts_with(UPLOAD_FOLDER) => {}
             (Some(SkipReason::Changed), _) if had_purge => tallies.changed_under_purge.add(path),

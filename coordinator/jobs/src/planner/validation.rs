@@ -50,6 +50,7 @@ impl ValidatedFiles {
             let mut screened = screening.screen(&file, selected.files.len() as u32).await?;
             match screened.outcome {
                 ClaimOutcome::Claimed(_) => {}
+                ClaimOutcome::Empty if on_warning.first_of(&screened.notes).is_some() => {}
                 // No later file in the listing would be loaded either.
                 ClaimOutcome::OverMaxFiles => break,
                 _ => continue,

@@ -39,7 +39,8 @@ pub(crate) fn claim(
     let ledger = TableLedger { table, generation: job.ledger_generation };
     let (has_marks, on_change) =
         (ledger.has_marks(writes.view())?, jobs::load_options(writes.view(), id)?.on_change);
-    let max_files = if jobs::deliveries::has_deliveries(writes.view(), id)? { None } else { spec.max_files };
+    let has_deliveries = jobs::deliveries::has_deliveries(writes.view(), id)?;
+    let max_files = if has_deliveries { None } else { spec.max_files };
     let other_names = OtherNames::of(writes.view(), table, &job, files)?;
     let mut skipped: BTreeMap<(SkipReason, Option<JobId>), SkippedFiles> = BTreeMap::new();
     let mut outcomes = Vec::with_capacity(files.len());
@@ -70,6 +71,14 @@ pub(crate) fn claim(
         let outcome = match own.map_or_else(decide, ClaimOutcome::Claimed) {
             // The job has claimed the same file under another path.
             ClaimOutcome::ClaimedBy(by) if by == id => ClaimOutcome::AlreadyLoaded,
+            // ON_WARNING skips it, and only a claimed file can fail. A delivery has already failed for it.
+            ClaimOutcome::Empty
+                if !has_deliveries
+                    && jobs::on_warning::listing_note(writes.view(), id, &file.path)?.is_some() =>
+            {
+                let not_empty = FileVersion { size: 1, ..file.version.clone() };
+                rule.decide(on_change, verdict.status, &verdict.entry.claims, &not_empty, job.files)
+            }
             outcome => outcome,
         };
         match outcome {

@@ -20,7 +20,7 @@ impl Input {
         let key = findings_key(&self.files[index]);
         let mut found = self.findings().map(|findings| findings.of_file(key)).unwrap_or_default();
         if has_no_records && self.should_have_records(index) {
-            found.notes.push(Note::new(Code::EMPTY_FILE, "the file has no rows"));
+            found.notes.push(Note::new(Code::EMPTY_FILE, "the file has no records"));
         }
         found
     }

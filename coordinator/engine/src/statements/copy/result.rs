@@ -70,7 +70,8 @@ impl ReportedFiles {
         if !reported || (self.failed_only && file.errors == 0) {
             return None;
         }
-        let errors = if self.tolerated { 0 } else { file.errors };
+        let has_failed_whole = file.status == FileStatusKind::Failed && file.first_error_line == 0;
+        let errors = if self.tolerated && !has_failed_whole { 0 } else { file.errors };
         let first = (errors > 0 && !file.first_error.is_empty()).then_some(file.first_error);
         let line = (errors > 0 && file.first_error_line > 0).then_some(file.first_error_line);
         let row = vec![file.name.clone().into(), file.rows.into(), errors.into(), first.into(), line.into()];
