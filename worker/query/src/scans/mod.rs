@@ -32,6 +32,7 @@ pub mod source_columns;
 mod source_filter;
 #[doc(hidden)]
 pub mod stage_files;
+mod stage_notes;
 pub mod stage_scan;
 pub(crate) mod stored_fields;
 pub(crate) mod stream_scan;

@@ -58,6 +58,7 @@ use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_n
 use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
+use super::stage_notes::StageNotes;
 use super::{hive_partitions, titles};
 use crate::planning::coercion::text::of_text_file;
 use crate::planning::fields::Origin;
@@ -229,6 +230,8 @@ pub struct StageTable {
     cast: CastOptions,
     /// The expected columns that each file is checked against.
     expected: Option<Arc<ExpectedColumns>>,
+    /// The number of fields that `*` selects from records without a header.
+    star_fields: Option<usize>,
     schema: SchemaRef,
     sources: Vec<StageColumnSource>,
     reader: Arc<dyn StageReader>,
@@ -260,7 +263,7 @@ impl StageTable {
         let mut columns = RelationColumns::default();
         let mut fields = Vec::new();
         let mut sources = Vec::new();
-        let mut expected = None;
+        let (mut expected, mut star_fields) = (None, None);
         let mut add = |name: String, ty: SqlType, source: StageColumnSource, hidden: bool| {
             if hidden {
                 columns.hidden.insert(name.clone());
@@ -294,6 +297,7 @@ impl StageTable {
             if needs_all || mentions.names.iter().any(|name| is_made_up(name)) {
                 for (index, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
                     let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(index));
+                    star_fields = mentions.star.then_some(index + 1);
                     add(name, ty, source, false);
                 }
             }
@@ -369,6 +373,7 @@ impl StageTable {
             format,
             cast,
             expected,
+            star_fields,
             schema: Arc::new(Schema::new(fields)),
             sources,
             reader,
@@ -440,6 +445,10 @@ impl Scan for StageTable {
         // A JSON field beyond the sample matters only if the columns of the * are used.
         spec.expected =
             self.expected.clone().filter(|_| !self.format.kind.is_json() || self.are_all_named(&sources));
+        if self.star_fields.is_some_and(|fields| fields <= spec.columns.len()) {
+            // Longer records are accepted, with a warning.
+            (spec.record_fields, spec.format.error_on_column_count_mismatch) = (self.star_fields, false);
+        }
         spec.sampled = self.format.kind.is_json();
         if let Some(limit) = limit {
             spec.batch_rows = spec.batch_rows.min(limit.max(1));
@@ -624,7 +633,9 @@ impl StageExec {
                 cursor.advance_by(batch.rows.input_bytes);
             }
         };
-        self.reader.read(scan, self.spec.clone(), self.filter.clone()).inspect_ok(count).boxed()
+        let notes = StageNotes::new(&scan.files, Arc::clone(&self.progress));
+        let spec = DecodeSpec { findings: Some(Arc::clone(&notes.findings)), ..self.spec.clone() };
+        notes.after(self.reader.read(scan, spec, self.filter.clone()).inspect_ok(count).boxed())
     }
 }
 
