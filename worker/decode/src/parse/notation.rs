@@ -12,12 +12,17 @@ pub use super::amount::Currency;
 use super::amount::with_plain;
 use super::datetime::{DateParts, INVALID_DATE, INVALID_TIMESTAMP, days_from_date, digits, full_year};
 use super::decimal::Digits;
+use super::epoch_unit::Epochs;
 use super::pattern::{self, Fields};
 use super::values::{DateText, TimestampText, ValueText};
 use super::{Reason, trim};
 
 pub(super) const NOT_IN_DATE_FORMAT: Reason = "not a valid date in the DATE_FORMAT";
 pub(super) const NOT_IN_TIMESTAMP_FORMAT: Reason = "not a valid timestamp in the TIMESTAMP_FORMAT";
+const DAY_SERIAL: Reason =
+    "the cell is a number, not a date; give it a date format, or set EPOCH_UNIT if it counts from 1970";
+/// Excel's number for the day after 9999-12-31.
+const MAX_DAY_SERIAL: f64 = 2_958_466.0;
 
 /// How numbers and dates are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -68,6 +73,12 @@ impl Notation {
         self.separator != DecimalSeparator::Point
             || self.thousands.is_some()
             || !self.currency.as_bytes().is_empty()
+    }
+
+    /// Whether a date that has lost its display format appears as a number of days.
+    #[doc(hidden)]
+    pub fn has_day_serials(&self) -> bool {
+        self.source == Some(FormatKind::Xlsx)
     }
 
     /// Whether DATE_FORMAT or TIMESTAMP_FORMAT is set.
@@ -190,12 +201,25 @@ pub(crate) struct FormattedTimestamp {
     pub(crate) iso: TimestampText,
 }
 
+impl FormattedTimestamp {
+    /// A workbook's dates count from 1900 or from 1904, so such a number is ambiguous. As seconds, it would be in early 1970.
+    fn is_day_serial(&self, text: &[u8]) -> bool {
+        let is_in_range = |plain: &[u8]| {
+            lexical_core::parse(trim(plain)).is_ok_and(|days: f64| days.abs() < MAX_DAY_SERIAL)
+        };
+        self.notation.has_day_serials()
+            && !matches!(self.iso.epochs, Epochs::Stated { .. })
+            && (is_in_range(text) || with_plain(text, &self.notation, is_in_range) == Some(true))
+    }
+}
+
 impl ValueText for FormattedTimestamp {
     type Arrow = TimestampMicrosecondType;
 
     fn parse(&self, text: &[u8]) -> Result<i64, Reason> {
         let instant = match self.notation.declared_date(text, true) {
             Some(parts) => parts.ok_or(INVALID_TIMESTAMP).and_then(|parts| parts.instant(self.iso.zone)),
+            None if self.is_day_serial(text) => Err(DAY_SERIAL),
             None => self.iso.parse(text),
         };
         match instant {

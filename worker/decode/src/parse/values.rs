@@ -135,7 +135,9 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         }
         SqlType::Date if is_iso => checked(DateText, ty, rules, then),
         SqlType::Date => checked(FormattedDate(rules.notation), ty, rules, then),
-        SqlType::Timestamp | SqlType::TimestampTz if is_iso => checked(iso(), ty, rules, then),
+        SqlType::Timestamp | SqlType::TimestampTz if is_iso && !rules.notation.has_day_serials() => {
+            checked(iso(), ty, rules, then)
+        }
         SqlType::Timestamp | SqlType::TimestampTz => {
             checked(FormattedTimestamp { notation: rules.notation, iso: iso() }, ty, rules, then)
         }

@@ -39,6 +39,7 @@ impl ValueFormat {
     pub(super) fn affects(&self, to: &SqlType) -> bool {
         let has_dates = self.notation.has_patterns() || self.notation.date_order != DateOrder::Ymd;
         match to {
+            SqlType::Timestamp | SqlType::TimestampTz if self.notation.has_day_serials() => true,
             SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz => has_dates || self.epochs.is_some(),
             SqlType::Binary => self.notation.binary.is_some(),
             SqlType::Array(element) => self.affects(element),
