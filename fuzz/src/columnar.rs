@@ -51,6 +51,9 @@ fn spec(
     };
     let mut spec = DecodeSpec::new(format, wanted);
     spec.batch_rows = if u.arbitrary()? { 3 } else { 8192 };
+    if mode % 2 == 1 && u.arbitrary()? {
+        spec.rescue_into("rescued");
+    }
     Ok(spec)
 }
 

@@ -35,6 +35,7 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
         "HEADER_PREFIX" => u.choose(&COMMENTS)?,
         "FOOTER_PATTERN" => u.choose(&["^a", "[0-9]$", "^$"])?,
         "SKIP_FOOTER" | "FIELD_GAP" => u.choose(&["0", "1", "2"])?,
+        "FIELD_COUNT" => u.choose(&["1", "2", "5"])?,
         "FIELD_WIDTHS" => {
             let widths = (0..u.int_in_range(1..=4)?).map(|_| u.int_in_range(1..=9_u8).map(|n| n.to_string()));
             return Ok(OptionValue::List(widths.collect::<Result<_>>()?));
@@ -156,5 +157,8 @@ pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeS
     spec.cast.invalid_json_as_null = flags & 8 != 0;
     spec.batch_rows = if flags & 16 == 0 { 8192 } else { 3 };
     spec.max_nesting = 64;
+    if flags & 0xc0 == 0x40 {
+        spec.rescue_into("rescued");
+    }
     Ok(spec)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arbitrary::Unstructured;
-use arrow::array::RecordBatch;
+use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::concat_batches;
 use bytes::Bytes;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
@@ -61,6 +61,15 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
     for batch in &batches {
         assert_eq!(batch.batch.num_rows(), batch.row_numbers.len());
         assert_eq!(batch.batch.num_rows(), batch.lines.len());
+        if spec.rescues {
+            let rescued = batch.batch.column(columns - 1).as_string::<i32>();
+            assert!(
+                rescued
+                    .iter()
+                    .flatten()
+                    .all(|json| serde_json::from_str::<&serde_json::value::RawValue>(json).is_ok())
+            );
+        }
         assert!(batch.batch.num_rows() <= spec.batch_rows);
         for (column, defaulted) in batch.defaulted.iter().enumerate() {
             for (row, number) in batch.row_numbers.iter().enumerate() {

@@ -231,11 +231,12 @@ impl Generator {
     /// `filtered` is the probability of a filter.
     fn options(&mut self, filtered: f64) -> Options {
         use Opt::*;
-        let groups: [(f64, &[Opt]); 6] = [
+        let groups: [(f64, &[Opt]); 7] = [
             (0.8, &[Continue, Continue, Continue, SkipFile]),
             (0.4, &[Rejects]),
             (0.55, &[Replace, Replace, Replace, Append, SkipChanged, FailChanged]),
             (0.45, &[Purge]),
+            (if self.contents.contains(&Content::Wide) { 0.5 } else { 0.05 }, &[Rescue, Rescue, FieldCount]),
             (if self.has_markers { 0.7 } else { 0.0 }, &[Marker]),
             (filtered, &[FirstDay, FirstDay, RowFilter, Pattern]),
         ];

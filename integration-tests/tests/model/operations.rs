@@ -104,6 +104,10 @@ pub enum Opt {
     /// ON_WARNING = SKIP_FILE for the warnings about a file's content.
     SkipWarned,
     AbortWarned,
+    /// RESCUED_DATA_COLUMN. Takes effect without a WHERE.
+    Rescue,
+    /// FIELD_COUNT = 2.
+    FieldCount,
     Purge,
     Marker,
     /// Takes effect with `Marker`, and without another ON_ERROR.
@@ -116,6 +120,10 @@ pub enum Opt {
     RowFilter,
     Events,
     SmallBatches,
+}
+
+pub fn rescues(options: &Options) -> bool {
+    options.contains(&Opt::Rescue) && !options.contains(&Opt::FirstDay) && !options.contains(&Opt::RowFilter)
 }
 
 pub fn skips_deliveries(options: &Options) -> bool {

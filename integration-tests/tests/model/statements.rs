@@ -3,11 +3,15 @@
 use stevedore_integration_tests::site::{STAGE, create_pipe};
 use uuid::Uuid;
 
-use super::operations::{Dml, Op, Opt, Options, Reversal, skips_deliveries};
+use super::operations::{Dml, Op, Opt, Options, Reversal, rescues, skips_deliveries};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
-const COLUMNS: &str = "(id INT CHECK (id >= 0), v VARCHAR, n INT CHECK (n::INT = 0), p TUPLE(a INT), token VARCHAR DEFAULT uuid())";
+const COLUMNS: &str = "(id INT CHECK (id >= 0), v VARCHAR, n INT CHECK (n::INT = 0), p TUPLE(a INT), \
+                       rest VARIANT, token VARCHAR DEFAULT uuid())";
+
+const FORMAT: &str =
+    "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT MEMBER_PATTERN = 'selected.csv'";
 
 /// No delivery is a duplicate or empty, so those codes must never stop one.
 const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, empty_file)";
@@ -37,6 +41,8 @@ pub fn copy(options: &Options) -> String {
             Opt::FailChanged => clauses.push("ON_CHANGE = ERROR"),
             Opt::SkipWarned => clauses.extend(["ON_WARNING = SKIP_FILE", WARNINGS]),
             Opt::AbortWarned => clauses.extend(["ON_WARNING = ABORT", WARNINGS]),
+            Opt::Rescue => clauses.extend(rescues(options).then_some("RESCUED_DATA_COLUMN = rest")),
+            Opt::FieldCount => clauses.extend(["FILE_FORMAT = (", FORMAT, "FIELD_COUNT = 2)"]),
             Opt::Purge => clauses.push("PURGE = TRUE"),
             Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
             Opt::SkipDelivery => {
@@ -57,8 +63,9 @@ pub fn of(intent: &Intent) -> String {
         let tokens: String = intent.tokens.iter().map(|token| format!(", '{token}'")).collect();
         format!("token IN (''{tokens})")
     };
-    let copy_of =
-        |table: &str| format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, NULL, token FROM {table}");
+    let copy_of = |table: &str| {
+        format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, NULL, rest, token FROM {table}")
+    };
     let name = unique_name();
     match &intent.op {
         Op::Load(_, options) => copy(options),
@@ -122,6 +129,6 @@ pub fn create_table() -> String {
 pub fn create_stage() -> String {
     format!(
         "CREATE OR REPLACE STAGE s URL = 's3://{STAGE}' CONNECTION = (CONNECTION_NAME = 'lake') \
-         FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT MEMBER_PATTERN = 'selected.csv')"
+         FILE_FORMAT = ({FORMAT})"
     )
 }

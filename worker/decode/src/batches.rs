@@ -119,6 +119,7 @@ fn text_bytes(array: &ArrayRef) -> Option<usize> {
 /// Builds the batches of one block.
 pub(crate) struct BatchAssembler<'a> {
     plan: &'a BatchPlan,
+    most_rows: usize,
     builders: Vec<Box<dyn Builder>>,
     defaulted: Vec<Vec<usize>>,
     rejects: Rejects,
@@ -155,6 +156,7 @@ impl<'a> BatchAssembler<'a> {
             .collect::<Result<Vec<_>>>()?;
         Ok(Self {
             plan,
+            most_rows: plan.most_rows,
             defaulted: vec![Vec::new(); builders.len()],
             builders,
             rejects: Rejects::new(&plan.spec),
@@ -168,9 +170,14 @@ impl<'a> BatchAssembler<'a> {
         })
     }
 
+    /// Makes batches smaller if each row may have this many bytes that are not in the block.
+    pub(crate) fn reserve_per_row(&mut self, bytes: usize) {
+        self.most_rows = (DecodeSpec::BATCH_BYTES / bytes.max(1)).clamp(1, self.most_rows);
+    }
+
     /// The number of rows that still fit in the batch.
     pub(crate) fn remaining_rows(&self) -> usize {
-        self.plan.most_rows - self.lines.len()
+        self.most_rows - self.lines.len()
     }
 
     /// Rejects a record of the run that is passed to [`BatchAssembler::append`] next.

@@ -173,7 +173,8 @@ impl Fault {
                 ANY_COUNT,
             )),
             FaultKind::TooManyFields => Some((
-                "to load rows with missing or extra fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
+                "to drop the last fields of such rows, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE; if a header lacks \
+                 its first name, skip it with SKIP_HEADER and load by position instead",
                 ANY_COUNT,
             )),
             _ => None,

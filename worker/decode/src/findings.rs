@@ -89,6 +89,7 @@ struct Found {
     notes: Vec<Note>,
     /// The positions of the columns that no JSON or XML record so far has; `None` before the first record.
     absent: Option<Vec<usize>>,
+    has_rescued_fields: bool,
     has_unread_parts: bool,
 }
 
@@ -110,7 +111,9 @@ impl Found {
     /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, or if the format
     /// does not expect missing fields.
     fn conclude_absent(&mut self, spec: &DecodeSpec) {
-        let counts = spec.expects_all_fields() || self.names.contains_key(&Finding::UnmatchedField);
+        let counts = spec.expects_all_fields()
+            || self.has_rescued_fields
+            || self.names.contains_key(&Finding::UnmatchedField);
         for column in self.absent.take().filter(|_| counts).unwrap_or_default() {
             self.add(Finding::MissingColumn, &cut(&spec.columns[column].name));
         }
@@ -196,6 +199,10 @@ impl Findings {
     /// Reports a file whose records are loaded whole into one column.
     pub fn add_whole_records(&self, file: &str) {
         self.add(Finding::WholeRecords, file);
+    }
+
+    pub(crate) fn add_rescued_fields(&self) {
+        lock(&self.found).has_rescued_fields = true;
     }
 
     pub(crate) fn add_unread_parts(&self) {

@@ -31,6 +31,7 @@ pub mod parquet;
 pub mod parse;
 pub mod record_fields;
 mod released_messages;
+mod rescue;
 pub mod sniff;
 pub mod source_records;
 pub mod spec;

@@ -137,6 +137,9 @@ pub struct DecodeSpec {
     /// Whether batches also carry the fields of their row errors.
     #[doc(hidden)]
     pub keeps_faults: bool,
+    /// Whether the last column gets the fields that the others do not take. See [`DecodeSpec::rescue_into`].
+    #[doc(hidden)]
+    pub rescues: bool,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
@@ -199,6 +202,7 @@ impl DecodeSpec {
             records_per_member: None,
             keeps_records: false,
             keeps_faults: false,
+            rescues: false,
             case_sensitive: false,
             of_table: false,
             evolves: false,
@@ -215,6 +219,25 @@ impl DecodeSpec {
         }
     }
 
+    /// Appends the RESCUED_DATA_COLUMN.
+    #[doc(hidden)]
+    pub fn rescue_into(&mut self, name: &str) {
+        self.rescues = true;
+        self.columns.push(OutputColumn {
+            name: name.to_owned(),
+            ty: Some(SqlType::Variant),
+            source: ColumnSource::WholeRow,
+            nullable: true,
+            has_default: false,
+        });
+    }
+
+    /// All columns but the RESCUED_DATA_COLUMN.
+    #[doc(hidden)]
+    pub fn matched_columns(&self) -> &[OutputColumn] {
+        &self.columns[..self.columns.len().saturating_sub(self.rescues.into())]
+    }
+
     /// Whether a file that has none of the columns is an error. With schema evolution it is not, because the table adopts the
     /// file's columns.
     pub fn must_share(&self) -> bool {
@@ -224,7 +247,7 @@ impl DecodeSpec {
     /// The error for a file that has none of the table's columns. `names` are the file's columns.
     pub fn nothing_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a str>) -> Error {
         let relating = Some(self.relating_columns()).filter(|columns| !columns.is_empty());
-        let relating = relating.unwrap_or_else(|| (0..self.columns.len()).collect());
+        let relating = relating.unwrap_or_else(|| (0..self.matched_columns().len()).collect());
         let wanted =
             relating.into_iter().map(|index| &self.columns[index]).map(|column| match &column.source {
                 ColumnSource::Name(name) => name.as_str(),
@@ -245,7 +268,7 @@ impl DecodeSpec {
     /// The indexes of the columns of which a file must have one. Empty if any file is accepted.
     #[doc(hidden)]
     pub fn relating_columns(&self) -> Vec<usize> {
-        let all = 0..self.columns.len();
+        let all = 0..self.matched_columns().len();
         match &self.shared {
             SharedColumn::UnlessEvolving if self.must_share() => all.collect(),
             SharedColumn::Besides(new) if self.of_table => {
@@ -297,7 +320,9 @@ impl DecodeSpec {
 
     /// Reports a file's field that matched no column, if columns are matched to a table by name.
     pub(crate) fn report_unmatched(&self, field: &str, omitted: &OmittedColumns) {
-        if self.table.is_some() && !omitted.contains(field) {
+        if let Some(findings) = self.findings.as_ref().filter(|_| self.rescues) {
+            findings.add_rescued_fields();
+        } else if self.table.is_some() && !omitted.contains(field) {
             self.report(Finding::UnmatchedField, field);
         }
     }

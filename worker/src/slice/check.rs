@@ -32,7 +32,7 @@ use stevedore_types::{Error, Result, rejects};
 use super::copy::{Input, Prepared, Ready};
 use super::unreadable::for_load;
 use super::{SliceRunner, missing, parse_target};
-use crate::transform::{RejectedRow, target_columns, zero_text};
+use crate::transform::{RejectedRow, rescued_column, target_columns, zero_text};
 
 /// The rows of a check and their schema.
 pub type Checked = (SchemaRef, BoxStream<'static, Result<RecordBatch>>);
@@ -150,7 +150,7 @@ impl SliceRunner {
                     },
                 }
             }
-            _ => stream::iter([self.columns_of(check, source, target, &table).await]).boxed(),
+            _ => stream::iter([self.columns_of(check, source, target, &table, settings).await]).boxed(),
         };
         Ok((schema, stream))
     }
@@ -173,6 +173,7 @@ impl SliceRunner {
         source: &CopySource,
         target: &TableTarget,
         table: &TableSchema,
+        settings: &HashMap<String, String>,
     ) -> Result<RecordBatch> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
@@ -186,7 +187,10 @@ impl SliceRunner {
         add_inferred(scan, &mut inferred);
         // A load reads Hive partition values as strings.
         inferred.iter_mut().skip(names.in_files).for_each(|column| column.ty = SqlType::String);
-        let matched = match_columns(&targets, table, &inferred, &format, names);
+        let mut matched = match_columns(&targets, table, &inferred, &format, names);
+        if let Some(column) = rescued_column(table, settings)? {
+            mark_rescued(&mut matched, column, &inferred[names.in_files..]);
+        }
         columns_batch(&matched)
     }
 
@@ -403,7 +407,7 @@ fn match_columns(
         false => find_by_name(column),
     };
     let forgiving = if by_place {
-        !format.error_on_column_count_mismatch
+        !format.error_on_column_count_mismatch || format.field_count == names.in_files
     } else {
         format.missing_field_as != MissingFieldAs::Error
     };
@@ -478,6 +482,19 @@ fn match_columns(
         });
     }
     matched
+}
+
+/// Marks the RESCUED_DATA_COLUMN and the fields that it gets, which do not include the Hive partitions.
+fn mark_rescued(matched: &mut [Matched], column: &Column, partitions: &[InferredColumn]) {
+    for row in matched {
+        if row.column.as_ref() == Some(&column.name) {
+            (row.status, row.source) = ("rescued", None);
+        } else if row.column.is_none()
+            && !partitions.iter().any(|partition| row.source.as_ref() == Some(&partition.name))
+        {
+            row.status = "rescued";
+        }
+    }
 }
 
 fn columns_batch(matched: &[Matched]) -> Result<RecordBatch> {

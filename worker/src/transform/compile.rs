@@ -70,10 +70,12 @@ impl Transform {
         cast.lossless = request.lossless;
         cast.notation = Notation::of(request.format);
         let now = stevedore_types::statement_start::of(request.settings);
-        let targets = target_columns(request.table, request.field_ids)?;
+        let mut targets = target_columns(request.table, request.field_ids)?;
+        let (matched, rescued) = (targets.len(), rescued_column(request.table, request.settings)?);
+        targets.extend(rescued);
         let casts: Vec<CastOptions> = targets.iter().map(|column| rules.cast_of(column, &cast)).collect();
         let mut compiled = if request.sql.is_empty() {
-            by_match(&request, &targets)
+            by_match(&request, &targets, matched)
         } else {
             by_select(&state, &request, &targets, &casts, now).await?
         };
@@ -188,6 +190,17 @@ pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> R
     field_ids.iter().map(column).collect()
 }
 
+/// The RESCUED_DATA_COLUMN of a load. It is not among the target columns.
+pub(crate) fn rescued_column<'a>(
+    table: &'a TableSchema,
+    settings: &HashMap<String, String>,
+) -> Result<Option<&'a Column>> {
+    let name = stevedore_types::load_rules::LoadRules::from_settings(settings)?.rescued_data_column;
+    let missing =
+        |name| Error::invalid(format!("the RESCUED_DATA_COLUMN '{name}' is no longer in the table"));
+    name.map(|name| table.column(&name).ok_or_else(|| missing(name))).transpose()
+}
+
 /// Whether a column has a value for FIELD_DEFAULT: its DEFAULT or, if it is NOT NULL, the zero of its type. With schema
 /// evolution, columns missing from a file get their defaults regardless of MISSING_FIELD_AS, but that must not turn into a zero
 /// for a NOT NULL column.
@@ -196,12 +209,13 @@ fn has_default(column: &Column, request: &TransformRequest<'_>) -> bool {
     column.default.is_some() || !column.nullable && is_asked_for
 }
 
-fn by_match(request: &TransformRequest<'_>, targets: &[&Column]) -> Compiled {
+/// The target after the first `matched`, if any, is the RESCUED_DATA_COLUMN.
+fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize) -> Compiled {
     let positional = request.format.is_positional();
     let mut columns: Vec<OutputColumn> = Vec::new();
     let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
     let (mut decoded, mut of_file) = (Vec::new(), Vec::new());
-    for (index, column) in targets.iter().enumerate() {
+    for (index, column) in targets[..matched].iter().enumerate() {
         let folder =
             request.folders.of_column(column, request.case_sensitive).map(|folder| HivePartitionColumn {
                 folder: folder.to_owned(),
@@ -232,6 +246,7 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column]) -> Compiled {
         });
         decoded.push(index);
     }
+    decoded.extend(matched..targets.len());
     // The input order, with decoded columns first.
     let order: Vec<usize> = decoded.iter().chain(&of_file).copied().collect();
     let fields: Vec<Field> = order
@@ -249,6 +264,9 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column]) -> Compiled {
     let sources = places.into_iter().map(source).collect();
     let fields = columns.len();
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
+    if let Some(rescued) = targets.get(matched) {
+        spec.rescue_into(&rescued.name);
+    }
     spec.of_table = !positional;
     if positional {
         spec.record_fields = Some(fields);

@@ -29,7 +29,7 @@ use std::sync::atomic::AtomicBool;
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, SchemaRef};
 pub(crate) use checks::Checks;
-pub(crate) use compile::target_columns;
+pub(crate) use compile::{rescued_column, target_columns};
 use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;

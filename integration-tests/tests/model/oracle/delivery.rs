@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::Oracle;
 use crate::model::content::{self, Content};
-use crate::model::operations::{LOCAL, Op, Opt, Options, Route};
+use crate::model::operations::{LOCAL, Op, Opt, Options, Route, rescues};
 
 /// What the table's load history must say about a delivery.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -117,10 +117,19 @@ impl Loader {
     pub fn is_warned_of(&self, delivery: &Delivery, takes_extra: bool) -> bool {
         let has_warning = match delivery.content {
             Content::OpenQuote | Content::Truncated => true,
-            Content::Wide => !takes_extra && !self.has(Opt::FirstDay) && !self.has(Opt::RowFilter),
+            Content::Wide => {
+                !takes_extra
+                    && !rescues(&self.options)
+                    && !self.has(Opt::FirstDay)
+                    && !self.has(Opt::RowFilter)
+            }
             _ => false,
         };
         has_warning && (self.has(Opt::SkipWarned) || self.has(Opt::AbortWarned))
+    }
+
+    pub fn refuses_header(&self, delivery: &Delivery) -> bool {
+        self.has(Opt::FieldCount) && delivery.content == Content::Wide
     }
 
     pub fn loads_changes(&self) -> bool {
@@ -204,6 +213,7 @@ impl Oracle {
         let replaces = loader.has(Opt::Replace) && self.predecessor(delivery).is_some();
         (delivery.content.has_errors() && !loader.has(Opt::Continue))
             || matches!(delivery.content, Content::Truncated | Content::Rejected)
+            || loader.refuses_header(delivery)
             || loader.is_warned_of(delivery, self.evolves && loader.route.is_some())
             || (replaces && (!delivery.content.is_complete() || self.has_unknown_sources))
             || (loader.has(Opt::FailChanged) && self.may_be_changed(delivery))

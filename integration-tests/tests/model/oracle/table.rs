@@ -7,10 +7,23 @@ use stevedore_integration_tests::site::Row;
 use super::delivery::{Delivery, Load, Loader, State};
 use super::{Check, Intent, Oracle, Rule, Setting};
 use crate::model::content::{self, Content, delivery_of};
-use crate::model::operations::{Dml, Op, Opt};
+use crate::model::operations::{Dml, Op, Opt, rescues};
 
 pub fn id_of(row: &Row) -> u32 {
     row["id"].parse().unwrap_or_else(|_| panic!("no file has the row {row:?}"))
+}
+
+/// Each value of a wide file is either in its own column or rescued.
+fn check_rescued(row: &Row, delivery: &Delivery) -> Check {
+    let rest = &row["rest"];
+    let is_right = match delivery.content {
+        Content::Wide => {
+            rest.contains(r#""extra":"e""#) != row.get("extra").is_some_and(|value| value == "e")
+                && rest.contains("nested") != row["p"].contains("nested")
+        }
+        _ => rest == "NULL",
+    };
+    if is_right { Ok(()) } else { Rule::WrongValue.broken(format!("{delivery} was rescued as {row:?}")) }
 }
 
 fn updates(intent: &Intent) -> bool {
@@ -85,6 +98,7 @@ impl Oracle {
                 .predecessor(delivery)
                 .is_some_and(|old| old.state == State::Loaded && !old.possibly_loaded_with(Opt::Purge));
         loader.selects(delivery)
+            && !loader.refuses_header(delivery)
             && !self.must_wait(loader, delivery)
             && (!delivery.content.has_errors() || loader.has(Opt::Continue))
             && (!is_change || loader.loads_changes())
@@ -112,7 +126,11 @@ impl Oracle {
             return Rule::RowsDoubled.broken(format!("{delivery} was loaded again"));
         }
         let has_select = loaders.iter().any(|loader| loader.has(Opt::FirstDay) || loader.has(Opt::RowFilter));
-        let needs_column = self.evolves && delivery.content == Content::Wide && !has_select;
+        let rescuers = loaders.iter().filter(|loader| rescues(&loader.options)).count();
+        if rescuers == loaders.len() && self.step.setting == Setting::Calm {
+            rows.iter().try_for_each(|row| check_rescued(row, delivery))?;
+        }
+        let needs_column = self.evolves && delivery.content == Content::Wide && !has_select && rescuers == 0;
         if needs_column
             && rows
                 .iter()

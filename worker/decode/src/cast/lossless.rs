@@ -14,6 +14,8 @@ use crate::parse::lossless::{float_is, is_same_number, would_change};
 use crate::parse::number::Float;
 use crate::spec::CastOptions;
 
+pub(super) const TIME_AS_NUMBER: &str = "it is a DATE or TIMESTAMP, and the unit of the column's numbers is unknown; convert it in the SELECT of a COPY";
+
 /// Whether a cast may change values without rejecting them.
 pub(super) fn may_change(from: &SqlType, to: &SqlType) -> bool {
     let number = |ty: &SqlType| ty.is_numeric() || *ty == SqlType::Boolean;

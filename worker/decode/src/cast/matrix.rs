@@ -49,7 +49,7 @@ fn castable(from: &SqlType, to: &SqlType) -> bool {
 
 /// Returns the source field for each target field of a tuple. If any name matches, fields are matched by name, ignoring case,
 /// and unmatched fields are NULL. Otherwise they are matched by position. Returns `None` if neither works.
-pub(super) fn tuple_plan(from: &[(String, SqlType)], to: &[(String, SqlType)]) -> Option<Vec<Option<usize>>> {
+pub(crate) fn tuple_plan(from: &[(String, SqlType)], to: &[(String, SqlType)]) -> Option<Vec<Option<usize>>> {
     let by_name: Vec<Option<usize>> = to
         .iter()
         .map(|(name, _)| {
@@ -84,6 +84,21 @@ pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<St
             from.iter().enumerate().flat_map(dropped).collect()
         }
         _ => Vec::new(),
+    }
+}
+
+/// Whether a cast turns dates or times, at any depth, into counts since 1970.
+pub(crate) fn counts_time(from: &SqlType, to: &SqlType) -> bool {
+    match (from, to) {
+        (SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz, to) => to.is_integer(),
+        (SqlType::Array(from), SqlType::Array(to)) | (SqlType::Map(_, from), SqlType::Map(_, to)) => {
+            counts_time(from, to)
+        }
+        (SqlType::Tuple(from), SqlType::Tuple(to)) if from != to => {
+            let mut fields = tuple_plan(from, to).into_iter().flatten().zip(to);
+            fields.any(|(source, (_, to))| source.is_some_and(|source| counts_time(&from[source].1, to)))
+        }
+        _ => false,
     }
 }
 

@@ -22,7 +22,7 @@ use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Field, Int64Type, TimeUnit};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 pub use matrix::check;
-pub(crate) use matrix::{dropped_fields, matched_by_position};
+pub(crate) use matrix::{counts_time, dropped_fields, matched_by_position, tuple_plan};
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
 use stevedore_types::error::{Error, Result};
@@ -163,6 +163,11 @@ fn convert(
     }
     check(&from_type, to)?;
     let (array, from) = source::plain(array, from, env, rejects)?;
+    if env.options.lossless && to.is_integer() && counts_time(&from_type, to) {
+        let nulls = arrow::array::new_null_array(&wanted, array.len());
+        reject_new_nulls(&array, &nulls, lossless::TIME_AS_NUMBER, rejects);
+        return Ok(nulls);
+    }
     let values = convert_plain(&array, &from, &from_type, to, env, rejects)?;
     if env.options.lossless && lossless::may_change(&from_type, to) {
         return lossless::without_changed(&array, &from_type, values, to, env, rejects);

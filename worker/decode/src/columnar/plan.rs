@@ -4,14 +4,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::merged_type::reads_exactly;
 use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
 use crate::cast;
+use crate::errors::cut;
 use crate::findings::Finding;
 use crate::names::{NameIndex, name_unnamed};
+use crate::rescue::RescuedColumns;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OmittedColumns, OutputColumn};
 
 /// The immutable mapping between a file's columns and the requested ones.
@@ -49,6 +52,8 @@ pub(crate) enum ColumnOrigin {
     Column(usize),
     /// All columns of the file.
     WholeRow,
+    /// What the other outputs do not take.
+    Rescued(RescuedColumns),
     /// No source. The value is NULL or the column's default.
     Missing,
 }
@@ -75,12 +80,12 @@ impl ColumnPlan {
         let mut is_read = vec![false; columns.len()];
         let omitted = spec.omitted_columns();
         let mut outputs = Vec::with_capacity(spec.columns.len());
-        for column in &spec.columns {
+        for column in spec.matched_columns() {
             let source = source_of(column, &columns, &names, spec)?;
             let ty = match (&column.ty, &source) {
                 (Some(ty), _) => ty.clone(),
                 (None, ColumnOrigin::Column(index)) => columns[*index].natural_type()?,
-                (None, ColumnOrigin::WholeRow) => SqlType::Variant,
+                (None, ColumnOrigin::WholeRow | ColumnOrigin::Rescued(_)) => SqlType::Variant,
                 (None, ColumnOrigin::Missing) => SqlType::String,
             };
             let describe = || format!("column '{}'", column.name);
@@ -94,6 +99,7 @@ impl ColumnPlan {
                         check_type(&columns[*index], wanted, of)?;
                     }
                     check_fields(&columns[*index], &ty, spec, &omitted, outputs.len())?;
+                    report_counted_time(&columns[*index], &ty, spec, outputs.len());
                     is_read[*index] = true;
                 }
                 ColumnOrigin::WholeRow => {
@@ -103,9 +109,15 @@ impl ColumnPlan {
                     }
                     cast::check(&SqlType::Variant, &ty).map_err(|error| error.context(describe()))?;
                 }
-                ColumnOrigin::Missing => {}
+                ColumnOrigin::Missing | ColumnOrigin::Rescued(_) => {}
             }
             outputs.push(Output { column: column.clone(), ty, source });
+        }
+        if let Some(column) = spec.columns.get(outputs.len()) {
+            let rescued = RescuedColumns::new(&columns, &outputs)?;
+            rescued.iter().flat_map(RescuedColumns::indexes).for_each(|index| is_read[index] = true);
+            let source = rescued.map_or(ColumnOrigin::Missing, ColumnOrigin::Rescued);
+            outputs.push(Output { column: column.clone(), ty: SqlType::Variant, source });
         }
         for (column, _) in columns.iter().zip(&is_read).filter(|(_, is_read)| !**is_read) {
             spec.report_unmatched(&column.name, &omitted);
@@ -125,7 +137,7 @@ impl ColumnPlan {
 pub(crate) fn shares_any(columns: &[FileColumn], spec: &DecodeSpec) -> bool {
     let key = |name: &str| if spec.case_sensitive { name.to_owned() } else { name.to_lowercase() };
     let there: HashSet<String> = columns.iter().map(|column| key(&column.name)).collect();
-    spec.columns.iter().any(|column| match &column.source {
+    spec.matched_columns().iter().any(|column| match &column.source {
         ColumnSource::Name(name) => there.contains(&key(name)),
         ColumnSource::Position(_) | ColumnSource::WholeRow => true,
     })
@@ -200,7 +212,7 @@ fn check_fields(
         spec.report(Finding::FieldsByPosition, &tuple);
     }
     for field in cast::dropped_fields(&column.name, &found, wanted) {
-        if spec.cast_of(output).inferred {
+        if spec.cast_of(output).inferred && !spec.rescues {
             return Err(Error::bad_data(format!(
                 "field '{field}' is not in the type that schema evolution inferred for its column, {wanted}"
             ))
@@ -209,6 +221,19 @@ fn check_fields(
         spec.report_unmatched(&field, omitted);
     }
     Ok(())
+}
+
+/// Warns of dates or times that load into integers, whose other values may have another unit. LOSSLESS rejects them instead.
+fn report_counted_time(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output: usize) {
+    if let Some(findings) = spec.findings.as_ref().filter(|_| spec.of_table && !spec.cast_of(output).lossless)
+        && column.natural_type().is_ok_and(|found| cast::counts_time(&found, wanted))
+    {
+        let text = format!(
+            "the dates or timestamps of '{}' were loaded as days or microseconds since 1970",
+            cut(&column.name)
+        );
+        findings.add_note(Note::new(Code::CELL_VALUES, text));
+    }
 }
 
 /// An impossible cast is normally a statement error at planning time. Here the statement is valid for other files, so the error

@@ -149,12 +149,13 @@ impl ColumnPlan {
         rejected: &mut Vec<Rejected>,
     ) -> Result<()> {
         let output = &self.outputs[index];
-        let columns = match output.source {
-            ColumnOrigin::Column(column) => column..column + 1,
-            ColumnOrigin::WholeRow => 0..self.columns.len(),
-            ColumnOrigin::Missing => 0..0,
+        let (columns, rescued) = match &output.source {
+            ColumnOrigin::Column(column) => (*column..column + 1, None),
+            ColumnOrigin::WholeRow => (0..self.columns.len(), None),
+            ColumnOrigin::Rescued(rescued) => (0..0, Some(rescued.indexes())),
+            ColumnOrigin::Missing => (0..0, None),
         };
-        for column in columns {
+        for column in columns.chain(rescued.into_iter().flatten()) {
             let Some(rows) = self.too_precise(self.raw(batch, column)?, column, index) else { continue };
             rejected.extend(rows.set_indices().map(|row| {
                 let (value, name) = (format!("{}…", cast::show(values, row)), &output.column.name);
@@ -250,6 +251,15 @@ impl ColumnPlan {
             ColumnOrigin::Column(column) => {
                 let (array, from) = self.source(batch, *column)?;
                 convert(&array, &from, &output.ty, &output.column.name)
+            }
+            ColumnOrigin::Rescued(rescued) => {
+                let writers = rescued.indexes().map(|number| {
+                    let (column, (array, from)) = (&self.columns[number], self.source(batch, number)?);
+                    let ty = column.natural_type()?;
+                    let values = convert(&array, &from, &ty, &column.name)?;
+                    variant::JsonWriter::new(&values, &ty.to_field("", true), options)
+                });
+                rescued.objects(&writers.collect::<Result<Vec<_>>>()?, batch.num_rows(), &self.spec)
             }
             ColumnOrigin::WholeRow => {
                 let mut fields = Vec::with_capacity(self.columns.len());

@@ -226,6 +226,11 @@ impl Builder for VariantColumn {
             self.push_null();
             return Err(FLOATS_ONLY);
         }
+        // Rescued fields can be larger than their block.
+        if self.slices.values.len() + raw.len() > i32::MAX as usize {
+            self.push_null();
+            return Err("the values of a batch take more than 2 GiB");
+        }
         self.slices.values.extend_from_slice(raw);
         self.slices.end_value();
         self.slices.valid.push(true);

@@ -256,6 +256,8 @@ pub(crate) struct ValueRules {
     pub(crate) case_sensitive: bool,
     /// Receives the keys that match no field of a TUPLE.
     pub(crate) findings: Option<Arc<Findings>>,
+    /// Whether another column keeps those keys.
+    pub(crate) rescues: bool,
     /// The column name, followed by the field names that lead to the value.
     pub(crate) path: String,
 }
@@ -280,7 +282,8 @@ impl ValueRules {
             binary: spec.format.binary_format,
             max_nesting: spec.max_nesting,
             case_sensitive: spec.case_sensitive,
-            findings: spec.findings.clone().filter(|_| spec.table.is_some()),
+            findings: spec.findings.clone().filter(|_| spec.table.is_some() && !spec.rescues),
+            rescues: spec.rescues,
             path: String::new(),
         })
     }

@@ -20,14 +20,13 @@ use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
 use crate::findings::Finding;
 use crate::json::floats::is_float_word;
-use crate::json::scan::{for_each_element, for_each_entry, validate};
+use crate::json::scan::{for_each_element, for_each_entry};
+use crate::json::text::JsonText;
 use crate::json::unescape::unescape;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::lossless::{CHANGED, float_keeps};
 use crate::parse::number::parse_float;
-use crate::parse::postgres_array::{ArrayConverter, is_array};
 use crate::parse::{Reason, WRONG_SIZE};
-use crate::variant::literal::literal_to_json;
 
 /// A builder that takes one JSON value at a time.
 trait JsonBuilder: Builder {
@@ -38,69 +37,26 @@ trait JsonBuilder: Builder {
 
 /// Appends a run of fields to a composite column.
 fn append<C: Cells>(column: &mut impl JsonBuilder, cells: &C, marks: &mut Marks<'_>) {
-    let (mut scratch, mut inner, mut arrays) = (Vec::new(), Vec::new(), ArrayConverter::default());
+    let (mut scratch, mut converter) = (Vec::new(), JsonText::default());
     for row in 0..cells.rows() {
         match cells.json(row, &mut scratch) {
-            Cell::Text(text) => match push_checked::<C>(column, text, &mut inner, &mut arrays) {
-                Ok(()) => continue,
-                Err(failure) => {
-                    match failure.reason {
-                        Some(reason) => marks.bad(row, text, reason),
-                        None => marks.bad_text(row, text),
-                    }
-                    if failure.appended {
+            Cell::Text(text) => {
+                match converter.convert(text, C::JSON_IS_VALID, column.ty(), column.max_nesting()) {
+                    Ok(json) => {
+                        if let Err(reason) = column.push_json(json) {
+                            marks.bad(row, text, reason);
+                        }
                         continue;
                     }
+                    Err(Some(reason)) => marks.bad(row, text, reason),
+                    Err(None) => marks.bad_text(row, text),
                 }
-            },
+            }
             Cell::Null => marks.null(row),
             Cell::Default => marks.default(row),
             Cell::Bad(text, reason) => marks.bad(row, text, reason),
         }
         column.push_null();
-    }
-}
-
-struct Failure {
-    /// `None` if the bytes are not valid UTF-8.
-    reason: Option<Reason>,
-    appended: bool,
-}
-
-fn push_checked<C: Cells>(
-    column: &mut impl JsonBuilder,
-    text: &[u8],
-    inner: &mut Vec<u8>,
-    arrays: &mut ArrayConverter,
-) -> Result<(), Failure> {
-    let fail = |reason| Failure { reason: Some(reason), appended: false };
-    let mut text = text.trim_ascii();
-    let mut valid = C::JSON_IS_VALID;
-    // A JSON string may contain the value as text: "[1,2]".
-    if valid && let [b'"', content @ .., b'"'] = text {
-        inner.clear();
-        unescape(content, inner).map_err(fail)?;
-        text = inner.trim_ascii();
-        valid = false;
-    }
-    let Ok(characters) = std::str::from_utf8(text) else {
-        return Err(Failure { reason: None, appended: false });
-    };
-    let push = |column: &mut dyn Builder, json: &[u8]| {
-        column.push_json(json).map_err(|reason| Failure { reason: Some(reason), appended: true })
-    };
-    if !valid && is_array(text, column.ty()) {
-        let json = arrays.convert(characters, column.ty(), column.max_nesting()).map_err(fail)?;
-        return push(column, json.as_bytes());
-    }
-    let checked = if valid { Ok(()) } else { validate(text, column.max_nesting()) };
-    let Err(error) = checked else { return push(column, text) };
-    let mut json = String::new();
-    match literal_to_json(characters, column.ty(), column.max_nesting(), &mut json) {
-        Ok(()) => push(column, json.as_bytes()),
-        // Only literals use these quotes and parentheses, so report the literal's error.
-        Err(reason) if characters.contains(['\'', '(']) => Err(fail(reason)),
-        Err(_) => Err(fail(error.reason)),
     }
 }
 
@@ -358,7 +314,7 @@ impl StructColumn {
             }
         })
         .map_err(broken)?;
-        if drops_value && self.rules.text.inferred {
+        if drops_value && self.rules.text.inferred && !self.rules.rescues {
             return Err("it has a field that is not in the type that schema evolution inferred");
         }
         Ok(found)

@@ -75,6 +75,44 @@ pub(crate) struct CsvCells<'a> {
 }
 
 impl CsvCells<'_> {
+    /// Visits all fields of a record as written, with their positions, including those that were not tokenized.
+    pub(crate) fn for_each_field(&self, row: usize, mut visit: impl FnMut(usize, &[u8])) {
+        let delimiter = self.dialect.delimiter.len();
+        let (mut position, mut start) = (0, self.tokens.field(row, 0, delimiter).0);
+        self.dialect.walk(self.bytes, start, |end| {
+            visit(position, self.bytes.get(start..end).unwrap_or_default());
+            (position, start) = (position + 1, end + delimiter);
+        });
+    }
+
+    /// The value of a field as written.
+    #[inline(always)]
+    pub(crate) fn resolve<'s>(&'s self, mut field: &'s [u8], scratch: &'s mut Vec<u8>) -> Cell<'s> {
+        if self.dialect.trim {
+            field = field.trim_ascii();
+        }
+        if let Some(quote) = self.dialect.quote
+            && field.first() == Some(&quote)
+        {
+            return self.quoted(field, quote, scratch);
+        }
+        if self.dialect.bracketed(field) == Some(field.len()) {
+            field = &field[1..field.len() - 1];
+        }
+        if self.is_null(field) {
+            Cell::Null
+        } else if field.is_empty() {
+            self.empty(self.rules.empty)
+        } else if self.dialect.backslash && self.tokens.some_escapes && field.contains(&b'\\') {
+            Cell::Text(match self.dialect.escape {
+                Some(_) => self.unescape_csv(field, scratch),
+                None => self.unescape(field, scratch),
+            })
+        } else {
+            Cell::Text(field)
+        }
+    }
+
     #[inline(always)]
     fn empty(&self, meaning: EmptyFieldAs) -> Cell<'static> {
         match meaning {
@@ -234,30 +272,7 @@ impl Cells for CsvCells<'_> {
             // The options may allow a record to have fewer fields than the table.
             return Cell::Default;
         }
-        let mut field = &self.bytes[start..end as usize];
-        if self.dialect.trim {
-            field = field.trim_ascii();
-        }
-        if let Some(quote) = self.dialect.quote
-            && field.first() == Some(&quote)
-        {
-            return self.quoted(field, quote, scratch);
-        }
-        if self.dialect.bracketed(field) == Some(field.len()) {
-            field = &field[1..field.len() - 1];
-        }
-        if self.is_null(field) {
-            Cell::Null
-        } else if field.is_empty() {
-            self.empty(self.rules.empty)
-        } else if self.dialect.backslash && self.tokens.some_escapes && field.contains(&b'\\') {
-            Cell::Text(match self.dialect.escape {
-                Some(_) => self.unescape_csv(field, scratch),
-                None => self.unescape(field, scratch),
-            })
-        } else {
-            Cell::Text(field)
-        }
+        self.resolve(&self.bytes[start..end as usize], scratch)
     }
 
     #[inline(always)]

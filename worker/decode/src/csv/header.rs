@@ -15,6 +15,7 @@ use super::tokens::{FieldCount, Tokeniser, Tokens};
 use crate::cells::{Cell, Cells};
 use crate::charset::BOM;
 use crate::errors::some_names;
+use crate::rescue::RescuedFields;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
 
 const MAX_FIELDS: usize = 100_000;
@@ -129,6 +130,20 @@ impl Header {
         self.next_line == line
     }
 
+    fn named_fields(&self) -> usize {
+        self.fields.len() - usize::from(self.has_open_end())
+    }
+
+    /// Compares the header with FIELD_COUNT, if that is set.
+    fn check_count(&self, declared: usize) -> Result<()> {
+        let found = self.named_fields();
+        if [0, found, self.fields.len()].contains(&declared) {
+            return Ok(());
+        }
+        Err(Error::bad_data(format!("the header has {found} fields, but FIELD_COUNT is {declared}"))
+            .hint("check whether the source added or dropped a column"))
+    }
+
     /// Whether the header has a trailing delimiter, which some writers add to every line.
     fn has_open_end(&self) -> bool {
         self.fields.len() > 1 && self.fields.last().is_some_and(String::is_empty)
@@ -172,6 +187,9 @@ pub(crate) struct Layout {
     pub(crate) expected: Option<FieldCount>,
     /// Columns of the file that the table lacks.
     pub(crate) left_out: Vec<String>,
+    /// Whether the fields beyond `width` are lost, rather than rejected, rescued or not selected.
+    pub(crate) drops_extra_fields: bool,
+    pub(crate) rescued: Option<RescuedFields>,
 }
 
 impl Layout {
@@ -187,9 +205,16 @@ impl Layout {
                 column.name, spec.format.kind
             ))),
         };
-        let positions = spec.columns.iter().map(position).collect::<Result<_>>()?;
-        let expected = spec.record_fields.filter(|_| spec.format.error_on_column_count_mismatch);
-        Ok(Self::new(positions, expected.map(FieldCount::exactly), Vec::new()))
+        let positions = spec.matched_columns().iter().map(position).collect::<Result<_>>()?;
+        let expected = match spec.format.field_count {
+            0 => spec.record_fields.filter(|_| spec.format.error_on_column_count_mismatch),
+            declared => Some(declared),
+        };
+        let layout = Self::new(positions, expected.map(FieldCount::exactly), Vec::new());
+        Ok(match spec.record_fields {
+            Some(fields) => layout.accounting_for(&column_names(&[], fields, true), spec),
+            None => layout,
+        })
     }
 
     /// Builds the layout for a file with a header.
@@ -197,10 +222,11 @@ impl Layout {
     /// # Errors
     /// Bad data if the file lacks a required column, or has none of the table's columns.
     pub(crate) fn of_header(header: &Header, spec: &DecodeSpec) -> Result<Self> {
+        header.check_count(spec.format.field_count)?;
         let names = Names::new(header, spec.case_sensitive);
         let mut positions = Vec::with_capacity(spec.columns.len());
         let mut missing = None;
-        for column in &spec.columns {
+        for column in spec.matched_columns() {
             let position = match &column.source {
                 ColumnSource::Position(position) => Some(*position),
                 ColumnSource::Name(name) => {
@@ -241,18 +267,33 @@ impl Layout {
                 false => FieldCount::or_open_end(fields),
             });
         }
-        Ok(Self::new(positions, expected, left_out))
+        let layout = Self::new(positions, expected, left_out);
+        let wants_all = spec.table.is_some()
+            || matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
+        let fields = header.named_fields().max(layout.width).min(names.all.len());
+        Ok(if wants_all { layout.accounting_for(&names.all[..fields], spec) } else { layout })
+    }
+
+    /// For a reader that wants whole records, of which it knows these fields.
+    fn accounting_for(mut self, names: &[String], spec: &DecodeSpec) -> Self {
+        if self.expected.is_none_or(|expected| expected.fields > names.len()) {
+            self.width = self.width.max(names.len());
+            self.drops_extra_fields = !spec.rescues;
+        }
+        self.rescued = spec.rescues.then(|| RescuedFields::new(names, &self.positions, spec));
+        self
     }
 
     fn new(positions: Vec<Option<usize>>, expected: Option<FieldCount>, left_out: Vec<String>) -> Self {
         let width = positions.iter().flatten().max().map_or(0, |last| last + 1);
-        Self { positions, width, expected, left_out }
+        Self { positions, width, expected, left_out, drops_extra_fields: false, rescued: None }
     }
 }
 
 /// Returns the file's columns that are not in the table, or not in the file that defines the columns of `*`.
 fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec<String>> {
     let (known, of) = match (&spec.table, spec.expected.as_deref()) {
+        _ if spec.rescues => return Ok(Vec::new()),
         (Some(table), _) => (table.as_slice(), None),
         (None, Some(ExpectedColumns::Shared { of, all: Some(all) })) => (all.as_slice(), Some(of)),
         _ => return Ok(Vec::new()),

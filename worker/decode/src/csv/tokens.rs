@@ -170,6 +170,7 @@ impl Tokens {
     fn clear(&mut self) {
         self.lines.clear();
         self.problems.clear();
+        self.has_unread_fields = false;
         (self.some_escapes, self.stride, self.returns) = (false, self.width + 1, 0);
     }
 

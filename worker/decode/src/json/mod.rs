@@ -7,4 +7,5 @@ pub mod extended;
 pub mod floats;
 pub(crate) mod outline;
 pub(crate) mod scan;
+pub(crate) mod text;
 pub(crate) mod unescape;

@@ -104,6 +104,13 @@ impl JsonCells<'_> {
         self.format.null_if.iter().any(|null| null.as_bytes() == text)
     }
 
+    /// Whether NULL_IF lists a value as written.
+    pub(crate) fn is_in_null_if(&self, value: &[u8], scratch: &mut Vec<u8>) -> bool {
+        let [b'"', content @ .., b'"'] = value else { return self.is_null_float(value) };
+        scratch.clear();
+        !self.format.null_if.is_empty() && unescape(content, scratch).is_ok() && self.is_null(scratch)
+    }
+
     /// Whether the value is an unquoted NaN or Infinity that is listed in NULL_IF.
     #[inline(always)]
     fn is_null_float(&self, value: &[u8]) -> bool {

@@ -18,6 +18,7 @@ use crate::json::scan::{JsonError, skip_space, skip_string, skip_value_of};
 use crate::json::unescape::unescape;
 use crate::names::UNNAMED_FIELD;
 use crate::parse::Reason;
+use crate::spec::DecodeSpec;
 
 /// The names of the requested fields.
 #[derive(Debug)]
@@ -98,6 +99,7 @@ pub(crate) enum Problem {
         reason: Reason,
     },
     NotAnObject,
+    Null,
     /// A required field is missing.
     Missing(usize),
 }
@@ -150,6 +152,7 @@ pub(crate) struct Records<'a> {
     /// The line at `at`.
     line: u64,
     max_nesting: usize,
+    skips_nulls: bool,
     /// For each slot, whether its field is required.
     required: &'a [bool],
     any_required: bool,
@@ -175,7 +178,7 @@ impl<'a> Records<'a> {
     pub(crate) fn new(
         names: &'a Names,
         block: &'a TextBlock,
-        max_nesting: usize,
+        spec: &DecodeSpec,
         required: &'a [bool],
     ) -> Self {
         Self {
@@ -184,7 +187,8 @@ impl<'a> Records<'a> {
             elements: block.elements.as_deref(),
             at: 0,
             line: block.first_line,
-            max_nesting,
+            max_nesting: spec.max_nesting,
+            skips_nulls: spec.format.skip_null_records,
             required,
             any_required: required.iter().any(|required| *required),
             tell_unknown: false,
@@ -229,6 +233,11 @@ impl<'a> Records<'a> {
         remembered.chain(self.unremembered.as_deref().map(Cow::Borrowed))
     }
 
+    /// For JSON, the number of elements that are not scanned yet.
+    pub(crate) fn elements_left(&self) -> usize {
+        self.elements.map_or(0, <[_]>::len)
+    }
+
     /// The current offset.
     pub(crate) fn position(&self) -> usize {
         self.at
@@ -257,9 +266,11 @@ impl<'a> Records<'a> {
 
     /// Returns where each remaining record is in the block, whether or not it is valid.
     pub(crate) fn into_bounds(mut self) -> impl Iterator<Item = Range<usize>> {
-        let bytes = self.bytes;
+        let (bytes, skips_nulls) = (self.bytes, self.skips_nulls);
         std::iter::from_fn(move || self.next_record()).filter_map(move |(start, end, _)| {
-            (skip_space(&bytes[..end], start) != end).then_some(start..end)
+            let is_skipped =
+                skip_space(&bytes[..end], start) == end || skips_nulls && is_null(&bytes[start..end]);
+            (!is_skipped).then_some(start..end)
         })
     }
 
@@ -282,7 +293,7 @@ impl<'a> Records<'a> {
             }
             let Some((start, end, line)) = self.next_record() else { break };
             let first = skip_space(&self.bytes[..end], start);
-            if first == end {
+            if first == end || self.skips_nulls && is_null(&self.bytes[first..end]) {
                 continue;
             }
             let slots = self.names.len();
@@ -303,6 +314,7 @@ impl<'a> Records<'a> {
                         spans.enumerate().find(|(_, (span, required))| span.1 == MISSING && **required);
                     missing.map(|(slot, _)| Problem::Missing(slot))
                 }
+                Err(_) if is_null(&self.bytes[first..end]) => Some(Problem::Null),
                 Err(error) if error.reason == NOT_AN_OBJECT => Some(Problem::NotAnObject),
                 Err(error) => {
                     // Invalid JSON has no fields to report.
@@ -312,7 +324,7 @@ impl<'a> Records<'a> {
                 }
             };
             match problem {
-                Some(problem @ (Problem::Invalid { .. } | Problem::NotAnObject)) => {
+                Some(problem @ (Problem::Invalid { .. } | Problem::NotAnObject | Problem::Null)) => {
                     self.problems.push((self.lines.len(), problem));
                 }
                 problem => {
@@ -586,6 +598,10 @@ impl<'a> Records<'a> {
 
 const NOT_AN_OBJECT: Reason = "not an object";
 const SEVERAL_OBJECTS: Reason = "the line has several objects; use TYPE = JSON to read them";
+
+pub(crate) fn is_null(record: &[u8]) -> bool {
+    record.trim_ascii() == b"null"
+}
 
 fn not_an_object(at: usize) -> JsonError {
     JsonError { at, reason: NOT_AN_OBJECT }

@@ -74,9 +74,9 @@ impl OrcFile {
             && !shares_any(&columns, spec)
         {
             // Hive stores partition columns only in the path.
-            let lacks_some = columns.len() < spec.columns.len();
+            let lacks_some = columns.len() < spec.matched_columns().len();
             let in_path = |wanted: &OutputColumn| lacks_some && spec.said_elsewhere.contains(&wanted.name);
-            let wanted = spec.columns.iter().filter(|wanted| !in_path(wanted));
+            let wanted = spec.matched_columns().iter().filter(|wanted| !in_path(wanted));
             for (column, wanted) in columns.iter_mut().zip(wanted) {
                 if let ColumnSource::Name(name) = &wanted.source {
                     column.name.clone_from(name);

@@ -101,6 +101,7 @@ impl ParquetFile {
             output.may_be_null()
                 && match output.source {
                     ColumnOrigin::Missing => true,
+                    ColumnOrigin::Rescued(_) => false,
                     ColumnOrigin::WholeRow => {
                         self.columns.columns.iter().enumerate().all(|(place, column)| {
                             let natural = column.natural_type();
@@ -284,7 +285,7 @@ impl ParquetFile {
             match self.columns.outputs.get(*output)?.source {
                 ColumnOrigin::Column(column) => columns.push(column),
                 ColumnOrigin::Missing => {}
-                ColumnOrigin::WholeRow => return None,
+                ColumnOrigin::WholeRow | ColumnOrigin::Rescued(_) => return None,
             }
         }
         columns.sort_unstable();

@@ -30,9 +30,11 @@ pub(super) fn checked(
         return chunks;
     };
     let root = schema.get_column_root_idx(leaf);
-    let mut outputs = plan.outputs.iter().enumerate().filter(|(_, output)| {
-        let reads_it = matches!(output.source, ColumnOrigin::Column(column) if column == root);
-        reads_it || matches!(output.source, ColumnOrigin::WholeRow)
+    let mut outputs = plan.outputs.iter().enumerate().filter(|(_, output)| match &output.source {
+        ColumnOrigin::Column(column) => *column == root,
+        ColumnOrigin::WholeRow => true,
+        ColumnOrigin::Rescued(rescued) => rescued.indexes().any(|column| column == root),
+        ColumnOrigin::Missing => false,
     });
     let lossless = outputs.clone().any(|(index, _)| plan.spec.cast_of(index).lossless);
     // A column that is read only for source records loses nothing.

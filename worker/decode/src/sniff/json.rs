@@ -79,11 +79,20 @@ fn records_at(text: &str, path: &str) -> (String, bool) {
     (records, is_valid)
 }
 
+/// Skips whitespace and `null` records, which SKIP_NULL_RECORDS allows before the first object too.
+fn after_nulls<'a>(text: &'a str, separators: &[char]) -> &'a str {
+    let mut text = text.trim_start();
+    while let Some(rest) = text.strip_prefix("null").and_then(|rest| rest.strip_prefix(separators)) {
+        text = rest.trim_start();
+    }
+    text
+}
+
 /// Returns NDJSON or JSON if the text starts with objects.
 pub(super) fn kind(text: &str) -> Option<FormatKind> {
-    let text = text.trim_start();
+    let text = after_nulls(text, &['\r', '\n']);
     let after = |first: char| text.strip_prefix(first).map(str::trim_start);
-    if after('[').is_some_and(|rest| rest.starts_with(['{', ']'])) {
+    if after('[').is_some_and(|rest| after_nulls(rest, &[',']).starts_with(['{', ']'])) {
         return Some(FormatKind::Json);
     }
     let rest = after('{')?;
@@ -100,7 +109,10 @@ pub(super) fn kind(text: &str) -> Option<FormatKind> {
 pub(super) fn keys(text: &str) -> Vec<String> {
     let (mut rest, mut keys) = (text, BTreeSet::new());
     for _ in 0..MAX_OBJECTS {
-        rest = rest.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
+        rest = after_nulls(
+            rest.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '[' | ',')),
+            &[',', '\r', '\n'],
+        );
         let mut objects = Deserializer::from_str(rest).into_iter::<BTreeMap<String, &RawValue>>();
         let Some(Ok(object)) = objects.next() else { break };
         keys.extend(object.into_keys());

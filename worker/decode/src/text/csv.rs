@@ -79,11 +79,9 @@ impl CsvDecoder {
         if let Some(line) = tokens.skipped.take() {
             findings.add_line(Finding::RuleOrHeader, &bytes[line]);
         }
-        // Only for space-separated logs does detection, rather than the user, turn off the column count check.
-        if std::mem::take(&mut tokens.has_unread_fields)
-            && dialect.delimiter == b" "
-            && layout.expected.is_none()
-            && spec.record_fields == Some(layout.width)
+        if tokens.has_unread_fields
+            && layout.drops_extra_fields
+            && self.has_extra_value(tokens, bytes, layout.width)
         {
             findings.add(Finding::ExtraFields, &format!("field {}", layout.width));
         }
@@ -121,12 +119,23 @@ impl CsvDecoder {
             && !spec.format.is_explicit("SKIP_REPEATED_HEADERS")
             && !self.dialect.skips_repeated_headers
             && self.dialect.header_prefix.is_empty()
-            && spec.columns.iter().all(|column| matches!(column.ty, None | Some(SqlType::String)))
+            && spec.matched_columns().iter().all(|column| matches!(column.ty, None | Some(SqlType::String)))
             && header.is_repeated_in(&block.bytes, self.dialect.record_end)
         {
             let text = format!("a copy of the header was read as a row; use {OPTION} to skip it");
             findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, OPTION, text));
         }
+    }
+
+    /// Whether a well-formed record has more than delimiters and whitespace after its first `width` fields.
+    fn has_extra_value(&self, tokens: &Tokens, bytes: &[u8], width: usize) -> bool {
+        let Dialect { delimiter, record_end, .. } = &self.dialect;
+        let is_valid = |row: &usize| tokens.problems.binary_search_by_key(row, |(row, _)| *row).is_err();
+        (0..tokens.rows()).filter(is_valid).any(|row| {
+            let (_, end) = tokens.field(row, width.saturating_sub(1), delimiter.len());
+            let mut rest = bytes.iter().skip(end as usize).take_while(|byte| *byte != record_end);
+            rest.any(|byte| !byte.is_ascii_whitespace() && !delimiter.contains(byte))
+        })
     }
 
     /// Appends the n-th column, which the file does not have.
@@ -162,6 +171,9 @@ impl BlockDecoder for CsvDecoder {
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
+        if let Some(rescued) = &layout.rescued {
+            batches.reserve_per_row(rescued.key_bytes);
+        }
         batches.hints = Some(RecordHints {
             block: &block,
             dialect: &self.dialect,
@@ -187,6 +199,8 @@ impl BlockDecoder for CsvDecoder {
                             let advice =
                                 "a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE";
                             fault.advise(advice, Some("TRIM_SPACE = TRUE"));
+                        } else if self.plan.spec.format.field_count > 0 {
+                            fault.advise("if the source added or dropped a column, adapt the statement and FIELD_COUNT", None);
                         }
                         fault
                     }
@@ -202,18 +216,22 @@ impl BlockDecoder for CsvDecoder {
             };
             batches.locate((0..tokens.rows()).map(|row| start_of(row)..start_of(row + 1)));
             batches.append(&tokens.lines, |i, builder, marks: &mut Marks<'_>| {
-                let Some(position) = layout.positions[i] else {
-                    return self.append_missing(i, tokens.rows(), builder, marks);
-                };
-                let cells = CsvCells {
+                let cells = |position, is_string| CsvCells {
                     bytes,
                     tokens: &tokens,
                     dialect: &self.dialect,
                     rules: &self.fields,
                     position,
-                    is_string: matches!(marks.column.ty, SqlType::String | SqlType::Binary),
+                    is_string,
                 };
-                builder.append_csv(&cells, marks);
+                match (layout.positions.get(i), &layout.rescued) {
+                    (Some(Some(position)), _) => {
+                        let is_string = matches!(marks.column.ty, SqlType::String | SqlType::Binary);
+                        builder.append_csv(&cells(*position, is_string), marks);
+                    }
+                    (None, Some(rescued)) => rescued.append(&self.plan.spec, &cells(0, true), builder, marks),
+                    _ => self.append_missing(i, tokens.rows(), builder, marks),
+                }
             });
             if batches.remaining_rows() == 0 {
                 let position = tokeniser.position();

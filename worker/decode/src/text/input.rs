@@ -8,6 +8,7 @@ use stevedore_types::Result;
 use stevedore_types::file_format::{Compression, FileFormat};
 
 use super::footer_check::FooterCheck;
+use super::member_directories::MemberDirectories;
 use super::splitter::{Splitter, splitter};
 use super::utf8_check::Utf8Check;
 use crate::blocks::TextBlock;
@@ -49,11 +50,15 @@ struct Output {
     /// An upper bound on the records so far.
     records: usize,
     footer: Option<FooterCheck>,
+    directories: Option<MemberDirectories>,
 }
 
 impl Output {
     fn emit(&mut self, block: TextBlock, each: &mut EachMemberBlock<'_>) -> Result<()> {
         self.records += block.max_records();
+        if let Some(directories) = self.directories.take_if(|_| !block.bytes.is_empty()) {
+            directories.report(&block);
+        }
         if let Some(footer) = &mut self.footer {
             footer.push(&block.bytes);
         }
@@ -181,7 +186,10 @@ impl TextInput {
         self.unpacker.push(input, is_last, &mut |event| {
             let is_sampled = self.text.is_sampled(&self.spec);
             match event {
-                Unpacked::Begin(path) => self.text.output.member = Some(errors::member(path).into()),
+                Unpacked::Begin(path) => {
+                    self.text.output.member = Some(errors::member(path).into());
+                    self.text.output.directories = MemberDirectories::new(path, &self.spec);
+                }
                 Unpacked::Data(bytes) if is_sampled => self.unsampled += bytes.len() as u64,
                 Unpacked::Data(bytes) => self.text.push(bytes, false, each)?,
                 Unpacked::End => {

@@ -45,7 +45,7 @@ pub fn decode_joined(
     for DecodedBatch { batch, lines, .. } in &batches {
         while let Some(line) = first_lines.next_if(|line| Some(line) <= lines.last()) {
             let row = lines.binary_search(&line).ok()?;
-            batch.columns().iter().find(|column| column.is_valid(row))?;
+            batch.columns().iter().take(decoder.matched_columns()).find(|column| column.is_valid(row))?;
             first_rows.push(before + row as u64);
         }
         before += lines.len() as u64;

@@ -9,6 +9,7 @@ mod csv;
 mod footer_check;
 mod input;
 mod joined;
+mod member_directories;
 pub(crate) mod ndjson;
 pub(crate) mod raw_records;
 pub(crate) mod splitter;
@@ -64,6 +65,12 @@ pub trait BlockDecoder: Send + Sync {
     fn left_out(&self, header: &Arc<Header>) -> Vec<String> {
         let _ = header;
         Vec::new()
+    }
+
+    /// The number of leading columns in which a value shows that the file has a requested field.
+    #[doc(hidden)]
+    fn matched_columns(&self) -> usize {
+        usize::MAX
     }
 
     /// Decodes a whole block. The batches may use far more memory than the block.

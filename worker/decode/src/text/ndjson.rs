@@ -17,6 +17,7 @@ use crate::json::floats::FLOATS_ONLY;
 use crate::json::unescape::replace_lone_surrogates;
 use crate::ndjson::cells::{JsonCells, Sampled};
 use crate::ndjson::records::{Names, Problem, Records};
+use crate::rescue;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, OmittedColumns};
 use crate::text::{BlockDecoder, EachBatch};
 
@@ -130,6 +131,10 @@ impl NdjsonDecoder {
 }
 
 impl BlockDecoder for NdjsonDecoder {
+    fn matched_columns(&self) -> usize {
+        self.plan.spec.matched_columns().len()
+    }
+
     fn decode_each(&self, block: TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
         let replaces = self.plan.spec.format.encoding_error_mode == EncodingErrorMode::Replace;
         let replaced = replaces.then(|| replace_lone_surrogates(&block.bytes)).flatten();
@@ -159,8 +164,8 @@ impl NdjsonDecoder {
             let ty = spec.columns.get(i).filter(|_| spec.sampled)?.ty.as_ref()?;
             Sampled::of_type(ty)
         };
-        let mut records = Records::new(&self.names, json, spec.max_nesting, &self.required);
-        let mut bounds = Records::new(&self.names, block, spec.max_nesting, &[]).into_bounds();
+        let mut records = Records::new(&self.names, json, spec, &self.required);
+        let mut bounds = Records::new(&self.names, block, spec, &[]).into_bounds();
         let expects_all =
             matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
         records.tell_unknown =
@@ -195,6 +200,7 @@ impl NdjsonDecoder {
                         Fault::malformed("expected one object per line")
                     }
                     Problem::NotAnObject => Fault::malformed("expected an object"),
+                    Problem::Null => null_record(),
                     Problem::Missing(slot) => self.missing_field(*slot),
                 });
             }
@@ -219,6 +225,9 @@ impl NdjsonDecoder {
             batches.locate(bounds.by_ref().take(records.rows()));
             batches.append(records.lines(), |i, builder, marks: &mut Marks<'_>| {
                 let cells = cells(i);
+                if i == spec.matched_columns().len() {
+                    return rescue::append_json(spec, &self.slots, &cells, builder, marks);
+                }
                 builder.append_json(&cells, marks);
                 if cells.drops_attributes() {
                     spec.report_unmatched(&format!("the attributes of {}", marks.column.name), &self.omitted);
@@ -226,14 +235,15 @@ impl NdjsonDecoder {
             });
             if batches.remaining_rows() == 0 {
                 let elements = block.elements.as_deref();
-                let position = elements.map_or(records.position(), |all| all[decoded - 1].0 as usize);
+                let scanned = elements.map_or(0, <[_]>::len) - records.elements_left();
+                let position = elements.map_or(records.position(), |all| all[scanned - 1].0 as usize);
                 if each(batches.finish(position)?)?.is_break() {
                     report_unmatched(&records, spec, &self.omitted);
                     return Ok(block.rest(
                         position,
                         records.line(),
                         batches.input_left(),
-                        elements.map(|all| &all[decoded..]),
+                        elements.map(|all| &all[scanned..]),
                     ));
                 }
             }
@@ -256,6 +266,12 @@ fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec, omitted: &OmittedC
     if !records.tell_unknown {
         records.unmatched().for_each(|name| spec.report_unmatched(&name, omitted));
     }
+}
+
+fn null_record() -> Fault {
+    let mut fault = Fault::malformed("the record is null");
+    fault.advise("to ignore such records, set SKIP_NULL_RECORDS = TRUE", Some("SKIP_NULL_RECORDS = TRUE"));
+    fault
 }
 
 /// The fault of a record with a field that `SELECT *` would omit.

@@ -16,6 +16,7 @@ use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
 use crate::csv::header::Header;
 use crate::csv::tokens::{FieldCount, MISSING, Problem, Tokeniser, Tokens};
+use crate::ndjson::records::is_null;
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
 use crate::text::{BlockDecoder, EachBatch};
 
@@ -34,6 +35,7 @@ pub(crate) struct RecordDecoder {
     dialect: Dialect,
     rules: FieldRules,
     is_json: bool,
+    skips_nulls: bool,
     batch_rows: usize,
 }
 
@@ -46,6 +48,7 @@ impl RecordDecoder {
             dialect: if is_json { Dialect::lines() } else { Dialect::new(&spec.format) },
             rules: FieldRules::new(&rules),
             is_json,
+            skips_nulls: spec.format.skip_null_records,
             batch_rows: spec.batch_rows.max(1),
         }
     }
@@ -63,6 +66,9 @@ impl RecordDecoder {
             let (start, end) = (*start as usize, *end as usize);
             line += memchr::memchr_iter(b'\n', &block.bytes[counted..start]).count() as u64;
             counted = start;
+            if self.skips_nulls && is_null(&block.bytes[start..end]) {
+                continue;
+            }
             rows.begin(line);
             rows.field(Some(&block.bytes[start..end]));
             rows.end();
@@ -81,7 +87,7 @@ impl RecordDecoder {
         for (line, bytes) in (block.first_line..).zip(block.bytes.split(|byte| *byte == b'\n')) {
             position += bytes.len() + 1;
             let text = bytes.trim_ascii();
-            if text.is_empty() {
+            if text.is_empty() || self.skips_nulls && is_null(text) {
                 continue;
             }
             rows.begin(line);

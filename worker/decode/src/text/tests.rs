@@ -26,6 +26,7 @@ mod joined;
 mod json;
 mod parts;
 mod reports;
+mod rescue;
 mod shapes;
 mod source_records;
 mod values;
@@ -745,7 +746,7 @@ fn ndjson_bad_lines_cost_their_row_only() {
         [
             "line 2 row 1: invalid JSON at byte 6 of the line: unexpected end of JSON",
             "line 5 row 2: expected one object per line",
-            "line 6 row 3: expected one object per line",
+            "line 6 row 3: the record is null; to ignore such records, set SKIP_NULL_RECORDS = TRUE",
             "line 7 row 4: invalid JSON at byte 9 of the line: unexpected text after the value",
             "line 8 row 5: invalid JSON at byte 6 of the line: expected ':'",
             "line 9 row 6: invalid JSON at byte 8 of the line: unclosed string",

@@ -92,7 +92,10 @@ impl<'a> Layout<'a> {
         let has_margin = format.range.is_none() && (format.parse_header || skips_header);
         let first_column = if has_margin { left.min(right) } else { range.first_column };
         if !format.parse_header {
-            let fields = spec.record_fields.and_then(|fields| u32::try_from(fields).ok()).unwrap_or(u32::MAX);
+            let fields = spec
+                .record_fields
+                .and_then(|fields| u32::try_from(fields.max(format.field_count)).ok())
+                .unwrap_or(u32::MAX);
             right = range.last_column.unwrap_or(right).min(first_column.saturating_add(fields.max(1) - 1));
         }
         let values = ValueWriter {

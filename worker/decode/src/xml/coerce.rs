@@ -62,10 +62,13 @@ pub(crate) fn write(value: &[u8], ty: &SqlType, out: &mut Vec<u8>) {
     }
 }
 
+/// The array of an element's items, or its only item. In `<tags><tag>a</tag></tags>`, they are one level down.
+pub(crate) fn items<'a>(value: &'a [u8], item: &SqlType) -> &'a [u8] {
+    only_entry(value).filter(|(key, _)| member_type(item, key).is_none()).map_or(value, |(_, items)| items)
+}
+
 fn write_array(value: &[u8], item: &SqlType, out: &mut Vec<u8>) {
-    // In `<tags><tag>a</tag></tags>`, the items are one level down.
-    let inner = only_entry(value).filter(|(key, _)| member_type(item, key).is_none());
-    let items = inner.map_or(value, |(_, items)| items);
+    let items = items(value, item);
     out.push(b'[');
     if items.starts_with(b"[") {
         let _ = for_each_element(items, |value| {

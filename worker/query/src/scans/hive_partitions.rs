@@ -135,10 +135,12 @@ impl HivePartitionColumn {
     }
 }
 
-/// Strips leading zeros from an integer, so that `01` is 1 even under LOSSLESS. Other strings are unchanged.
+/// Strips the padding of an integer, so that `01` is 1 even under LOSSLESS. Other strings, such as `0123`, are unchanged.
 fn plain(text: &str) -> Cow<'_, str> {
     match text.parse::<i64>() {
-        Ok(number) if text.trim_start_matches('-').starts_with('0') => number.to_string().into(),
+        Ok(number) if HivePartitionType::Integer.with(Some(text)) == HivePartitionType::Integer => {
+            number.to_string().into()
+        }
         _ => text.into(),
     }
 }

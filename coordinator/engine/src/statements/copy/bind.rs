@@ -18,6 +18,7 @@ use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
 use super::load_options::{effective_options, manifest_scope};
+use super::rescue::bind_rescued_column;
 use crate::access::Needs;
 use crate::core::Engine;
 use crate::external::ResolvedTable;
@@ -115,7 +116,10 @@ impl Engine {
             }
         };
         let evolution = evolution_plan(&table, copy, &format, &options)?;
-        if evolution.is_some() {
+        let mut plan =
+            CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        bind_rescued_column(&mut plan, copy, &schema)?;
+        if plan.evolution.is_some() {
             // Its files may add columns.
             let mut needs = Needs::default();
             needs.relation(Privilege::Alter, &copy.table);
@@ -123,7 +127,6 @@ impl Engine {
                 error.context("schema evolution adds new columns from the files to the table")
             })?;
         }
-        let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         Ok(BoundCopy {
             table_name: format!("{database}.{}", table.name),
             table,

@@ -35,6 +35,7 @@ use stevedore_types::{Error, Result};
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
 use super::load_options::{effective_options, manifest_scope};
+use super::rescue::bind_rescued_column;
 use crate::columns::statements::EXPLAIN_COPY;
 use crate::core::Engine;
 use crate::execution::Execution;
@@ -194,7 +195,9 @@ impl Engine {
         let folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
         let source = SourcePlan { folder_columns, ..source };
         let evolution = report.check("options", evolution_plan(&table, copy, &format, &options)).flatten();
-        let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        let mut plan =
+            CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        report.check("options", bind_rescued_column(&mut plan, copy, schema));
         report.check("options", self.check_load_options(handle, copy, &table, &options).await);
         let load_options =
             report.check("options", self.previewed_options(handle, &options).await).unwrap_or_default();

@@ -6,6 +6,7 @@ mod explain;
 pub(crate) mod for_pipe;
 mod load_options;
 mod local_files;
+mod rescue;
 mod result;
 mod validate;
 

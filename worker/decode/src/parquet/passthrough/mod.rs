@@ -329,7 +329,7 @@ impl ParquetFile {
             };
             let wanted = self.columns.outputs.get(output)?;
             columns.push(match wanted.source {
-                ColumnOrigin::WholeRow => return None,
+                ColumnOrigin::WholeRow | ColumnOrigin::Rescued(_) => return None,
                 ColumnOrigin::Missing if wanted.has_default() => ColumnStrategy::Default,
                 ColumnOrigin::Missing => ColumnStrategy::Null { output },
                 ColumnOrigin::Column(column) => {
