@@ -438,6 +438,8 @@ def test_a_load_skips_loaded_files_and_records_its_history(lake):
     where = f"database = '{lake.database}' AND table_name = 't' AND status = 'loaded'"
     loaded = column(lake.sql(f"SELECT snapshot_id FROM system.load_history WHERE {where} ORDER BY file_name"))
     assert list(map(int, loaded)) == [first.snapshot_id, table.current_snapshot().snapshot_id]
+    warnings = lake.sql(f"SELECT code FROM system.load_warnings WHERE database = '{lake.database}'")
+    assert column(warnings) == ["changed_file"]
     assert column(lake.sql(f"SELECT row_count FROM system.snapshots('{lake.t}')")) == [4, 3, 2]
     assert column(lake.sql(f"SELECT phase FROM system.jobs WHERE id = '{history[-1]['job_id']}'")) == ["committed"]
     assert len([key for key in table.properties if key.startswith("stevedore.commit.")]) == 1

@@ -13,7 +13,12 @@ from support.coordinator_cluster import wait_for
 from support.databend_clients import Http
 
 CSV = "FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"
-DELIVERY = {"good.csv": "id\n1\n", "wide.csv": "id,surcharge\n2,9\n", "mixed.csv": "id\n3\nsecret\n", "bad.csv": "id\nx\n"}
+DELIVERY = {
+    "good.csv": "id\n1\n",
+    "wide.csv": "id,surcharge\n2,9\n",
+    "mixed.csv": "id\n3\nsecret\n",
+    "bad.csv": "id\nx\n",
+}
 WARNINGS = [("bad.csv", "skipped_file"), ("mixed.csv", "rejected_rows"), ("wide.csv", "unmatched_fields")]
 AMBIGUOUS = {"a.csv": "id,day\n1,01/02/2024\n2,03/04/2024\n"}
 
@@ -37,8 +42,8 @@ def with_footer(console, rows=2):
 
 
 def stored(console, table, columns="file, code"):
-    rows = console.sql(f"""SELECT {columns} FROM system.load_warnings WHERE "table" = '{table}' ORDER BY ALL""")
-    return [tuple(row.values()) for row in rows]
+    rows = console.sql(f"""SELECT {columns} FROM system.load_warnings WHERE "table" = '{table}'""")
+    return sorted((tuple(row.values()) for row in rows), key=str)
 
 
 def submit(console, path, **form):
@@ -144,7 +149,10 @@ def by_flight(console, sql):
     descriptor = flight.FlightDescriptor.for_command(field(1, kind) + field(2, field(1, sql.encode())))
     with flight.connect(console.server.address) as client:
         info = client.get_flight_info(descriptor)
-        return [info.app_metadata, *(bytes(chunk.app_metadata or b"") for chunk in client.do_get(info.endpoints[0].ticket))]
+        return [
+            info.app_metadata,
+            *(bytes(chunk.app_metadata or b"") for chunk in client.do_get(info.endpoints[0].ticket)),
+        ]
 
 
 @pytest.mark.parametrize("notes", [by_shell, by_json_api, by_sql_page, by_databend, by_adbc, by_flight])
