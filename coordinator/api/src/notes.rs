@@ -5,7 +5,7 @@ use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::command::Command;
 use stevedore_state::jobs;
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 /// A longer statement is not parsed again for its notes. It consists of rows.
@@ -76,12 +76,10 @@ pub(crate) async fn add_of_plan(
     }
     let reported = jobs::job_notes(&**rights.view(), &job)?;
     notes.retain(|note| reported.iter().all(|known| known.diagnostic.code != note.diagnostic.code));
-    let only_file = jobs::job_file(&**rights.view(), id, FileIndex(0))?.filter(|_| job.files == 1);
     for Note { diagnostic, .. } in &mut notes {
         if !PLAN_CODES.contains(&diagnostic.code) {
             diagnostic.code = Code::FORMAT_GUESS;
         }
-        diagnostic.file = diagnostic.file.take().or_else(|| Some(only_file.as_ref()?.name.clone()));
     }
     engine.replica().propose(Command::add_warnings(id, &notes)).await.map(drop)
 }

@@ -123,7 +123,8 @@ impl Draft {
                 }
                 // Otherwise it summarizes what the files have reported.
                 None if is_committed && !reported.contains(&(code, finding.file.clone())) => {
-                    self.push(finding, 0, self.once.clone());
+                    let file = finding.file.or(only_file(view, job)?);
+                    self.push(Finding { file, ..finding }, 0, self.once.clone());
                 }
                 _ => {}
             }
@@ -205,6 +206,11 @@ impl Draft {
         }
         store::add(writes, self.warnings)
     }
+}
+
+/// A note about a load of one file is about that file.
+fn only_file(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
+    Ok(jobs::job_file(view, job.id, FileIndex(0))?.filter(|_| job.files == 1).map(|file| file.name))
 }
 
 fn once_for(file: &FileStatus, cause: &str) -> OncePer {
