@@ -142,6 +142,7 @@ def test_conditions_that_depend_on_more_than_the_row_are_refused(loads):
         ("n > length(current_user())", "depends on the session"),
         ("m > 0", "unknown column 'm'"),
         ("1 > 0", "no column"),
+        ("n > 'abc'", "invalid value 'abc'"),
         ("n + 1", "BOOLEAN"),
         ("no_such(n)", "no_such"),
     ]:

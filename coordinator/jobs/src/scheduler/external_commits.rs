@@ -20,7 +20,7 @@ use stevedore_tables::rest_client::is_outage;
 use stevedore_tables::table_queues::MAX_GROUP_SIZE;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::job_change::JobChange;
 use super::{columns, rejected_files};
@@ -220,7 +220,11 @@ impl JobGroup<'_> {
         let group = observed.committer.plan_group_append(observed.table.metadata(), &appends).await?;
         // From the end, so that the other indexes stay valid.
         for (index, error) in group.rejected.into_iter().rev() {
-            self.abort(jobs.remove(index), error.hint("nothing was loaded; run the statement again")).await?;
+            let error = match error.kind() {
+                ErrorKind::InvalidInput => error,
+                _ => error.hint("nothing was loaded; run the statement again"),
+            };
+            self.abort(jobs.remove(index), error).await?;
         }
         Ok((group.pending, jobs))
     }

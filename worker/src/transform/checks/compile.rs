@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use arrow::array::new_null_array;
 use arrow::datatypes::{DataType, SchemaRef};
 use chrono::DateTime;
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider};
@@ -59,7 +60,18 @@ async fn constraint(state: &SessionState, check: &Check, table: &TableSchema) ->
         input.compile(state, Expr::Not(Box::new(condition.clone())), DateTime::UNIX_EPOCH)?;
     let (condition, _) = input.compile(state, condition, DateTime::UNIX_EPOCH)?;
     let filter = exact_row_filter(&is_violated, &input.schema, &Vec::from_iter((0..columns.len()).map(Some)));
-    Ok(Constraint { title: title(check, table), columns, input: input.schema, condition, filter })
+    let constraint =
+        Constraint { title: title(check, table), columns, input: input.schema, condition, filter };
+    check_constants(&constraint).map(|()| constraint)
+}
+
+/// An invalid constant fails for NULLs and even without rows. It would reject every row.
+fn check_constants(constraint: &Constraint) -> Result<()> {
+    let evaluate = |rows: usize| -> Result<()> {
+        let nulls = constraint.input.fields().iter().map(|field| new_null_array(field.data_type(), rows));
+        constraint.mask(&constraint.batch(nulls.collect())?).map(drop)
+    };
+    evaluate(1).or_else(|_| evaluate(0))
 }
 
 async fn plan(state: &SessionState, sql: &str, input: &SchemaRef) -> Result<Expr> {
