@@ -13,7 +13,8 @@ import pytest
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.types import StringType
 
-from stevedore_server import run, wait_for
+from stevedore_server import run
+from support.coordinator_cluster import wait_for
 
 CSV, NDJSON, PARQUET = "TYPE = CSV PARSE_HEADER = TRUE", "TYPE = NDJSON", "TYPE = PARQUET"
 
