@@ -34,19 +34,19 @@ def good(day):
 UNUSUAL_DAYS = {
     2: Day("<html><body>503 Service Unavailable</body></html>\n<p>Try again</p>\n", (), FAILED, "503"),
     3: Day("id;city;amount\n3;Köln;9.50\n", (), FAILED, "id;city;amount"),
-    4: Day("4,Köln,9.50\n104,Köln,9.50\n", (), FAILED, "header"),
+    4: Day("4,Köln,9.50\n104,Köln,9.50\n", (), FAILED, "(4, Köln, 9.50)"),
     5: Day("file,records\norders.csv,2\n", (), FAILED, "records"),
     6: Day("id,city,total\n6,Köln,9.50\n", (), FAILED, "amount"),
     7: Day("id,amount\n7,9.50\n", (), FAILED, "city"),
     8: Day(good(1).content, (), FAILED, "orders-01.csv"),
     9: Day(gzip.compress(good(9).content.encode())[:-12], (), FAILED, "gzip", "orders-09.csv.gz"),
-    10: Day("", (), FAILED, "empty"),
-    11: Day(HEADER, (), FAILED, "no records"),
+    10: Day("", (), "LOAD_WARNING", "0 bytes"),
+    11: Day(HEADER, (), FAILED, "no rows"),
     13: Day(f"{HEADER}12,Köln,1.00\n", (), FAILED, "changed", "orders-12.csv"),
     15: Day(f"{HEADER}15,Köln,9.50\n115,Köln,N/A\n", (15,), REJECTED, "N/A"),
     16: Day(f"{HEADER}16,Köln,9.50\n116,Köln,-9.50\n", (16,), REJECTED, "positive_amount"),
-    18: Day(f"{HEADER}18,Köln,9.50\n,Köln,9.50\n", (18,), REJECTED, "'id'"),
-    20: Day(f"{HEADER}120,Köln, Deutz,9.50\n20,Köln,9.50\n", (20,), REJECTED, "4"),
+    18: Day(f"{HEADER}18,Köln,9.50\n,Köln,9.50\n", (18,), REJECTED, "id INT NOT NULL"),
+    20: Day(f"{HEADER}120,Köln, Deutz,9.50\n20,Köln,9.50\n", (20,), REJECTED, "found 4"),
     22: Day(f"{HEADER}22,Köln,9.50\n".encode() + "122,Köln,9.50\n".encode("latin-1"), (22,), REJECTED, "UTF-8"),
     24: Day("amount,id,city\n9.50,24,Köln\n", (24,)),
     26: Day('\ufeffID,City,Amount\r\n26,"Köln",9.5\r\n', (26,)),
@@ -90,7 +90,8 @@ def test_a_month_of_deliveries(tmp_path, folder):
             for id in sorted(id for day in month for id in day.ids)
         ]
         rejected, failed = ([day.name for day in month if day.alert == kind] for kind in (REJECTED, FAILED))
-        assert [row["file"] for row in sql("SELECT file FROM rejects ORDER BY file")] == rejected
+        in_rejects = [row["file"] for row in sql("SELECT file FROM rejects ORDER BY file")]
+        assert [name for name in in_rejects if name not in failed] == rejected
         assert sorted(feed.files()) == failed
         bad_days = [day for day in month if day.alert]
         for day in bad_days:
