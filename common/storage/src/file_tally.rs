@@ -63,7 +63,7 @@ impl FileTally {
         name_of: impl Fn(&str) -> String,
     ) -> Option<Note> {
         let note = Note::new(diagnostic.into().with_file(name_of(self.first()?)), self.note(what, &name_of)?);
-        let files = self.first.iter().map(|path| (name_of(path), what.to_owned())).collect();
+        let files = self.first.iter().map(|path| (name_of(path), format!("a file {what}"))).collect();
         Some(Note { files, unnamed_files: (self.files - self.first.len()) as u64, ..note })
     }
 
