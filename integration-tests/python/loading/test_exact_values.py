@@ -70,7 +70,7 @@ def test_fields_without_a_column_are_named(connection, files, load, kind):
             fastavro.writer(out, schema, [record])
     else:
         write(path, {"ndjson": json.dumps(record), "json": json.dumps([record]), "csv": "id,amount_usd\n1,7\n"}[kind])
-    assert ": amount_usd\n" in load(path)
+    assert ": amount_usd; columns of the table are missing from a file: amount\n" in load(path)
 
 
 def test_a_key_that_loses_its_column_to_another_spelling_is_named(connection, files, load):
