@@ -20,6 +20,7 @@ def test_a_local_server_is_restored_with_its_rows_ledger_and_key(tmp_path):
         subprocess.run([binary(), "backup", "--addr", server.address], check=True)
         client.data("COPY INTO @s FROM (SELECT 1) FILE_FORMAT = (TYPE = CSV)")
         client.data(copy)
+        client.data("ALTER TABLE t ADD CHECK (a > 0)")
     key = (lost / "sealing.key").read_text()
     shutil.rmtree(lost)
     restore = [binary(), "restore", "--cluster-id", "local", "--data-dir", new, *warehouse]
@@ -27,4 +28,5 @@ def test_a_local_server_is_restored_with_its_rows_ledger_and_key(tmp_path):
     with Server(new, arguments=warehouse) as server:
         Http(server).data(copy)
         assert Http(server).data("SELECT a FROM t") == [["1"]]
+        assert "is violated" in server.sql_shell("-e", "INSERT INTO t VALUES (0)").stderr
     assert (new / "sealing.key").read_text().split() == key.split()
