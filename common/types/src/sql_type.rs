@@ -1,6 +1,6 @@
 //! The SQL types and their mappings to Arrow (results and decoding) and Iceberg (storage).
 //!
-//! The mapping table is in `docs/guide/tables.md`. For types that Iceberg v2 cannot express (VARIANT, VECTOR(n), unsigned and
+//! The mapping table is in `docs/guide/data-types.md`. For types that Iceberg v2 cannot express (VARIANT, VECTOR(n), unsigned and
 //! small integers, TIMESTAMP_TZ), the SQL type is stored as text in table properties. [`crate::schema`] combines the two.
 
 use std::fmt;

@@ -12,7 +12,7 @@ from stevedore_server import Server, run
 from support.databend_clients import connect, dsn, rows
 from test_docs import DOCS
 
-GUIDE = (DOCS / "guide/from-databend.md").read_text(encoding="utf-8")
+GUIDE = (DOCS / "how-to/dbt.md").read_text(encoding="utf-8")
 PROJECT = {
     "dbt_project.yml": "{name: shop, version: '1.0', profile: shop, flags: {send_anonymous_usage_stats: false}}",
     "seeds/orders.csv": "id,customer,total,day\n1,Ada,10.5,2024-01-01\n2,Bob,20,2024-01-02\n",
@@ -59,16 +59,8 @@ def result_of(script, within=""):
 
 
 def test_dbt_builds_a_project_twice_and_documents_it(server, connection, database, tmp_path):
-    target = {
-        "type": "databend",
-        "host": "127.0.0.1",
-        "port": server.http_port,
-        "user": "root",
-        "pass": "",
-        "schema": database,
-        "secure": False,
-    }
-    profiles = json.dumps({"shop": {"target": "test", "outputs": {"test": target}}})
+    profiles = re.search(r"```yaml\n(.*?)```", GUIDE, re.DOTALL).group(1)
+    profiles = profiles.replace("8902", str(server.http_port)).replace("analytics", database)
     for name, text in (PROJECT | {"profiles.yml": profiles}).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
