@@ -115,28 +115,6 @@ def test_the_quickstart_has_the_same_statements_in_both_languages():
     assert english == chinese
 
 
-def prose(page):
-    return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
-
-
-def anchors(page):
-    """The anchors that GitHub gives to the headings of a page."""
-    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
-    names = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
-    return {f"{name}-{names[:at].count(name)}" if name in names[:at] else name for at, name in enumerate(names)}
-
-
-def test_links_lead_to_existing_pages_and_headings():
-    dead = []
-    for page in [*DOCS.rglob("*.md"), *DOCS.parent.glob("*.md")]:
-        for link in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
-            path, _, anchor = link.partition("#")
-            target = page.parent / path if path else page
-            if "://" not in link and not (target.exists() and (not anchor or anchor in anchors(target))):
-                dead.append(f"{page.relative_to(DOCS.parent)}: {link}")
-    assert not dead
-
-
 def test_every_output_block_follows_a_statement_that_runs():
     for page in [*PAGES, *HOW_TO_PAGES, *QUICKSTARTS.values()]:
         checked = sum(bool(output) for *_, output in statements(page, ("", "s3")))

@@ -1,0 +1,169 @@
+# The manual's site: integration-tests/python/run docs [serve]
+site_name: Stevedore
+site_dir: target/site
+strict: true
+hooks: [docs/site/hooks.py]
+exclude_docs: |
+  *.py
+  __pycache__/
+extra_css: [site/style.css]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # Web fonts would come from another host.
+  logo: images/logo.svg
+  favicon: images/logo.svg
+  features: [content.code.copy, navigation.footer, navigation.indexes, navigation.sections, navigation.tabs, search.highlight]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default, primary: white }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      # The same anchors as on GitHub.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
+
+nav:
+  - First steps:
+      - README.md
+      - Overview: about.md
+      - install.md
+      - quickstart.md
+      - how-to/production-feed.md
+      - guide/console.md
+      - how-to/when-to-use.md
+      - zh/quickstart.md
+  - Guides:
+      - how-to/README.md
+      - Load files:
+          - From object storage: how-to/load-from-object-storage.md
+          - Exports and logs: how-to/load-by-producer.md
+          - Into a managed catalog: how-to/connect-to-a-catalog.md
+      - Run a feed:
+          - how-to/continuous-loads.md
+          - how-to/scheduled-loads.md
+          - Upserts and change files: how-to/upsert.md
+          - how-to/schema-drift.md
+          - how-to/deploy-from-git.md
+      - Correct data:
+          - how-to/find-bad-rows.md
+          - how-to/trace-a-row.md
+          - how-to/replace-a-file.md
+          - how-to/revert-a-load.md
+          - how-to/verify-a-table.md
+          - how-to/troubleshooting.md
+      - Connect tools:
+          - Airflow and cron: how-to/airflow-and-cron.md
+          - dbt: how-to/dbt.md
+          - DuckDB: how-to/catalog-duckdb.md
+          - PyIceberg: how-to/catalog-pyiceberg.md
+          - Polars: how-to/catalog-polars.md
+          - Spark: how-to/catalog-spark.md
+          - Trino: how-to/catalog-trino.md
+          - ClickHouse: how-to/catalog-clickhouse.md
+          - how-to/read-from-other-engines.md
+      - Migrate:
+          - From Snowflake: guide/snowflake-options.md
+          - From Databend: guide/from-databend.md
+  - Concepts:
+      - concepts.md
+      - guide/contracts.md
+      - guide/deliveries.md
+      - guide/warnings.md
+      - guide/transactions.md
+      - guide/iceberg-catalog.md
+      - glossary.md
+  - Reference:
+      - guide/README.md
+      - Loading:
+          - guide/connections.md
+          - guide/stages.md
+          - guide/copy-into.md
+          - guide/corrections.md
+          - guide/pipes.md
+          - guide/event-sources.md
+          - guide/alerts.md
+          - guide/external-catalogs.md
+          - guide/unload.md
+      - Formats:
+          - guide/file-formats.md
+          - guide/csv.md
+          - guide/json.md
+          - guide/xml.md
+          - guide/excel.md
+          - guide/compression.md
+          - guide/value-formats.md
+      - SQL:
+          - guide/tables.md
+          - guide/data-types.md
+          - guide/queries-and-preview.md
+          - guide/functions.md
+          - guide/views.md
+          - guide/streams.md
+          - guide/tasks.md
+          - guide/accounts.md
+          - guide/settings.md
+          - guide/system-tables.md
+      - Clients:
+          - guide/cli.md
+          - Python and drivers: guide/clients.md
+          - guide/jobs-and-flight-sql.md
+          - guide/json-api.md
+      - guide/errors.md
+      - guide/limits.md
+      - changelog.md
+  - Operations:
+      - operator/README.md
+      - Deploy:
+          - operator/cluster.md
+          - operator/kubernetes.md
+          - operator/configuration.md
+          - operator/warehouse.md
+          - operator/sizing.md
+      - Secure:
+          - operator/security.md
+          - operator/tls.md
+          - operator/authentication.md
+          - operator/sealing-key.md
+          - security-policy.md
+      - Maintain:
+          - operator/monitoring.md
+          - operator/backup.md
+          - operator/upgrades.md
+  - Internals:
+      - architecture.md
+      - speed.md
+      - Design:
+          - internals/exactly-once.md
+          - internals/jobs.md
+          - internals/commits.md
+          - internals/external-commits.md
+          - internals/pipes.md
+          - internals/corrections.md
+          - internals/replication.md
+          - internals/tables.md
+          - internals/loading.md
+          - internals/parquet.md
+          - internals/queries.md
+          - internals/transactions-and-streams.md
+          - internals/protocols.md
+          - internals/console.md
+          - internals/security.md
+          - internals/backup.md
+          - internals/time.md
+      - Development:
+          - contributing.md
+          - internals/code-layout.md
+          - internals/how-to-add.md
+          - internals/client-tests.md
+          - internals/fuzzing.md
+          - internals/rust-api.md
