@@ -142,7 +142,7 @@ def test_load_from_gcs(server, connection):
 def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samples):
     page = HOW_TO / "scheduled-loads.md"
     (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
-    run_page(connection, page, {"fs:///data/": f"fs://{samples}/", "https://hooks.example.com": "http://127.0.0.1:1"})
+    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
     queries = [sql for _, sql, *_ in statements(page) if sql.startswith("SELECT")]
     per_file, runs, incomplete_runs, bad_files, last_load = queries
     wait_until(lambda: [row["state"] for row in run(connection, runs)] == ["SUCCEEDED"])
@@ -151,6 +151,9 @@ def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samp
     assert [row["files_failed"] for row in run(connection, incomplete_runs)] == [1]
     assert [row["file_name"] for row in run(connection, bad_files)] == ["orders-bad.csv"]
     assert run(connection, last_load)[0]["last_load"] is not None
+    (samples / "orders/orders-1.csv").write_bytes(ORDERS)
+    run(connection, "EXECUTE TASK load_orders")
+    wait_until(lambda: count(connection, "orders") == 210)
 
 
 def test_a_pipe_loads_the_good_files_and_then_the_corrected_one(connection, samples):
@@ -201,13 +204,50 @@ def test_the_verify_command_prints_what_the_page_shows(server, connection, sampl
     assert shell(command, {"STEVEDORE_ADDR": server.address}) == shown
 
 
-def test_the_upsert_tasks_merge_a_new_file(connection):
-    run_page(connection, HOW_TO / "upsert.md", {})
-    changes = "(1, 4, NULL, true), (2, 1, 'Lima', false), (3, 4, 'Baku', false), (3, 4, 'Baku', false)"
-    run(connection, f"COPY INTO @feed/wednesday/ FROM (VALUES {changes})")
-    run(connection, "EXECUTE TASK load_customers")
-    expected = [{"id": 2, "city": "Quito"}, {"id": 3, "city": "Baku"}]
-    wait_until(lambda: run(connection, "SELECT * FROM customers ORDER BY id") == expected)
+def deliver(server, path, text):
+    path.write_text(text)
+    shell(f"stevedore put {path} @feed", {"STEVEDORE_ADDR": server.address})
+
+
+def test_the_upsert_ignores_late_changes_and_refuses_a_rewritten_file(server, connection, tmp_path):
+    def cities_after(name, rows):
+        deliver(server, tmp_path / name, "\n".join(["id,seq,city,deleted", *rows.split()]))
+        run(connection, "EXECUTE TASK load_customers")
+        wait_until(lambda: not count(connection, "system.task_history WHERE completed_time IS NULL"))
+        return [row["city"] for row in run(connection, "SELECT city FROM customers ORDER BY id")]
+
+    run_page(connection, HOW_TO / "upsert.md", {"1 MINUTE": "1 HOUR"})
+    assert cities_after("1.csv", "1,1,Oslo,f 1,3,Rome,f 2,1,Lima,f 2,1,Lima,f 3,1,Kyiv,f 3,3,,t") == ["Rome", "Lima"]
+    assert cities_after("2.csv", "1,2,Bern,f 3,2,Riga,f 2,1,Lima,f 2,2,Quito,f") == ["Rome", "Quito"]
+    assert cities_after("3.csv", "1,4,,t 3,4,Baku,f 3,4,Baku,f") == ["Quito", "Baku"]
+    assert cities_after("3.csv", "3,5,Doha,f") == ["Quito", "Baku"]
+    assert count(connection, "system.task_history WHERE state = 'FAILED'") == 1
+
+
+CHANGE_FILES = {
+    "AWS DMS": """Op,changed_at,id,city
+I,2026-03-02 10:00:00.000001,1,Oslo
+U,2026-03-02 10:00:00.000002,1,Rome
+I,2026-03-02 10:00:00.000003,2,Lima
+D,2026-03-02 10:00:00.000004,2,
+""",
+    "Debezium": """{"op": "c", "before": null, "after": {"id": 1, "city": "Oslo"}, "source": {"lsn": 1}}
+{"op": "u", "before": null, "after": {"id": 1, "city": "Rome"}, "source": {"lsn": 2}}
+{"op": "c", "before": null, "after": {"id": 2, "city": "Lima"}, "source": {"lsn": 3}}
+{"op": "d", "before": {"id": 2}, "after": null, "source": {"lsn": 4}}
+null
+""",
+}
+
+
+@pytest.mark.parametrize(("producer", "sequence"), [("AWS DMS", "TIMESTAMP"), ("Debezium", "BIGINT")])
+def test_the_upsert_applies_change_files(server, connection, tmp_path, producer, sequence):
+    run_page(connection, HOW_TO / "upsert.md", {"seq BIGINT": f"seq {sequence}", "1 MINUTE": "1 HOUR"})
+    deliver(server, tmp_path / "changes", CHANGE_FILES[producer])
+    run_script(connection, example("upsert.md", producer, "sql no-run", {}))
+    run(connection, "EXECUTE TASK merge_customers")
+    wait_until(lambda: count(connection, "customers_latest"))
+    assert run(connection, "SELECT * FROM customers") == [{"id": 1, "city": "Rome"}]
 
 
 @pytest.mark.parametrize("engine", ["PyIceberg", "Polars"])
@@ -256,6 +296,7 @@ def test_a_scheduler_loads_once_with_its_token(server, connection, s3_endpoint, 
     for _ in range(2):
         shell(command, environment)
         assert count(connection, "orders") == 10
+    shell("stevedore verify orders s3://acme/orders/ --connection aws", environment)
 
 
 def test_an_insert_with_an_idempotency_key_runs_once(server, connection):
