@@ -19,9 +19,9 @@ from pathlib import Path
 import boto3
 import pytest
 from moto.server import ThreadedMotoServer
-from pyiceberg.table import StaticTable
 
 from support import doc_output
+from support.programs.engine_process import embedded_engine
 import guide_files
 from stevedore_server import Server, binary, error_of, run
 
@@ -140,11 +140,11 @@ def test_the_readme_load_prints_what_it_shows_and_creates_the_table_it_reads(tmp
     for command, shown in steps:
         assert without_times(shell(command)) == without_times(shown), command
 
-    # DuckDB downloads its Iceberg extension from the internet, so PyIceberg reads the path of the DuckDB example.
-    example = re.search(r"^## Read from DuckDB.*?^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
-    query = shell(f'duckdb() {{ echo "$2"; }}\n{example}')
-    table = StaticTable.from_metadata(re.search(r"iceberg_scan\('(.*?)'\)", query)[1])
-    assert table.scan().to_arrow()["customer"].to_pylist() == ["Ada", "Grace"]
+    example = re.search(r"^## Read from DuckDB.*?^```sql\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
+    attach, query = example.splitlines()
+    with Server(tmp_path / "stevedore-data") as server, embedded_engine("duckdb", tmp_path) as duckdb:
+        duckdb.rows(attach.replace("8902", str(server.http_port)))
+        assert duckdb.rows(query) == [["Ada"], ["Grace"]]
 
 
 @pytest.fixture(scope="module")
