@@ -9,7 +9,9 @@ macro_rules! pages {
 const PAGES: &[(&str, &str)] = pages![
     "guide/copy-into",
     "guide/accounts",
+    "guide/alerts",
     "guide/connections",
+    "guide/contracts",
     "guide/corrections",
     "guide/external-catalogs",
     "guide/file-formats",
