@@ -10,7 +10,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, LogicalPlan, Unnest, ident};
-use datafusion::sql::sqlparser::ast::{self, Ident, SetExpr, Statement, TableFactor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, AccessExpr, Ident, SetExpr, Statement, TableFactor, VisitorMut};
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::expand::{ElementColumn, Expansion};
 use stevedore_query::flatten::record_values::{Definitions, RecordValues};
@@ -226,6 +226,16 @@ impl VisitorMut for Scope<'_> {
     }
 
     fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        // In `f.value[0]`, the name after the dot was visited as if it were a column.
+        if let ast::Expr::CompoundFieldAccess { access_chain, .. } = expr {
+            for access in access_chain {
+                if let AccessExpr::Dot(ast::Expr::CompoundIdentifier(parts)) = access
+                    && let [_, name] = &parts[..]
+                {
+                    *access = AccessExpr::Dot(ast::Expr::Identifier(name.clone()));
+                }
+            }
+        }
         if let ast::Expr::Identifier(written) = expr
             && let [only] = Vec::from_iter(self.columns.iter().filter(|[_, name]| *name == written.value))[..]
             && !self.declared.iter().any(|(name, _)| name.to_lowercase() == written.value)
