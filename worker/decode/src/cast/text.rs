@@ -13,6 +13,7 @@ use stevedore_types::file_format::{BinaryFormat, DecimalSeparator};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant};
+use crate::Padded;
 use crate::errors::cut;
 use crate::parse::binary::parse_binary;
 use crate::parse::hints::with_hint;
@@ -46,7 +47,8 @@ impl WithParser for Strings<'_> {
                 continue;
             }
             let text = strings.value(row);
-            match parser.parse(text.as_bytes()) {
+            let start = strings.value_offsets()[row] as usize;
+            match parser.parse_padded(Padded::new(strings.value_data(), start..start + text.len())) {
                 Ok(value) => *slot = value,
                 Err(reason) => {
                     let reason = parser.in_words(text.as_bytes(), reason);

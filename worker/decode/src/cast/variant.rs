@@ -61,11 +61,20 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
     let (booleans_as_digits, is_string) = (to.is_numeric(), *to == SqlType::String);
     let counts_days = *to == SqlType::Date && env.options.notation.date_format.is_none();
     let needs_commas = to.is_numeric() && env.options.notation.separator == DecimalSeparator::Comma;
+    if !(counts_days || needs_commas) && has_only_numbers(json) {
+        return json.clone();
+    }
+    let offsets = json.value_offsets();
+    let text = &json.value_data()[offsets[0] as usize..offsets[json.len()] as usize];
+    let has_escapes = memchr::memchr(b'\\', text).is_some();
     let (mut plain, mut number) = (Vec::new(), String::new());
-    let mut builder = StringBuilder::with_capacity(json.len(), json.value_data().len());
+    let mut builder = StringBuilder::with_capacity(json.len(), text.len());
     for value in json {
         match value.map(|value| (value, scan::kind(value))) {
             None | Some((_, Some(Kind::Null))) => builder.append_null(),
+            Some((value, _)) if !has_escapes && matches!(value.as_bytes(), [b'"', .., b'"']) => {
+                builder.append_value(&value[1..value.len() - 1])
+            }
             Some((value, Some(Kind::String))) => match scan::string_of(value) {
                 Some(text) => builder.append_value(text),
                 None => builder.append_value(value),
@@ -91,6 +100,11 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
         }
     }
     builder.finish()
+}
+
+fn has_only_numbers(json: &StringArray) -> bool {
+    let is_number = |start: i32| matches!(json.value_data()[start as usize], b'-' | b'0'..=b'9');
+    json.value_offsets().windows(2).all(|bounds| bounds[0] == bounds[1] || is_number(bounds[0]))
 }
 
 /// JSON represents BINARY as hexadecimal digits, unless it comes from a file with another `format`.
