@@ -1,9 +1,27 @@
 //! JSON: we accept what another parser accepts, with the same meaning, and canonicalization is idempotent.
 
-use arrow::array::{Array, StringArray};
+use arrow::array::{Array, AsArray, StringArray};
 use serde_json::Value;
+use stevedore_decode::json::paths::{Form, Path, PathSet};
 use stevedore_decode::variant::scan::{elements, members};
-use stevedore_decode::variant::{MAX_NESTING, PathStep, canonical_into, compare, get_path, parse_json};
+use stevedore_decode::variant::{
+    MAX_NESTING, PathStep, canonical_into, compare, get_path, parse_json, path_of,
+};
+
+/// Paths that are extracted together equal those that are read one by one. Each line is a document.
+fn check_paths(text: &str) {
+    let steps = [PathStep::Field("a".into()), PathStep::Field("b".into()), PathStep::Index(1)];
+    let paths = Vec::from_iter(steps.iter().flat_map(|a| steps.clone().map(|b| vec![a.clone(), b])));
+    let documents = StringArray::from_iter_values(Vec::from_iter(text.lines().chain(text.lines())));
+    for form in [Form::AsWritten, Form::Sorted] {
+        let set = PathSet::new(paths.iter().map(|steps| Path { steps: steps.clone(), form }));
+        let columns = set.extract(&documents).unwrap_or_default();
+        assert_eq!(columns.len(), paths.len());
+        for (column, path) in columns.iter().zip(&paths).filter(|_| form == Form::AsWritten) {
+            assert!(column.as_string::<i32>().iter().eq(documents.iter().map(|text| path_of(text?, path))));
+        }
+    }
+}
 
 /// Checks one input.
 pub fn check(input: &[u8]) {
@@ -15,6 +33,7 @@ pub fn check(input: &[u8]) {
     for length in 0..=steps.len() {
         let _ = get_path(&StringArray::from(vec![&*lossy]), &steps[..length]);
     }
+    check_paths(&lossy);
     let _ = compare(&lossy, "{\"a\":[1,2.5,null]}");
     let Ok(text) = std::str::from_utf8(input) else { return };
     let mut canonical = String::new();

@@ -18,6 +18,7 @@ use stevedore_types::{Error, Result};
 
 use crate::blocks::TextBlock;
 use crate::charset::encoding_name;
+use crate::columns::paths::RowPathsColumn;
 use crate::columns::{Builder, Capacity, ColumnInfo, Marks, Rejects, TextSize, ValueRules, builder};
 use crate::csv::hints::RecordHints;
 use crate::fault::{Fault, RowFault};
@@ -69,6 +70,7 @@ impl BatchPlan {
             })
             .collect::<Result<Vec<_>>>()?;
         let width: usize = columns.iter().map(|column| width(&column.ty)).sum();
+        let width = width + spec.row_paths.as_ref().map_or(0, |paths| paths.count() * size_of::<i32>());
         let most_rows = spec.batch_rows.clamp(1, (DecodeSpec::BATCH_BYTES / width.max(1)).max(1));
         Ok(Self { spec, rules, schema, columns, most_rows })
     }
@@ -149,7 +151,11 @@ impl<'a> BatchAssembler<'a> {
             .columns
             .iter()
             .zip(&plan.rules)
-            .map(|(column, rules)| {
+            .zip(&plan.spec.columns)
+            .map(|((column, rules), output)| {
+                if let Some(paths) = plan.spec.paths_of(output) {
+                    return Ok(Box::new(RowPathsColumn::new(paths, rows)) as _);
+                }
                 let bytes = column.text.expected(rows).min(block.bytes.len());
                 builder(&column.ty, rules, Capacity { rows, bytes })
             })

@@ -7,11 +7,12 @@ use arrow::array::{BooleanArray, RecordBatch};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::Error;
-use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 
 use crate::errors;
 use crate::findings::{Finding, Findings};
+use crate::json::paths::PathSet;
 use crate::parse::epoch_unit::Epochs;
 use crate::parse::notation::Notation;
 
@@ -140,6 +141,9 @@ pub struct DecodeSpec {
     /// Whether the last column gets the fields that the others do not take. See [`DecodeSpec::rescue_into`].
     #[doc(hidden)]
     pub rescues: bool,
+    /// If set, the whole row is returned as a struct of the values at these paths. See [`DecodeSpec::has_row_paths`].
+    #[doc(hidden)]
+    pub row_paths: Option<Arc<PathSet>>,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
@@ -203,6 +207,7 @@ impl DecodeSpec {
             keeps_records: false,
             keeps_faults: false,
             rescues: false,
+            row_paths: None,
             case_sensitive: false,
             of_table: false,
             evolves: false,
@@ -217,6 +222,16 @@ impl DecodeSpec {
             max_nesting: 128,
             max_block_bytes: Self::MAX_BLOCK_BYTES,
         }
+    }
+
+    /// Whether a format supports `row_paths`.
+    #[doc(hidden)]
+    pub fn has_row_paths(kind: FormatKind) -> bool {
+        matches!(kind, FormatKind::Ndjson | FormatKind::Json)
+    }
+
+    pub(crate) fn paths_of(&self, column: &OutputColumn) -> Option<&Arc<PathSet>> {
+        self.row_paths.as_ref().filter(|_| column.source == ColumnSource::WholeRow)
     }
 
     /// Appends the RESCUED_DATA_COLUMN.
@@ -347,7 +362,10 @@ impl DecodeSpec {
         let fields: Vec<Field> = self
             .columns
             .iter()
-            .map(|column| column.ty.as_ref().unwrap_or(&untyped).to_field(&column.name, true))
+            .map(|column| match self.paths_of(column) {
+                Some(paths) => Field::new_struct(&column.name, paths.fields(), true),
+                None => column.ty.as_ref().unwrap_or(&untyped).to_field(&column.name, true),
+            })
             .collect();
         Arc::new(Schema::new(fields))
     }

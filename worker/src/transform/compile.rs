@@ -9,7 +9,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::Field;
 use chrono::{DateTime, Utc};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::execution::session_state::SessionState;
@@ -40,6 +40,7 @@ use super::checks::Checks;
 use super::defaults::DefaultValue;
 use super::expand::Level;
 use super::input::InputColumns;
+use super::paths::{Documents, PathExtraction};
 use super::rules::{LoadRules, with_epochs};
 use super::select::Select;
 use super::sources::{SourceColumn, source_columns};
@@ -116,14 +117,15 @@ impl Transform {
                 })
             })
             .collect::<Result<Vec<_>>>()?;
-        let decoded: Vec<Option<usize>> = (0..compiled.input.fields().len())
+        let input = Arc::clone(&compiled.paths.before_filter.schema);
+        let decoded: Vec<Option<usize>> = (0..input.fields().len())
             .map(|column| (column < compiled.spec.columns.len()).then_some(column))
             .collect();
         let is_optimized = optimizes_scans(request.settings);
         let filter = compiled.filter.as_ref().filter(|_| is_optimized);
-        let exact = filter.and_then(|filter| exact_row_filter(filter, &compiled.input, &decoded));
+        let exact = filter.and_then(|filter| exact_row_filter(filter, &input, &decoded));
         let is_filtered_by_decoder = exact.is_some();
-        let row_filter = exact.or_else(|| row_filter(filter?, &compiled.input, &decoded));
+        let row_filter = exact.or_else(|| row_filter(filter?, &input, &decoded));
         let name_of = |target: Option<usize>| Some(targets.get(target?)?.name.clone());
         Ok(Self {
             decoded_for: compiled.decoded_for.into_iter().map(name_of).collect(),
@@ -134,7 +136,8 @@ impl Transform {
             spec: compiled.spec,
             file_columns: compiled.file_columns,
             path_fallbacks: compiled.path_fallbacks,
-            input: compiled.input,
+            input,
+            paths: compiled.paths,
             filter: compiled.filter,
             levels: compiled.levels,
             has_empty_expansions: Arc::clone(&rules.has_empty_expansions),
@@ -166,7 +169,7 @@ struct Compiled {
     spec: DecodeSpec,
     file_columns: Vec<FileColumn>,
     path_fallbacks: Vec<PathFallback>,
-    input: SchemaRef,
+    paths: PathExtraction,
     filter: Option<Arc<dyn PhysicalExpr>>,
     levels: Vec<Level>,
     /// One for each target column.
@@ -253,11 +256,11 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize)
         .iter()
         .filter_map(|index| Some(targets.get(*index)?.ty.to_field(&format!("c{index}"), true)))
         .collect();
-    let input: SchemaRef = Arc::new(Schema::new(fields));
+    let (paths, input) = Documents::default().compile(fields, &HashSet::new());
     let mut places = vec![0; order.len()];
     order.iter().enumerate().for_each(|(place, index)| places[*index] = place);
     let source = |place: usize| OutputSource::Expression {
-        expr: Arc::new(PhysicalColumn::new(input.field(place).name(), place)),
+        expr: Arc::new(PhysicalColumn::new(input.schema.field(place).name(), place)),
         direct: Some(place),
         format: None,
     };
@@ -284,7 +287,7 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize)
         spec,
         file_columns,
         path_fallbacks,
-        input,
+        paths,
         filter: None,
         levels: Vec::new(),
         sources,
@@ -327,7 +330,7 @@ async fn by_select(
         coercion::fit_to_target(expr, &target.ty);
     }
     select.prune().map_err(|e| from_datafusion(&e))?;
-    let Select { filter, levels, mut projection } = select;
+    let Select { mut filter, mut levels, mut projection } = select;
     let mut uses: HashMap<String, usize> = HashMap::new();
     for expr in projection.iter().chain(&filter) {
         count_columns(expr, &mut uses)?;
@@ -391,9 +394,18 @@ async fn by_select(
         }
     }
 
-    let fields: Vec<Field> =
-        sources.iter().map(|(name, column)| column.sql_type().to_field(name, true)).collect();
-    let mut available = InputColumns::new(fields);
+    let variants = sources
+        .iter()
+        .filter(|(_, column)| column.sql_type() == SqlType::Variant)
+        .map(|(name, _)| name.clone());
+    let mut documents = match optimizes_scans(request.settings) {
+        true => {
+            Documents::plan(variants, request.format.kind, filter.as_mut(), &mut levels, &mut projection)?
+        }
+        false => Documents::default(),
+    };
+    let fields = sources.iter().map(|(name, column)| column.sql_type().to_field(name, true));
+    let mut available = InputColumns::new(fields.chain(documents.fields()).collect());
     let filter = filter.map(|filter| Ok::<_, Error>(available.compile(state, filter, now)?.0)).transpose()?;
     let compile =
         |level| Level::compile(level, &mut available, |expr, input| input.compile(state, expr, now));
@@ -408,17 +420,22 @@ async fn by_select(
 
     // Only used columns are decoded, so the column indexes change.
     let of_records = levels.first_mut().map_or(&mut exprs, |level| &mut level.inputs);
-    let used: HashSet<usize> =
-        of_records.iter().chain(&filter).flat_map(collect_columns).map(|column| column.index()).collect();
+    let used: HashSet<String> = of_records
+        .iter()
+        .chain(&filter)
+        .flat_map(collect_columns)
+        .map(|column| column.name().to_owned())
+        .collect();
+    documents.retain(&used);
     let mut columns = Vec::new();
     let (mut column_numbers, mut decoded_for) = (Vec::new(), Vec::new());
     let mut own_types = false;
     let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
     let mut kept = Vec::new();
     for pass_file in [false, true] {
-        for (index, (name, source)) in sources.iter().enumerate() {
+        for (name, source) in sources.iter() {
             match source {
-                _ if !used.contains(&index) => {}
+                _ if !used.contains(name) && !documents.contains(name) => {}
                 SourceColumn::Decoded(column) if !pass_file => {
                     // The other columns have the requested type, whatever their type in the file.
                     own_types |= column.source != ColumnSource::WholeRow && !numbers.contains_key(name);
@@ -442,7 +459,8 @@ async fn by_select(
             }
         }
     }
-    let input = InputColumns::new(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect());
+    let (paths, input) =
+        documents.compile(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect(), &used);
     let place = |expr| input.bind(expr);
     *of_records = of_records.drain(..).map(place).collect::<Result<_>>()?;
     let sources = exprs
@@ -463,6 +481,7 @@ async fn by_select(
     let by_own_types = own_types || star_width.is_some();
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
     spec.numbers = column_numbers;
+    spec.row_paths.clone_from(&paths.of_decoder);
     if let Some(width) = star_width.filter(|_| request.format.kind.is_text()) {
         star::check_other_fields(&mut spec, width, request.table);
     }
@@ -470,16 +489,7 @@ async fn by_select(
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
     }
-    Ok(Compiled {
-        spec,
-        file_columns,
-        path_fallbacks,
-        input: input.schema,
-        filter,
-        levels,
-        sources,
-        decoded_for,
-    })
+    Ok(Compiled { spec, file_columns, path_fallbacks, paths, filter, levels, sources, decoded_for })
 }
 
 fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {

@@ -87,6 +87,7 @@ impl Rows {
         let mut rows = Self { batch, numbers, lines, items: Vec::new(), defaulted };
         rows.reject(rejects, Vec::new(), &mut failures)?;
         rows.filter(transform.filter.as_ref(), &mut failures)?;
+        rows.batch = transform.paths.after_filter.apply(rows.batch)?;
         Ok((rows, failures))
     }
 
@@ -301,6 +302,7 @@ fn input_batch<'a>(
             }
         });
     }
+    transform.paths.before_filter.append_to(&mut columns)?;
     if columns.len() != expected {
         return Err(Error::internal(format!(
             "a decoder returned {} columns, expected {expected}",

@@ -16,6 +16,7 @@ mod defaults;
 mod evaluate;
 mod expand;
 mod input;
+mod paths;
 mod rows;
 mod rules;
 mod select;
@@ -114,8 +115,9 @@ pub struct Transform {
     /// Appended to the decoded columns, in order.
     file_columns: Vec<FileColumn>,
     path_fallbacks: Vec<PathFallback>,
-    /// The schema that expressions see: the decoded columns followed by the per-file columns.
+    /// The schema that the filter sees: the decoded columns, the per-file columns, then JSON paths.
     input: SchemaRef,
+    paths: paths::PathExtraction,
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// Each FLATTEN or `unnest`, which follow the filter. The outputs read the rows of the last.
     levels: Vec<expand::Level>,

@@ -8,6 +8,7 @@ use arrow::array::{
 };
 use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, SchemaRef};
+use stevedore_decode::json::paths::PathColumns;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_types::{Error, Result};
 
@@ -126,8 +127,12 @@ impl Expander {
         match &mut self.elements {
             Elements::Json(_, walk) => {
                 let indexes = walk.indexes.finish();
+                let paths = walk.paths.as_mut().map_or(Ok(Vec::new()), PathColumns::finish)?;
                 let seq = |row: &u32| self.numbers[*row as usize].cast_signed() + 1;
                 columns.extend(outputs.map(|output| -> ArrayRef {
+                    if let ElementColumn::ValuePath(path) = output {
+                        return Arc::clone(&paths[*path]);
+                    }
                     match walk.texts.iter_mut().find(|(column, _)| column == output) {
                         Some((_, texts)) => Arc::new(texts.finish()),
                         None if *output == ElementColumn::Index => Arc::new(indexes.clone()),
@@ -170,7 +175,10 @@ impl Elements {
                 if index == 0 && values.is_valid(row) {
                     walk.begin(values.value(row));
                 }
-                walk.append_next(values.value(row))
+                walk.append_next(
+                    values.value(row),
+                    &values.value_data()[values.value_offsets()[row] as usize..],
+                )
             }
             Self::Lists(lists) => lists.iter().any(|list| element(list, row, index).is_some()).then_some(0),
         }
@@ -233,7 +241,13 @@ mod tests {
         output: ElementColumn,
         max_rows: usize,
     ) -> Vec<RecordBatch> {
-        let options = JsonOptions { path: String::new(), recursive: true, objects: true, arrays: true };
+        let options = JsonOptions {
+            path: String::new(),
+            recursive: true,
+            objects: true,
+            arrays: true,
+            value_paths: None,
+        };
         let expansion = Expansion { json: Some(options), outer: true, outputs: vec![output] };
         let types = repeated.iter().map(|column| column.data_type().clone()).chain([DataType::Utf8]);
         let schema = Arc::new(Schema::new(Vec::from_iter(types.map(|ty| Field::new("", ty, true)))));

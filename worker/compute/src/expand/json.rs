@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::ops::Range;
 
 use arrow::array::{Int64Builder, StringBuilder};
+use stevedore_decode::json::paths::PathColumns;
 use stevedore_decode::variant::scan::{skip_space, skip_string, skip_value, unescape};
 use stevedore_decode::variant::{PathStep, path_of};
 use stevedore_types::Result;
@@ -21,6 +22,7 @@ pub(super) struct JsonWalk {
     /// The text columns that are produced, in order.
     pub(super) texts: Vec<(ElementColumn, StringBuilder)>,
     pub(super) indexes: Int64Builder,
+    pub(super) paths: Option<PathColumns>,
 }
 
 struct Container {
@@ -34,8 +36,9 @@ struct Container {
 
 impl JsonWalk {
     pub(super) fn new(options: &JsonOptions, outputs: &[ElementColumn]) -> Result<Self> {
-        let texts =
-            outputs.iter().filter(|output| !matches!(output, ElementColumn::Seq | ElementColumn::Index));
+        let texts = outputs.iter().filter(|output| {
+            !matches!(output, ElementColumn::Seq | ElementColumn::Index | ElementColumn::ValuePath(_))
+        });
         Ok(Self {
             options: options.clone(),
             start: parse_path("FLATTEN", &options.path)?,
@@ -43,6 +46,7 @@ impl JsonWalk {
             path: options.path.clone(),
             texts: texts.map(|output| (*output, StringBuilder::new())).collect(),
             indexes: Int64Builder::new(),
+            paths: options.value_paths.as_ref().map(|paths| PathColumns::new(paths, 0)),
         })
     }
 
@@ -64,16 +68,21 @@ impl JsonWalk {
         self.open.push(Container { next: text.start + 1, text, index, path_length: self.path.len() });
     }
 
-    /// Appends the next element to the columns and returns its size, or `None` after the last.
-    pub(super) fn append_next(&mut self, json: &str) -> Option<usize> {
+    /// Appends the next element to the columns and returns its size, or `None` after the last. `buffer` starts with `json`.
+    pub(super) fn append_next(&mut self, json: &str, buffer: &[u8]) -> Option<usize> {
         let (key, value) = loop {
-            match self.open.last_mut()?.advance(json) {
+            match self.open.last_mut()?.advance(json, buffer, self.paths.as_mut()) {
                 Some(element) => break element,
                 None => self.open.pop(),
             };
         };
         let container = self.open.last_mut()?;
-        let (key, mut bytes) = (key.map(unescape), 0);
+        let key = key.map(unescape);
+        let mut bytes = self
+            .options
+            .value_paths
+            .as_ref()
+            .map_or(0, |paths| value.len() + paths.count() * size_of::<i32>());
         for (column, builder) in &mut self.texts {
             let text = match column {
                 ElementColumn::Key => key.as_deref(),
@@ -99,12 +108,18 @@ impl JsonWalk {
     pub(super) fn append_nulls(&mut self) {
         self.texts.iter_mut().for_each(|(_, builder)| builder.append_null());
         self.indexes.append_null();
+        self.paths.iter_mut().for_each(PathColumns::append_null);
     }
 }
 
 impl Container {
-    /// The still escaped key and the position of the next element.
-    fn advance<'a>(&mut self, json: &'a str) -> Option<(Option<&'a str>, Range<usize>)> {
+    /// The still escaped key and the position of the next element, whose paths it appends.
+    fn advance<'a>(
+        &mut self,
+        json: &'a str,
+        buffer: &[u8],
+        mut paths: Option<&mut PathColumns>,
+    ) -> Option<(Option<&'a str>, Range<usize>)> {
         let bytes = json.as_bytes().get(..self.text.end)?;
         let (mut start, mut key) = (skip_space(bytes, self.next), None);
         if self.index.is_none() {
@@ -112,7 +127,14 @@ impl Container {
             key = Some(json.get(start + 1..end - 1)?);
             start = skip_space(bytes, skip_space(bytes, end) + 1);
         }
-        let end = skip_value(bytes, start);
+        let scanned = paths
+            .as_mut()
+            .filter(|_| start < bytes.len())
+            .and_then(|paths| paths.try_append(buffer, start..bytes.len()));
+        let end = scanned.unwrap_or_else(|| skip_value(bytes, start));
+        if let Some(paths) = paths.filter(|_| scanned.is_none() && start < end) {
+            paths.append_text(json.get(start..end).unwrap_or_default());
+        }
         self.next = skip_space(bytes, end) + 1;
         (start < end).then_some((key, start..end))
     }

@@ -4,7 +4,10 @@ pub mod deferred;
 mod expander;
 mod json;
 
+use std::sync::Arc;
+
 pub use expander::{Expanded, Expander};
+use stevedore_decode::json::paths::PathSet;
 
 /// How a row is expanded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Hash)]
@@ -23,6 +26,8 @@ pub struct JsonOptions {
     pub recursive: bool,
     pub objects: bool,
     pub arrays: bool,
+    /// The paths to extract from each element.
+    pub value_paths: Option<Arc<PathSet>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Hash)]
@@ -32,6 +37,8 @@ pub enum ElementColumn {
     Path,
     Index,
     Value,
+    /// The value at one of [`JsonOptions::value_paths`].
+    ValuePath(usize),
     This,
     /// The element of this argument of `unnest`.
     Element(usize),

@@ -8,6 +8,7 @@
 mod bitmap;
 pub(crate) mod bytes;
 pub(crate) mod nested;
+pub(crate) mod paths;
 pub(crate) mod primitive;
 
 use std::sync::Arc;

@@ -4,12 +4,12 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 
 use super::records::{Records, Span};
-use super::whole_row::{write_record, write_sorted};
 use crate::Padded;
 use crate::cells::{Cell, Cells, PeekedField};
 use crate::json::extended::{write_binary, write_day, write_scalar};
 use crate::json::floats::is_float_word;
 use crate::json::scan::validate;
+use crate::json::sorted::{write_record, write_sorted};
 use crate::json::unescape::unescape;
 use crate::parse::Reason;
 use crate::xml::coerce;

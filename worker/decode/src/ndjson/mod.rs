@@ -7,5 +7,5 @@
 
 pub(crate) mod cells;
 pub(crate) mod records;
+mod row_paths;
 mod shape;
-mod whole_row;

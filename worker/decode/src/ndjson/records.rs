@@ -11,9 +11,11 @@ use std::ops::Range;
 
 use stevedore_types::case_variants::unnumbered;
 
+use super::row_paths::RowPaths;
 use super::shape::Shape;
 use crate::blocks::TextBlock;
 use crate::json::floats::is_float_word;
+use crate::json::paths::Location;
 use crate::json::scan::{JsonError, skip_space, skip_string, skip_value_of};
 use crate::json::unescape::unescape;
 use crate::names::UNNAMED_FIELD;
@@ -172,6 +174,7 @@ pub(crate) struct Records<'a> {
     lines: Vec<u64>,
     problems: Vec<(usize, Problem)>,
     with_floats: Vec<usize>,
+    paths: Option<RowPaths>,
 }
 
 impl<'a> Records<'a> {
@@ -202,6 +205,7 @@ impl<'a> Records<'a> {
             lines: Vec::new(),
             problems: Vec::new(),
             with_floats: Vec::new(),
+            paths: RowPaths::of(spec),
         }
     }
 
@@ -264,6 +268,12 @@ impl<'a> Records<'a> {
         self.value(row, self.names.len())
     }
 
+    /// The locations of the spec's row paths in a record, or `None` if it must be read as a whole row.
+    #[inline]
+    pub(crate) fn paths(&self, row: usize) -> Option<&[Location]> {
+        self.record(row).and(self.paths.as_ref())?.of_row(row)
+    }
+
     /// Returns where each remaining record is in the block, whether or not it is valid.
     pub(crate) fn into_bounds(mut self) -> impl Iterator<Item = Range<usize>> {
         let (bytes, skips_nulls) = (self.bytes, self.skips_nulls);
@@ -281,6 +291,7 @@ impl<'a> Records<'a> {
         self.unknown.clear();
         self.with_floats.clear();
         self.spans.clear();
+        self.paths.iter_mut().for_each(RowPaths::clear);
         let (mut shape, mut others) = (None, 0);
         while self.lines.len() < rows {
             if let Some(shape) = shape.as_ref().filter(|_| others < OTHER_SHAPES) {
@@ -299,7 +310,9 @@ impl<'a> Records<'a> {
             let slots = self.names.len();
             let row = self.spans.len();
             self.spans.resize(row + slots + 1, (0, MISSING));
-            let mut walked = self.record_at::<false>(first, end, row);
+            let is_valid = self.paths.as_mut().is_some_and(|paths| paths.add(self.bytes, first..end));
+            let is_done = is_valid && slots == 0 && !self.tell_unknown;
+            let mut walked = if is_done { Ok(0) } else { self.record_at::<false>(first, end, row) };
             if let Err(error) = &walked
                 && self.bytes.get(error.at..end).is_some_and(is_float_word)
             {
@@ -335,6 +348,7 @@ impl<'a> Records<'a> {
             if self.lines.is_empty()
                 && problem.is_none()
                 && self.elements.is_none()
+                && self.paths.is_none()
                 && self.unknown.is_empty()
             {
                 shape = self.shape_of_first(start, end);

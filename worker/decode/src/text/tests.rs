@@ -27,6 +27,7 @@ mod json;
 mod parts;
 mod reports;
 mod rescue;
+mod row_paths;
 mod shapes;
 mod source_records;
 mod values;

@@ -2,9 +2,10 @@
 
 use arrow::array::{Array, StringArray, StringBuilder};
 
-use super::scan;
+use super::{MAX_NESTING, scan};
+use crate::json::paths::{Form, Location, Path, PathScanner, PathSet};
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PathStep {
     /// An object member, matched case-sensitively.
     Field(String),
@@ -37,9 +38,17 @@ pub fn get_path(array: &StringArray, path: &[PathStep]) -> StringArray {
         return array.clone();
     }
     let mut builder = StringBuilder::with_capacity(array.len(), array.value_data().len() / 4);
-    for row in 0..array.len() {
-        let found = if array.is_null(row) { None } else { path_of(array.value(row), path) };
-        builder.append_option(found);
+    let set = PathSet::new([Path { steps: path.to_vec(), form: Form::AsWritten }]);
+    let mut scanner = PathScanner::new(&set, MAX_NESTING);
+    let mut locations = vec![Location::default(); scanner.width()];
+    for (document, start) in array.iter().zip(array.value_offsets()) {
+        builder.append_option(document.and_then(|document| {
+            locations.fill(Location::default());
+            match scanner.scan(&array.value_data()[*start as usize..], 0..document.len(), &mut locations) {
+                Some(_) => document.get(locations.last()?.range()?),
+                None => path_of(document, path),
+            }
+        }));
     }
     builder.finish()
 }

@@ -64,11 +64,11 @@ impl FlattenNode {
         let repeated = given.iter().take(width - outputs.len());
         let mut fields: Vec<_> = repeated.map(|(table, field)| (table.cloned(), Arc::clone(field))).collect();
         for (output, Column { relation, name, .. }) in outputs.iter().zip(&names) {
-            use ElementColumn::{Element, Index, Key, Ordinality, Path, Seq, This, Value};
+            use ElementColumn::{Element, Index, Key, Ordinality, Path, Seq, This, Value, ValuePath};
             let field = match output {
                 Seq | Index | Ordinality => SqlType::Int64.to_field(name, true),
                 Key | Path => SqlType::String.to_field(name, true),
-                Value | This => SqlType::Variant.to_field(name, true),
+                Value | ValuePath(_) | This => SqlType::Variant.to_field(name, true),
                 Element(list) => element_field(given.field(width + list).data_type())?.with_name(name),
             };
             fields.push((relation.clone(), Arc::new(field)));

@@ -148,7 +148,7 @@ fn flatten_options(arguments: &[&ast::Expr]) -> DfResult<Expansion> {
     };
     parse_path("FLATTEN", path).map_err(to_datafusion)?;
     let [objects, arrays] = ["ARRAY", "OBJECT"].map(|other| !mode.eq_ignore_ascii_case(other));
-    let json = JsonOptions { path: path.clone(), recursive: *recursive, objects, arrays };
+    let json = JsonOptions { path: path.clone(), recursive: *recursive, objects, arrays, value_paths: None };
     Ok(Expansion { json: Some(json), outer: *outer, outputs: Vec::new() })
 }
 

@@ -12,27 +12,23 @@ use stevedore_compute::expand::deferred;
 
 use super::FlattenNode;
 use super::record_values::{Definitions, RecordValues, of_record};
-use crate::planning::optimizer::prune_columns;
 use crate::planning::relational::nodes;
 use crate::planning::rewriting::rewrite_expressions;
 
 /// The size limit of a definition. Each subquery that reads a column twice doubles it.
 const MAX_TERMS: usize = 256;
 
-pub(crate) fn evaluate_early(plan: LogicalPlan, state: &SessionState) -> DfResult<LogicalPlan> {
+/// A changed plan has unused columns, and needs [`compile_attempts`] on each node.
+pub(crate) fn evaluate_early(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     if !nodes::has_node(&plan, is_expansion) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
     let mut number = 0;
-    let moved = plan.transform_down(|node| {
+    plan.transform_down(|node| {
         check_planning()?;
         number += 1;
         push_down(node, RecordValues::new(number))
-    })?;
-    if !moved.transformed {
-        return Ok(moved.data);
-    }
-    prune_columns(moved.data.transform_up(|node| compile_attempts(node, state))?.data, state)
+    })
 }
 
 fn is_expansion(plan: &LogicalPlan) -> bool {
@@ -160,7 +156,10 @@ fn add_to_output(node: LogicalPlan, route: &[usize], values: &[(String, Expr)]) 
     node.recompute_schema()
 }
 
-fn compile_attempts(mut node: LogicalPlan, state: &SessionState) -> DfResult<Transformed<LogicalPlan>> {
+pub(crate) fn compile_attempts(
+    mut node: LogicalPlan,
+    state: &SessionState,
+) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Projection(projection) = &mut node else { return Ok(Transformed::no(node)) };
     for item in &mut projection.expr {
         if let Expr::Alias(alias) = item {

@@ -14,6 +14,7 @@ pub mod names;
 mod opaque;
 pub mod optimizer;
 mod parsing;
+mod paths;
 pub(crate) mod recursive_cte;
 mod references;
 pub(crate) mod relational;
@@ -161,6 +162,17 @@ fn reads_once(plan: &LogicalPlan) -> bool {
     visited.is_ok() && scans == 1
 }
 
+/// Avoids reading a document again for each of its elements or paths.
+fn read_documents_once(plan: LogicalPlan, state: &SessionState) -> DfResult<LogicalPlan> {
+    let plan = flatten::pushdown::evaluate_early(plan)?
+        .transform_data(|plan| paths::extract_together(plan, state))?;
+    if !plan.transformed {
+        return Ok(plan.data);
+    }
+    let plan = plan.data.transform_up(|node| flatten::pushdown::compile_attempts(node, state))?;
+    optimizer::prune_columns(plan.data, state)
+}
+
 /// Starts executing a logical plan. No operator may hold more than `memory_bytes`.
 pub(crate) async fn run(
     state: &SessionState,
@@ -169,7 +181,7 @@ pub(crate) async fn run(
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
     let plan = grouping::optimize(state, coercion::bind_calls(plan.clone())?)?;
-    let plan = coercion::prepare_joins(flatten::pushdown::evaluate_early(plan, state)?)?;
+    let plan = coercion::prepare_joins(read_documents_once(plan, state)?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =

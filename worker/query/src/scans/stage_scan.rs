@@ -39,11 +39,13 @@ use parking_lot::Mutex;
 use stevedore_compute::error::{MAX_POSITION, to_datafusion};
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
+use stevedore_decode::json::paths::{Form, Path, PathSet};
 use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::sniff::keep_log_fields;
 use stevedore_decode::spec::{
     CastOptions, ColumnSource, DecodeSpec, DecodedBatch, ExpectedColumns, OutputColumn,
 };
+use stevedore_decode::variant::PathStep;
 use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_types::diagnostic::{Code, Diagnostic};
@@ -218,9 +220,12 @@ pub fn position(name: &str) -> Option<usize> {
 enum StageColumnSource {
     Decoded(Box<OutputColumn>),
     File(FileColumn),
+    /// A path of the whole row, which is this column.
+    RowPath(Box<OutputColumn>, Vec<PathStep>),
 }
 
 /// A stage, or some files of it.
+#[derive(Clone)]
 pub struct StageTable {
     scan: StageScan,
     format: FileFormat,
@@ -397,6 +402,21 @@ impl StageTable {
         }
     }
 
+    /// Adds a column for each named path, if `column` is a whole row whose paths the decoder can extract.
+    pub(crate) fn with_paths(&self, column: &str, paths: &[(String, Vec<PathStep>)]) -> Option<Self> {
+        let StageColumnSource::Decoded(row) = &self.sources[self.schema.index_of(column).ok()?] else {
+            return None;
+        };
+        (row.source == ColumnSource::WholeRow && DecodeSpec::has_row_paths(self.format.kind)).then(|| {
+            let (mut fields, mut sources) = (self.schema.fields().to_vec(), self.sources.clone());
+            for (name, steps) in paths {
+                fields.push(Arc::new(SqlType::Variant.to_field(name, true)));
+                sources.push(StageColumnSource::RowPath(row.clone(), steps.clone()));
+            }
+            Self { schema: Arc::new(Schema::new(fields)), sources, ..self.clone() }
+        })
+    }
+
     /// Whether these columns include all that the files name.
     fn are_all_named(&self, sources: &[StageColumnSource]) -> bool {
         let is_named = |source: &&StageColumnSource| matches!(source, StageColumnSource::Decoded(column) if matches!(column.source, ColumnSource::Name(_)));
@@ -407,7 +427,9 @@ impl StageTable {
     pub(crate) fn spelling(&self) -> Vec<(String, String)> {
         let spelt = self.sources.iter().zip(self.schema.fields()).map(|(source, field)| match source {
             StageColumnSource::Decoded(column) => column.name.clone(),
-            StageColumnSource::File(FileColumn::Metadata(_)) => field.name().clone(),
+            StageColumnSource::File(FileColumn::Metadata(_)) | StageColumnSource::RowPath(..) => {
+                field.name().clone()
+            }
             StageColumnSource::File(FileColumn::Folder(column)) => column.folder.clone(),
         });
         self.schema.fields().iter().map(|field| field.name().clone()).zip(spelt).collect()
@@ -436,10 +458,11 @@ impl Scan for StageTable {
             .iter()
             .filter_map(|source| match source {
                 StageColumnSource::Decoded(column) => Some(column.as_ref().clone()),
-                StageColumnSource::File(_) => None,
+                StageColumnSource::File(_) | StageColumnSource::RowPath(..) => None,
             })
             .collect();
         let mut spec = DecodeSpec::new(self.format.clone(), columns);
+        let paths = RowPaths::request(&sources, &mut spec);
         spec.case_sensitive = self.scan.case_sensitive;
         spec.cast = self.cast.clone();
         // A JSON field beyond the sample matters only if the columns of the * are used.
@@ -471,6 +494,7 @@ impl Scan for StageTable {
             spec,
             filter,
             sources,
+            paths,
             cast: self.cast.clone(),
             schema,
             reader: Arc::clone(&self.reader),
@@ -519,7 +543,7 @@ impl StageTable {
             .zip(&self.sources)
             .filter_map(|(index, source)| match source {
                 StageColumnSource::File(column) => Some((index, column)),
-                StageColumnSource::Decoded(_) => None,
+                StageColumnSource::Decoded(_) | StageColumnSource::RowPath(..) => None,
             })
             .collect();
         let judged = || {
@@ -557,10 +581,36 @@ impl StageTable {
             .iter()
             .map(|source| match source {
                 StageColumnSource::Decoded(_) => decoded.next(),
-                StageColumnSource::File(_) => None,
+                StageColumnSource::File(_) | StageColumnSource::RowPath(..) => None,
             })
             .collect();
         row_filter(&condition, schema, &decoded)
+    }
+}
+
+/// The paths that a scan returns, and the decoded column that has them.
+#[derive(Clone)]
+struct RowPaths {
+    paths: Arc<PathSet>,
+    column: usize,
+}
+
+impl RowPaths {
+    /// Leaves the extraction to the decoder, unless the scan also returns the whole row.
+    fn request(sources: &[StageColumnSource], spec: &mut DecodeSpec) -> Option<Self> {
+        let wanted = sources.iter().filter_map(|source| match source {
+            StageColumnSource::RowPath(row, steps) => Some((row.as_ref(), steps)),
+            _ => None,
+        });
+        let (row, _) = wanted.clone().next()?;
+        let whole = spec.columns.iter().position(|column| column == row);
+        let form = if whole.is_some() { Form::AsWritten } else { Form::Sorted };
+        let paths = PathSet::new(wanted.map(|(_, steps)| Path { steps: steps.clone(), form }));
+        if whole.is_none() {
+            spec.columns.push(row.clone());
+            spec.row_paths = Some(Arc::clone(&paths));
+        }
+        Some(Self { paths, column: whole.unwrap_or(spec.columns.len() - 1) })
     }
 }
 
@@ -596,6 +646,7 @@ pub(crate) struct StageExec {
     spec: DecodeSpec,
     filter: Option<Arc<dyn RowFilter>>,
     sources: Vec<StageColumnSource>,
+    paths: Option<RowPaths>,
     cast: CastOptions,
     schema: SchemaRef,
     reader: Arc<dyn StageReader>,
@@ -689,7 +740,7 @@ impl ExecutionPlan for StageExec {
                 DataFusionError::Internal(format!("a stage scan has no partition {partition}"))
             })?;
         let (sources, schema, cast) = (self.sources.clone(), Arc::clone(&self.schema), self.cast.clone());
-        let (start, format) = (self.scan_start_us, self.spec.format.clone());
+        let (start, format, paths) = (self.scan_start_us, self.spec.format.clone(), self.paths.clone());
         let begun = if partition == 0 { self.begun.lock().take() } else { None };
         let stream = begun.unwrap_or_else(|| self.read(scan));
         let finds_new_fields = format.kind.is_json() && self.spec.expected.is_some();
@@ -699,7 +750,7 @@ impl ExecutionPlan for StageExec {
         });
         let stream = stream.map(move |batch| {
             batch
-                .and_then(|batch| assemble(&batch, &sources, &schema, start, &cast, &format))
+                .and_then(|batch| assemble(&batch, &sources, paths.as_ref(), &schema, start, &cast, &format))
                 .map_err(to_datafusion)
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), stream)))
@@ -726,6 +777,7 @@ fn rows_before_error(batch: &StageBatch) -> Option<StageBatch> {
 fn assemble(
     batch: &StageBatch,
     sources: &[StageColumnSource],
+    paths: Option<&RowPaths>,
     schema: &SchemaRef,
     scan_start_us: i64,
     cast: &CastOptions,
@@ -744,6 +796,9 @@ fn assemble(
         .diagnosed(Diagnostic::from(Code::FILE_ERROR).with_file(&batch.file.name).with_line(error.line)));
     }
     let mut decoded = batch.rows.batch.columns().iter();
+    let extracted =
+        paths.and_then(|row| Some(row.paths.extract(batch.rows.batch.columns().get(row.column)?)));
+    let mut extracted = extracted.transpose()?.into_iter().flatten();
     let columns = sources
         .iter()
         .zip(schema.fields())
@@ -757,6 +812,9 @@ fn assemble(
                         .diagnosed(why.diagnostic())
                         .in_file(&batch.file.name)),
                 }
+            }
+            StageColumnSource::RowPath(..) => {
+                extracted.next().ok_or_else(|| Error::internal("a decoder omitted a path"))
             }
             StageColumnSource::Decoded(_) => {
                 let column = decoded.next().ok_or_else(|| Error::internal("a decoder omitted a column"))?;

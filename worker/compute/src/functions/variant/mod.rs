@@ -5,6 +5,7 @@ pub mod binding;
 pub mod encoding;
 pub mod fields;
 mod key;
+pub mod paths;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -31,22 +32,7 @@ pub const VARIANT_GET: &str = "__variant_get";
 pub const VARIANT_TEXT: &str = "__variant_text";
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    [
-        (Operation::Get, VARIANT_GET, None, 2),
-        (Operation::Text, VARIANT_TEXT, None, 1),
-        (Operation::Parse, "parse_json", None, 1),
-        (Operation::TryParse, "try_parse_json", None, 1),
-    ]
-    .into_iter()
-    .map(|(operation, name, alias, arguments): (_, _, Option<&str>, _)| {
-        ScalarUDF::new_from_impl(VariantFunction {
-            operation,
-            name,
-            aliases: alias.map(str::to_owned).into_iter().collect(),
-            signature: Signature::any(arguments, Volatility::Immutable),
-        })
-    })
-    .collect()
+    [Operation::Get, Operation::Text, Operation::Parse, Operation::TryParse].map(Operation::function).into()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,11 +43,23 @@ enum Operation {
     TryParse,
 }
 
+impl Operation {
+    fn function(self) -> ScalarUDF {
+        let (name, arguments) = match self {
+            Self::Get => (VARIANT_GET, 2),
+            Self::Text => (VARIANT_TEXT, 1),
+            Self::Parse => ("parse_json", 1),
+            Self::TryParse => ("try_parse_json", 1),
+        };
+        let signature = Signature::any(arguments, Volatility::Immutable);
+        ScalarUDF::new_from_impl(VariantFunction { operation: self, name, signature })
+    }
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct VariantFunction {
     operation: Operation,
     name: &'static str,
-    aliases: Vec<String>,
     signature: Signature,
 }
 
@@ -163,10 +161,6 @@ impl ScalarUDFImpl for VariantFunction {
 
     fn name(&self) -> &str {
         self.name
-    }
-
-    fn aliases(&self) -> &[String] {
-        &self.aliases
     }
 
     /// Column names do not show the implicit cast to a string.

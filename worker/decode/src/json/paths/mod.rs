@@ -1,0 +1,125 @@
+//! Extracts the values at many paths in one pass over each JSON document.
+//!
+//! Returns a VARIANT column for each path, with the results of [`crate::variant::path_of`]. No document causes an error, so paths
+//! can be extracted for rows that never need them.
+
+mod columns;
+mod scanner;
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, StringArray};
+use arrow::datatypes::Fields;
+pub use columns::PathColumns;
+pub(crate) use scanner::{Location, PathScanner};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+
+use crate::variant::PathStep;
+
+/// How arrays and objects are returned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Hash)]
+pub enum Form {
+    AsWritten,
+    /// As in `$1`: with sorted, unique keys and no whitespace.
+    Sorted,
+    /// For a FLATTEN that sorts only what it extracts from the elements.
+    SortedUnlessArray,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+pub struct Path {
+    pub steps: Vec<PathStep>,
+    pub form: Form,
+}
+
+/// Paths merged into a tree.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Hash)]
+pub struct PathSet {
+    /// Each with the node at which it ends.
+    paths: Vec<(Path, usize)>,
+    /// The first is the root.
+    nodes: Vec<Node>,
+}
+
+/// The steps that continue from a value, each with its node. Both lists are sorted for binary search.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Hash)]
+struct Node {
+    members: Vec<(String, usize)>,
+    elements: Vec<(usize, usize)>,
+}
+
+impl Node {
+    /// Comparing lengths first rules out most names without reading them.
+    fn search(&self, name: &[u8]) -> std::result::Result<usize, usize> {
+        self.members.binary_search_by(|(known, _)| (known.len(), known.as_bytes()).cmp(&(name.len(), name)))
+    }
+
+    fn member(&self, name: &[u8]) -> Option<usize> {
+        Some(self.members[self.search(name).ok()?].1)
+    }
+
+    /// Returns the node of a step, which is `unused` if the step is new.
+    fn add(&mut self, step: &PathStep, unused: usize) -> usize {
+        match step {
+            PathStep::Field(name) => match self.search(name.as_bytes()) {
+                Ok(at) => return self.members[at].1,
+                Err(at) => self.members.insert(at, (name.clone(), unused)),
+            },
+            PathStep::Index(index) => match self.elements.binary_search_by_key(index, |(known, _)| *known) {
+                Ok(at) => return self.elements[at].1,
+                Err(at) => self.elements.insert(at, (*index, unused)),
+            },
+        }
+        unused
+    }
+}
+
+impl PathSet {
+    pub fn new(paths: impl IntoIterator<Item = Path>) -> Arc<Self> {
+        let mut set = Self { paths: Vec::new(), nodes: vec![Node::default()] };
+        for path in paths {
+            let mut node = 0;
+            for step in &path.steps {
+                let unused = set.nodes.len();
+                node = set.nodes[node].add(step, unused);
+                set.nodes.extend((node == unused).then(Node::default));
+            }
+            set.paths.push((path, node));
+        }
+        Arc::new(set)
+    }
+
+    pub fn count(&self) -> usize {
+        self.paths.len()
+    }
+
+    /// The fields of a struct that holds the extracted columns.
+    pub fn fields(&self) -> Fields {
+        (0..self.count()).map(|index| SqlType::Variant.to_field(&index.to_string(), true)).collect()
+    }
+
+    /// Takes JSON documents, or the struct that a decoder returns for [`crate::spec::DecodeSpec::row_paths`].
+    ///
+    /// # Errors
+    /// Internal for any other array.
+    pub fn extract(self: &Arc<Self>, documents: &dyn Array) -> Result<Vec<ArrayRef>> {
+        match (documents.as_struct_opt(), documents.as_string_opt()) {
+            (Some(extracted), _) => Ok(extracted.columns().to_vec()),
+            (_, Some(documents)) => self.scan(documents).finish(),
+            _ => Err(Error::internal(format!("JSON documents have the type {}", documents.data_type()))),
+        }
+    }
+
+    fn scan(self: &Arc<Self>, documents: &StringArray) -> PathColumns {
+        let mut columns = PathColumns::new(self, documents.len());
+        for (row, bounds) in documents.value_offsets().windows(2).enumerate() {
+            if documents.is_null(row) {
+                columns.append_null();
+            } else {
+                columns.append_padded(documents.value(row), &documents.value_data()[bounds[0] as usize..]);
+            }
+        }
+        columns
+    }
+}

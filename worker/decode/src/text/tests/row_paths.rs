@@ -1,0 +1,107 @@
+//! Paths that are extracted together equal those that are read one by one from the whole document.
+
+use arrow::array::StringArray;
+use prop::collection::vec;
+use prop::sample::select;
+
+use super::*;
+use crate::json::paths::{Form, Path, PathSet};
+use crate::variant::{PathStep, get_path, path_of};
+
+const LONG: &str = "a name that is longer than a prediction";
+const KEYS: &[&str] = &["a", "a", "b", "b", "c", "A", "", "\\u0061", "é", "\\u00e9", LONG];
+const SCALARS: &[&str] = &["7", "-1.50e3", "true", "null", "\"NA\"", "\"N\\u0041\"", "\"}\\\"é\"", "\"\""];
+/// `~` becomes a byte that is not UTF-8.
+const FAULTS: &[&str] = &[
+    "01",
+    "1x",
+    "",
+    "NaN",
+    "\"open",
+    "\"~\"",
+    "\"\\ud800\"",
+    "{\"\\ud800\":1}",
+    "[1,]",
+    "[1 2]",
+    "[1,\n2]",
+    "1}",
+    "{,}",
+    "{\"a\":1,}",
+    "{\"a\" 1}",
+    "{\"a\":1 \"b\":2}",
+    "{\"a\":",
+    "{a:1}",
+];
+
+fn object(value: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
+    (vec((select(KEYS), value), 0..4), select(&["", "", "", " "][..])).prop_map(|(members, gap)| {
+        let members = members.iter().map(|(key, value)| format!("{gap}\"{key}\"{gap}:{gap}{value}{gap}"));
+        format!("{{{}}}{gap}", Vec::from_iter(members).join(","))
+    })
+}
+
+/// Each is repeated, so that its text is predicted.
+fn documents() -> impl Strategy<Value = Vec<String>> {
+    let scalar = prop_oneof![15 => select(SCALARS), 1 => select(FAULTS)].prop_map(str::to_owned);
+    let value = scalar.prop_recursive(3, 16, 3, |value| {
+        prop_oneof![
+            object(value.clone()),
+            vec(value, 0..3).prop_map(|items| format!("[{}]", items.join(", ")))
+        ]
+    });
+    vec(prop_oneof![9 => object(value.clone()), 1 => value], 1..12)
+        .prop_map(|documents| documents.into_iter().flat_map(|text| [text.clone(), text]).collect())
+}
+
+fn paths() -> impl Strategy<Value = Vec<Vec<PathStep>>> {
+    let field = select(KEYS).prop_map(|name| PathStep::Field(name.into()));
+    vec(vec(prop_oneof![3 => field, 1 => (0..2usize).prop_map(PathStep::Index)], 1..4), 1..12)
+}
+
+fn set_of(paths: &[Vec<PathStep>], form: Form) -> Arc<PathSet> {
+    PathSet::new(paths.iter().map(|steps| Path { steps: steps.clone(), form }))
+}
+
+fn one_by_one(documents: &StringArray, paths: &[Vec<PathStep>]) -> Vec<ArrayRef> {
+    let column = |path| StringArray::from_iter(documents.iter().map(|document| path_of(document?, path)));
+    paths.iter().map(|path| Arc::new(column(path)) as _).collect()
+}
+
+fn batches(spec: &DecodeSpec, text: &[u8]) -> Vec<DecodedBatch> {
+    let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
+    let blocks = blocks_within(spec, text, TextLimits::default(), 1 << 20).unwrap_or_default();
+    blocks.into_iter().flat_map(|block| decoder.decode(block).unwrap()).collect()
+}
+
+proptest! {
+    #[test]
+    fn paths_of_a_column_are_the_same_for_any_text(documents in documents(), paths in paths()) {
+        let rows = documents.len();
+        let documents = StringArray::from_iter(documents.into_iter().map(Some).chain([None])).slice(1, rows);
+        let expected = one_by_one(&documents, &paths);
+        prop_assert_eq!(&get_path(&documents, &paths[0]), expected[0].as_string());
+        prop_assert_eq!(set_of(&paths, Form::AsWritten).extract(&documents).unwrap(), expected);
+    }
+
+    #[test]
+    fn paths_of_records_have_the_values_and_errors_of_the_whole_row(
+        documents in documents(),
+        paths in paths(),
+        kind in select(&[FormatKind::Ndjson, FormatKind::Ndjson, FormatKind::Json][..]),
+        (columns, null_markers, max_nesting, batch_rows) in (1..3usize, 0..3usize, 2..6usize, 1..30usize),
+    ) {
+        let text = Vec::from_iter(documents.join("\n").bytes().map(|byte| if byte == b'~' { 0xff } else { byte }));
+        let mut spec = DecodeSpec { max_nesting, batch_rows, ..spec(kind, &["$1 VARIANT", "c INT"][..columns]) };
+        spec.format.missing_field_as = MissingFieldAs::Null;
+        spec.format.null_if = ["NA", "NaN"].map(str::to_owned)[..null_markers].to_vec();
+        let whole = batches(&spec, &text);
+        spec.row_paths = Some(set_of(&paths, Form::Sorted));
+        let extracted = batches(&spec, &text);
+        prop_assert_eq!(extracted.len(), whole.len());
+        for (extracted, whole) in extracted.into_iter().zip(whole) {
+            prop_assert_eq!((extracted.errors, extracted.lines), (whole.errors, whole.lines));
+            let expected = one_by_one(whole.batch.column(0).as_string(), &paths);
+            prop_assert_eq!(extracted.batch.column(0).as_struct().columns(), expected);
+        }
+    }
+}
