@@ -17,6 +17,8 @@ use crate::variant::MAX_NESTING;
 const GAP_BYTES: usize = 32;
 /// The number of members that are predicted for each node.
 const MAX_GAPS: usize = 512;
+/// Values on no path are predicted too. They share this many extra nodes, which have no steps.
+const SKIP_NODES: usize = 64;
 
 /// The start and end of a value. The default stands for a missing one.
 #[derive(Debug, Clone, Copy, Default)]
@@ -52,7 +54,7 @@ impl Gap {
         let Some(found) = bytes.get(at..at + GAP_BYTES) else { return false };
         let (found, known) = (found.as_chunks().0, self.bytes.as_chunks().0);
         let same = |half: usize| u8x16::new(found[half]).simd_eq(u8x16::new(known[half])).to_bitmask();
-        (same(0) | same(1) << 16).trailing_ones() >= self.len
+        same(0).trailing_ones() >= self.len || (same(0) | same(1) << 16).trailing_ones() >= self.len
     }
 }
 
@@ -67,13 +69,14 @@ pub(crate) struct PathScanner {
 
 impl PathScanner {
     pub(crate) fn new(set: &Arc<PathSet>, max_nesting: usize) -> Self {
-        let (gaps, max_nesting) = (vec![Vec::new(); set.nodes.len()], max_nesting.min(MAX_NESTING));
+        let (gaps, max_nesting) =
+            (vec![Vec::new(); set.nodes.len() + SKIP_NODES], max_nesting.min(MAX_NESTING));
         Self { set: Arc::clone(set), gaps, name: Vec::new(), max_nesting }
     }
 
     /// The number of locations for each document.
     pub(crate) fn width(&self) -> usize {
-        self.gaps.len()
+        self.set.nodes.len()
     }
 
     /// Returns the end of the value at the start of `within`. `locations` must all be missing.
@@ -104,13 +107,24 @@ struct Walk<'a> {
 impl Walk<'_> {
     #[inline(always)]
     fn value(&mut self, bytes: &[u8], at: usize, node: usize, nesting: usize) -> Option<usize> {
-        let end = match bytes.get(at)? {
-            b'{' => self.object(bytes, at, node, nesting.checked_sub(1)?)?,
-            b'[' => self.array(bytes, at, node, nesting.checked_sub(1)?)?,
-            _ => skip_value(bytes, at, 0).ok()?.0,
-        };
+        let end = self.read(bytes, at, node, nesting)?;
         let earlier = std::mem::replace(&mut self.locations[node], Location(at as u32, end as u32));
         earlier.range().is_none().then_some(end)
+    }
+
+    #[inline(always)]
+    fn read(&mut self, bytes: &[u8], at: usize, node: usize, nesting: usize) -> Option<usize> {
+        match bytes.get(at)? {
+            b'{' => self.object(bytes, at, node, nesting.checked_sub(1)?),
+            b'[' => self.array(bytes, at, node, nesting.checked_sub(1)?),
+            _ => Some(skip_value(bytes, at, 0).ok()?.0),
+        }
+    }
+
+    /// A collision only causes wrong predictions.
+    #[inline(always)]
+    fn skip_node(&self, parent: usize, position: usize) -> usize {
+        self.nodes.len() + (parent * 21 + position) % SKIP_NODES
     }
 
     fn object(&mut self, bytes: &[u8], mut at: usize, node: usize, nesting: usize) -> Option<usize> {
@@ -120,9 +134,12 @@ impl Walk<'_> {
                 Some(gap) if gap.is_at(bytes, at) => (at + gap.len as usize, gap.next),
                 _ => self.learn_gap(bytes, at, node, position)?,
             };
+            // The prediction may cover only some of the whitespace.
+            let start =
+                if bytes.get(end).is_some_and(|byte| *byte > b' ') { end } else { skip_space(bytes, end) };
             at = match next {
-                Next::Node(child) => self.value(bytes, skip_space(bytes, end), child as usize, nesting)?,
-                Next::SkippedValue => skip_value(bytes, skip_space(bytes, end), nesting).ok()?.0,
+                Next::Node(child) => self.value(bytes, start, child as usize, nesting)?,
+                Next::SkippedValue => self.read(bytes, start, self.skip_node(node, position), nesting)?,
                 Next::EndOfObject => return Some(end),
             };
             position += 1;
@@ -130,7 +147,7 @@ impl Walk<'_> {
     }
 
     fn array(&mut self, bytes: &[u8], start: usize, node: usize, nesting: usize) -> Option<usize> {
-        let mut wanted = self.nodes[node].elements.iter().peekable();
+        let mut wanted = self.nodes.get(node).map_or(&[][..], |node| &node.elements).iter().peekable();
         let (mut at, mut index) = (skip_space(bytes, start + 1), 0);
         if *bytes.get(at)? == b']' {
             return Some(at + 1);
@@ -138,7 +155,7 @@ impl Walk<'_> {
         loop {
             let end = match wanted.next_if(|(wanted, _)| *wanted == index) {
                 Some((_, child)) => self.value(bytes, at, *child, nesting)?,
-                None => skip_value(bytes, at, nesting).ok()?.0,
+                None => self.read(bytes, at, self.skip_node(node, 0), nesting)?,
             };
             at = skip_space(bytes, end);
             match bytes.get(at)? {
@@ -175,7 +192,8 @@ impl Walk<'_> {
         let (end, has_escapes) = skip_string(bytes, quote + 1).ok()?;
         let (name, colon) = (&bytes[quote + 1..end - 1], skip_space(bytes, end));
         bytes.get(colon).filter(|byte| **byte == b':')?;
-        let mut child = self.nodes[node].member(name);
+        let member = |name: &[u8]| self.nodes.get(node)?.member(name);
+        let mut child = member(name);
         if has_escapes {
             // A path also matches a name as it is written, so this member could belong to two nodes.
             if child.is_some() {
@@ -183,7 +201,7 @@ impl Walk<'_> {
             }
             self.name.clear();
             unescape(name, self.name).ok()?;
-            child = self.nodes[node].member(self.name);
+            child = member(self.name);
         }
         Some((
             skip_space(bytes, colon + 1),
