@@ -195,6 +195,13 @@ impl Note {
         Self { diagnostic: self.diagnostic.with_option(option), ..self }
     }
 
+    /// Starts the text with the file's name, for a list of notes. A stored warning has a column for the name instead.
+    #[must_use]
+    pub fn naming_file(self, shown: &str) -> Self {
+        let files = self.diagnostic.file.iter().map(|name| (name.clone(), self.text.clone())).collect();
+        Self { text: format!("file '{shown}': {}", self.text), files, ..self }
+    }
+
     /// The name and the text for each file, or else those of the note.
     pub fn by_file(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
         let whole = self.files.is_empty().then_some((self.diagnostic.file.as_deref(), self.text.as_str()));

@@ -185,7 +185,7 @@ def test_a_copy_is_skipped_while_its_original_is_loaded(loads, store):
         assert list(loaded("VALIDATION_MODE = RETURN_ERRORS")) == ["b"]
         assert loaded() == {"a": 1, "b": 0, "c": 1}
         assert loaded() == {"b": 0}
-        assert "'b' has the same content as 'a'" in loads.error(f"COPY INTO t FROM @{stage} ON_WARNING = ABORT")
+        assert "the same content as 'a'" in loads.error(f"COPY INTO t FROM @{stage} ON_WARNING = ABORT")
         loads.sql("REVERT FILE 'a' IN t")
         assert loaded() == {"b": 1}
         loads.sql("TRUNCATE TABLE t")

@@ -127,6 +127,31 @@ def test_a_file_with_a_warning_fails_its_delivery(feed):
     assert feed.ids() == [1]
 
 
+@pytest.mark.parametrize("action", ["CONTINUE", "SKIP_FILE", "ABORT"])
+def test_a_failed_delivery_can_be_sent_again_under_another_name(feed, action):
+    options = f"{MARKED} ON_WARNING = {action}"
+    deliver(feed, "mon", a=1, b="bad")
+    copy(feed, options)
+    deliver(feed, "mon2", a=1, b=2)
+    assert copy(feed, options).keys() == {"mon/a.csv", "mon/b.csv"}
+    assert feed.ids() == [1, 2]
+    assert warned_files(feed, "duplicate_content") == set()
+
+
+@pytest.mark.parametrize("is_pipe", [False, True])
+def test_only_a_delivery_that_loads_makes_another_a_duplicate(feed, is_pipe):
+    for day, (a, b) in enumerate([(1, "bad"), (1, 2), (1, 3), (3, 4)]):
+        deliver(feed, f"day{day}", a=a, b=b)
+    with fails("the same content as 'day1/a.csv'"):
+        copy(feed, f"{MARKED} ON_WARNING = ABORT")
+    if is_pipe:
+        feed.create("MAX_DELAY = 0", f"{MARKED} ON_WARNING = SKIP_FILE")
+        feed.alter("REFRESH")
+    else:
+        assert "'day2/a.csv'" in copy(feed, f"{MARKED} ON_WARNING = SKIP_FILE")["day2/b.csv"]
+    feed.expect(1, 2, 3, 4)
+
+
 def test_a_failed_delivery_adds_no_column(feed):
     feed.sql(f"ALTER TABLE {feed.table} SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
     feed.sql(f"INSERT INTO {feed.table} VALUES (0)")

@@ -82,7 +82,7 @@ pub(crate) async fn claim_files(
 ) -> Result<Claimed> {
     let started = Instant::now();
     let mut notes = claim(replica, job, source, rules, fingerprint).await?;
-    notes.extend(check_contents(replica, job, source, &rules.on_warning).await?);
+    notes.extend(check_contents(replica, job, source, rules).await?);
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
@@ -94,31 +94,41 @@ async fn check_contents(
     replica: &Replica,
     job: JobId,
     source: &ResolvedSource,
-    on_warning: &OnWarning,
+    rules: &LoadRules,
 ) -> Result<Vec<Note>> {
     const PAGE: usize = 1_000;
+    let on_warning = &rules.on_warning;
     let of_other_routes = other_routes::check(replica, job, source).await?;
     let is_forced = jobs::job_spec(&*replica.local(), job)?.is_some_and(|spec| spec.force);
     let Some(ledger) = TableLedger::of_job(&record_of(&*replica.local(), job)?).filter(|_| !is_forced) else {
         return Ok(Vec::new());
     };
     let on_change = jobs::load_options(&*replica.local(), job)?.on_change;
-    let mut duplicates = Duplicates::open(replica, ledger, source, on_change, on_warning)?;
+    let members = jobs::deliveries::members(&*replica.local(), job)?;
+    let mut duplicates =
+        Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_deliveries(&members);
     let (mut copies, mut findings, mut after) = (FileTally::default(), Findings::default(), None);
     loop {
         let page = jobs::job_files(&*replica.local(), job, after, PAGE)?;
         let Some((last, _)) = page.last() else { break };
         after = Some(*last);
-        for (_, JobFile { path, name, version }) in page {
+        for (index, JobFile { path, name, version }) in page {
+            if rules.skips_deliveries && jobs::deliveries::is_withheld(&*replica.local(), job, index)? {
+                continue;
+            }
             let file = FileEntry { path, version };
             let note = if of_other_routes.contains(&file.path) {
                 copies.add(&file.path);
                 Some(Note::new(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE))
             } else {
-                duplicates.check(&file).await?
+                duplicates.check(index, &file).await?
             };
             findings.apply(on_warning, (&file.path, &name), note.as_slice())?;
             findings.propose_if_full(replica, job).await?;
+        }
+        if !duplicates.undecided.is_empty() {
+            let step = DeliveryStep::RecordCopies(std::mem::take(&mut duplicates.undecided));
+            deliveries::propose(replica, job, step).await?;
         }
         tokio::task::yield_now().await;
     }

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use stevedore_cluster::replica::Replica;
+use stevedore_state::jobs::deliveries::Members;
 use stevedore_state::ledger::TableLedger;
 use stevedore_state::ledger::contents::{Content, Original};
 use stevedore_storage::FileTally;
@@ -14,6 +15,7 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
+use stevedore_types::ids::FileIndex;
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::split_upload_path;
 
@@ -35,9 +37,13 @@ pub(super) struct Duplicates<'a> {
     replaces: bool,
     read_budget: u64,
     /// The paths of this load by content and partition.
-    seen: HashMap<(Content, String), String>,
+    seen: HashMap<(Content, String), (FileIndex, String)>,
     /// The sizes of this load's files that have no listed hash, each with its only file while that is unread.
-    sizes: HashMap<u64, Option<FileEntry>>,
+    sizes: HashMap<u64, Option<(FileIndex, FileEntry)>>,
+    /// Empty unless ON_ERROR is SKIP_DELIVERY.
+    deliveries: HashMap<FileIndex, u32>,
+    /// Files with the content of a file in another delivery, which may yet fail.
+    pub(super) undecided: Vec<(FileIndex, FileIndex)>,
     notes: Vec<Note>,
     others: FileTally,
 }
@@ -63,28 +69,36 @@ impl<'a> Duplicates<'a> {
             },
             seen: HashMap::new(),
             sizes: HashMap::new(),
+            deliveries: HashMap::new(),
+            undecided: Vec::new(),
             notes: Vec::new(),
             others: FileTally::default(),
         })
     }
 
+    pub(super) fn in_deliveries(self, members: &Members) -> Self {
+        Self { deliveries: members.iter().map(|(delivery, file)| (*file, *delivery)).collect(), ..self }
+    }
+
     /// Takes the load's next file, and returns a note if it is a duplicate.
-    pub(super) async fn check(&mut self, file: &FileEntry) -> Result<Option<Note>> {
-        let Some(content) = self.content_of(file).await? else { return Ok(None) };
+    pub(super) async fn check(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Note>> {
+        let Some(content) = self.content_of(index, file).await? else { return Ok(None) };
         let original = match self.loaded_original(file, content)? {
             Some(Original { path, load, .. }) => {
                 format!("'{}', which job {} loaded", self.shown(&path), load.job)
             }
-            None => match self.remember(file, content) {
-                Some(path) => format!("'{}' in the same load", self.shown(&path)),
+            None => match self.remember(index, file, content) {
+                Some((first, _)) if self.deliveries.get(&first) != self.deliveries.get(&index) => {
+                    self.undecided.push((index, first));
+                    return Ok(None);
+                }
+                Some((_, path)) => in_same_load(self.shown(&path)),
                 None => return Ok(None),
             },
         };
-        let diagnostic = Diagnostic::from(Code::DUPLICATE_CONTENT).with_file(self.source.name_of(&file.path));
-        let note =
-            Note::new(diagnostic, format!("'{}' has the same content as {original}", self.shown(&file.path)));
+        let note = duplicate_note(self.source.name_of(&file.path), &original);
         if self.notes.len() < MAX_OWN_NOTES {
-            self.notes.push(note.clone());
+            self.notes.push(note.clone().naming_file(self.shown(&file.path)));
         } else {
             self.others.add(&file.path);
         }
@@ -95,7 +109,7 @@ impl<'a> Duplicates<'a> {
         let name_of = |path: &str| self.source.name_of(path).to_owned();
         self.notes.extend(self.others.noted(
             Code::DUPLICATE_CONTENT,
-            "more with the content of another file",
+            "with the content of another file",
             name_of,
         ));
         self.notes
@@ -121,17 +135,22 @@ impl<'a> Duplicates<'a> {
     }
 
     /// Returns the earlier file of this load that has the content.
-    fn remember(&mut self, file: &FileEntry, content: Content) -> Option<String> {
+    fn remember(
+        &mut self,
+        index: FileIndex,
+        file: &FileEntry,
+        content: Content,
+    ) -> Option<(FileIndex, String)> {
         let key = (content, Self::partition(&file.path));
         let earlier = self.seen.get(&key).cloned();
         if earlier.is_none() && self.seen.len() < MAX_REMEMBERED {
-            self.seen.insert(key, file.path.clone());
+            self.seen.insert(key, (index, file.path.clone()));
         }
-        earlier.filter(|path| *path != file.path)
+        earlier.filter(|(_, path)| *path != file.path)
     }
 
     /// Returns `None` if the content is unknown, or cannot be that of another file.
-    async fn content_of(&mut self, file: &FileEntry) -> Result<Option<Content>> {
+    async fn content_of(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Content>> {
         let (size, listed) = (file.version.size, Content::of_listed(&file.path, &file.version));
         if size == 0 {
             return Ok(None);
@@ -142,14 +161,14 @@ impl<'a> Duplicates<'a> {
         let is_loaded = |ledger: TableLedger| ledger.has_content_of_size(&*self.replica.local(), size);
         if !self.sizes.contains_key(&size) && !self.ledger.map_or(Ok(false), is_loaded)? {
             if self.sizes.len() < MAX_REMEMBERED {
-                self.sizes.insert(size, Some(file.clone()));
+                self.sizes.insert(size, Some((index, file.clone())));
             }
             return Ok(None);
         }
-        if let Some(first) = self.sizes.get_mut(&size).and_then(Option::take)
+        if let Some((index, first)) = self.sizes.get_mut(&size).and_then(Option::take)
             && let Some(content) = self.read(&first).await?
         {
-            self.remember(&first, content);
+            self.remember(index, &first, content);
         }
         self.read(file).await
     }
@@ -166,6 +185,17 @@ impl<'a> Duplicates<'a> {
             Err(_) => Ok(None),
         }
     }
+}
+
+pub(crate) fn duplicate_note(name: &str, original: &str) -> Note {
+    Note::new(
+        Diagnostic::from(Code::DUPLICATE_CONTENT).with_file(name),
+        format!("the same content as {original}"),
+    )
+}
+
+pub(crate) fn in_same_load(name: &str) -> String {
+    format!("'{name}' in the same load")
 }
 
 /// A path without the query string of a URL.

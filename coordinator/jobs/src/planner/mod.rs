@@ -10,7 +10,7 @@ mod copy_files;
 pub mod copy_questions;
 #[doc(hidden)]
 pub mod deliveries;
-mod duplicates;
+pub(crate) mod duplicates;
 mod earlier_uploads;
 pub mod evolution;
 pub mod level;

@@ -13,6 +13,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
 use super::duplicates::Duplicates;
@@ -56,7 +57,7 @@ impl ValidatedFiles {
                 _ => continue,
             }
             if !rule.force && on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
-                screened.notes.extend(duplicates.check(&file).await?);
+                screened.notes.extend(duplicates.check(FileIndex(selected.files.len() as u32), &file).await?);
             }
             selected.add(file, on_warning.first_of(&screened.notes))?;
         }

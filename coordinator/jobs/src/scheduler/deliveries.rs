@@ -1,5 +1,7 @@
 //! ON_ERROR = SKIP_DELIVERY: before a job commits, withholds the files whose delivery has a file that failed.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use stevedore_cluster::pause_point::pause_point;
@@ -36,7 +38,8 @@ pub(super) async fn settle(context: &Context, job: &Job) -> Result<bool> {
             outcomes.failed.insert(file.file, FileStatus { first_error: NOW_EMPTY.to_owned(), ..file });
         }
     }
-    let faults = outcomes.faults();
+    let mut faults = outcomes.faults();
+    copies::settle(context, id, &outcomes, &mut faults).await?;
     let has_withheld = withhold(replica, id, outcomes.loaded, &outcomes.members, &faults).await?;
     if has_withheld {
         pause_point("files-withheld").await;

@@ -41,6 +41,8 @@ pub enum DeliveryStep {
     Complete {
         listing: Uuid,
     },
+    /// Files, each with the job's first file that has its content. Which of them is a duplicate depends on which deliveries load.
+    RecordCopies(Vec<(FileIndex, FileIndex)>),
     Withhold {
         files: Vec<FileIndex>,
         error: String,
@@ -54,6 +56,15 @@ fn listing_key(job: JobId) -> Key {
 
 fn members_key(job: JobId, listing: Uuid) -> Key {
     keys::job_details(job).u8(b'D').uuid(listing)
+}
+
+fn copies_key(job: JobId) -> Key {
+    keys::job_details(job).u8(b'C')
+}
+
+/// See [`DeliveryStep::RecordCopies`].
+pub fn copies(view: &dyn ReadView, job: JobId) -> Result<Vec<(FileIndex, FileIndex)>> {
+    keys::read_all(view, &copies_key(job))
 }
 
 pub fn has_deliveries(view: &dyn ReadView, job: JobId) -> Result<bool> {
@@ -83,6 +94,11 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, mut job: Job, step: &DeliveryStep) 
         }
         (DeliveryStep::Complete { listing }, JobPhase::Claiming) => {
             writes.put(listing_key(job.id), listing)?
+        }
+        (DeliveryStep::RecordCopies(copies), JobPhase::Claiming) => {
+            for pair @ (copy, _) in copies {
+                writes.put(copies_key(job.id).u32(copy.0), pair)?;
+            }
         }
         (DeliveryStep::Withhold { files, error, file_at_fault }, JobPhase::Claiming | JobPhase::Running) => {
             let diagnostic = Diagnostic { value: file_at_fault.clone(), ..Code::FAILED_DELIVERY.into() };
