@@ -7,10 +7,10 @@ use sha2::{Digest, Sha256};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::pipes::{self, Baseline, Origin, Pipe, PipeChange, PipeFile};
-use stevedore_storage::ListOptions;
+use stevedore_storage::{ListOptions, MarkerFiles};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::file_identity::FileVersion;
+use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::aliases::is_same_bucket;
 
 use crate::bound::BoundPipe;
@@ -35,9 +35,10 @@ pub(crate) async fn record(replica: &Replica, pipe: &Pipe, bound: &BoundPipe) ->
     let has_new_endpoint = earlier.as_ref().is_some_and(|earlier| earlier.store != store);
     let mut files = bound.source.store.list(&prefix, ListOptions::default());
     let (mut page, mut hashes) = (if earlier.is_some() { pages } else { 0 }, Vec::new());
+    let mut existence = Existence::at(replica.clock().to_real_ms(pipe.created_on_ms), bound);
     while let Some(file) = files.try_next().await? {
         let is_covered = earlier.as_ref().is_some_and(|earlier| file.path.starts_with(&earlier.prefix));
-        if !is_covered && file.version.last_modified_ms <= replica.clock().to_real_ms(pipe.created_on_ms) {
+        if !is_covered && existence.includes(&file).await? {
             hashes.push(hash(&file.path, &file.version));
         }
         if hashes.len() == PAGE {
@@ -56,6 +57,39 @@ pub(crate) async fn record(replica: &Replica, pipe: &Pipe, bound: &BoundPipe) ->
         until_ms: until_ms.max(earlier.map_or(0, |earlier| earlier.until_ms)),
     });
     replica.propose(pipe.change(PipeChange::RecordBaseline { page, hashes, last })).await.map(drop)
+}
+
+/// Decides whether a file existed at some time. Under SKIP_DELIVERY its marker must have existed too, or the pipe would load only
+/// the rest of a delivery that was arriving.
+struct Existence<'a> {
+    time_ms: UnixMillis,
+    bound: &'a BoundPipe,
+    markers: Option<MarkerFiles>,
+    /// The path of the last marker, and whether it existed.
+    last: (String, bool),
+}
+
+impl<'a> Existence<'a> {
+    fn at(time_ms: UnixMillis, bound: &'a BoundPipe) -> Self {
+        let markers = bound.markers().filter(|_| bound.rules.skips_deliveries);
+        Self { time_ms, bound, markers, last: Default::default() }
+    }
+
+    async fn includes(&mut self, file: &FileEntry) -> Result<bool> {
+        if file.version.last_modified_ms > self.time_ms {
+            return Ok(false);
+        }
+        let (Some(markers), Some(name)) = (&mut self.markers, &self.bound.scope.marker_file) else {
+            return Ok(true);
+        };
+        let Some(directory) = markers.directory_of(&file.path).await? else { return Ok(false) };
+        let path = format!("{directory}{name}");
+        if self.last.0 != path {
+            let marker = self.bound.source.store.head(&path).await?;
+            self.last = (path, marker.version.last_modified_ms <= self.time_ms);
+        }
+        Ok(self.last.1)
+    }
 }
 
 /// The files of a pipe's baseline. The default has none.

@@ -228,7 +228,8 @@ impl ResolvedSource {
         Ok(self.store.list_manifest_entries(&self.prefix, self.list_options()?, scope))
     }
 
-    fn list_options(&self) -> Result<ListOptions> {
+    #[doc(hidden)]
+    pub fn list_options(&self) -> Result<ListOptions> {
         let pattern = self.pattern.as_deref().map(StagePattern::new).transpose()?;
         Ok(ListOptions { files: self.files.clone(), pattern })
     }

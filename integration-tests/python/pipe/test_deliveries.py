@@ -99,6 +99,31 @@ def test_max_files_neither_splits_a_delivery_nor_stops_at_a_failed_one(feed):
         assert feed.ids() == ids
 
 
+def test_a_selection_does_not_cut_a_delivery_silently(feed):
+    deliver(feed, "mon", a=1, b=2)
+    deliver(feed, "tue", a=3)
+    with fails("FILES could load part of a delivery"):
+        copy(feed, f"FILES = ('mon/a.csv') {MARKED}")
+    with fails("'mon/b.csv'"):
+        feed.sql(f"COPY INTO {feed.table} FROM @{feed.name}/mon/a {MARKED} ON_WARNING = ABORT (unselected_files)")
+    options = f"PATTERN = '.*a[.]csv' {MARKED} ON_WARNING = SKIP_FILE"
+    assert "'mon/b.csv'" in copy(feed, f"{options} (unselected_files)")["mon/a.csv"]
+    assert feed.ids() == [3]
+    deliver(feed, "wed", a=4, b=5)
+    feed.create(POLLING, options)
+    feed.expect(1, 3, 4)
+    assert warned_files(feed, "unselected_files") == {"mon/b.csv", "wed/b.csv"}
+
+
+def test_a_new_pipe_loads_all_of_the_delivery_that_is_arriving(feed):
+    for name, row in {"mon/a.csv": 1, "mon/_SUCCESS": "", "tue/a.csv": 2}.items():
+        feed.write(name, row, modified=YEAR_2001)
+    feed.create(f"{POLLING} START_WITH = NEW", MARKED)
+    feed.wait_for_listing()
+    deliver(feed, "tue", b=3)
+    feed.expect(2, 3)
+
+
 def test_a_delivery_waits_for_its_newest_file(feed):
     deliver(feed, "mon", b=2)
     feed.write("mon/a.csv", 1, modified=YEAR_2001)

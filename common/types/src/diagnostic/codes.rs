@@ -89,6 +89,7 @@ impl Code {
     pub const EMPTY_FILE: Self = Self::new("empty_file");
     pub const DUPLICATE_CONTENT: Self = Self::new("duplicate_content");
     pub const UNREADABLE_NAME: Self = Self::new("unreadable_name");
+    pub const UNSELECTED_FILES: Self = Self::new("unselected_files");
     pub const UNSELECTED_PARTS: Self = Self::new("unselected_parts");
     pub const SKIPPED_LINES: Self = Self::new("skipped_lines");
     pub const SKIPPED_METADATA: Self = Self::new("skipped_metadata");

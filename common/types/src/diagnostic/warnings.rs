@@ -48,6 +48,7 @@ const INFORMATION: &[Code] = &[
     Code::SKIPPED_PARTIAL,
     Code::SKIPPED_REJECTED,
     Code::SKIPPED_REVERTED,
+    Code::UNSELECTED_FILES,
     Code::UNSELECTED_PARTS,
     Code::WHOLE_RECORDS,
 ];

@@ -460,7 +460,7 @@ async fn claim(
     let mut notes = Vec::new();
     if let Some(mut deliveries) = deliveries {
         notes = deliveries.conclude(listing.listed());
-        deliveries.record(job).await?;
+        deliveries.record(job, on_warning).await?;
     }
     let no_match = if listed == 0 {
         Some(Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await))

@@ -74,6 +74,10 @@ impl Engine {
             return Err(Error::invalid("ON_ERROR = SKIP_DELIVERY requires MARKER_FILE or MANIFEST")
                 .hint("add MARKER_FILE = '_SUCCESS' or MANIFEST = TRUE, or use ON_ERROR = SKIP_FILE"));
         }
+        if options.skips_deliveries && !options.manifest() && copy.files.is_some() {
+            return Err(Error::invalid("FILES could load part of a delivery under ON_ERROR = SKIP_DELIVERY")
+                .hint("name the delivery's directory in the path, or use ON_ERROR = SKIP_FILE"));
+        }
         let replaces = options.on_change == Some(OnChange::Replace);
         let restricted = [
             replaces.then_some(("ON_CHANGE = REPLACE", copy.options.on_change.is_some())),

@@ -31,6 +31,7 @@ use super::screening::{NOW_EMPTY, Screened};
 /// Members in one command.
 const CHUNK: usize = 1_500;
 pub const SKIPPED_EMPTY: &str = "the file is empty, and ON_WARNING applies to empty_file";
+const UNSELECTED: &str = "the load does not select it, and ON_WARNING applies to unselected_files";
 const CHANGED: &str = "it has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";
 
 /// Follows one listing, file by file.
@@ -131,6 +132,8 @@ impl<'a> Deliveries<'a> {
         let name_of = |path: &str| source.name_of(path).to_owned();
         let what = "not loaded yet because the rest of the delivery is not ready";
         let mut notes = Vec::from_iter(self.waiting.noted(Code::NOT_READY, what, name_of));
+        let what = "in the directory of a delivery, but excluded by the path, PATTERN or START_WITH";
+        notes.extend(self.survey.unselected.noted(Code::UNSELECTED_FILES, what, name_of));
         for fault in listing.into_iter().flat_map(DataFiles::manifest_faults) {
             let delivery = self.survey.delivery_of(&fault.path, Some(&fault.manifest));
             self.fail(delivery.map(|(number, _)| number), &fault.path, &fault.cause);
@@ -142,7 +145,12 @@ impl<'a> Deliveries<'a> {
     }
 
     /// Withholds the files of the deliveries that have failed already, and records the others.
-    pub(super) async fn record(mut self, job: JobId) -> Result<()> {
+    pub(super) async fn record(mut self, job: JobId, on_warning: &OnWarning) -> Result<()> {
+        if on_warning.applies_to(&Code::UNSELECTED_FILES) {
+            for (delivery, path) in std::mem::take(&mut self.survey.partial) {
+                self.fail(Some(delivery), &path, UNSELECTED);
+            }
+        }
         let (replica, listing) = (self.survey.replica, Uuid::new_v4());
         let claimed = self.members.iter().map(|(_, file)| *file).collect();
         withhold(replica, job, claimed, &self.members, &self.faults).await?;

@@ -1,17 +1,19 @@
 //! Finds the deliveries that have files to load, and decides which of them a COPY takes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use futures::TryStreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ClaimRule, LoadOptions};
 use stevedore_state::ledger::{LoadOutcome, Verdicts, VersionStatus};
 use stevedore_state::result::ClaimOutcome;
-use stevedore_storage::{DataFiles, MarkerFiles};
+use stevedore_storage::{DataFiles, FileTally, ListOptions, MarkerFiles};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
-use stevedore_types::file_identity::FileEntry;
+use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::file_selector::FileSelector;
 
 use crate::planner::readiness::settled_until_ms;
 use crate::planner::source_ledger::SourceLedger;
@@ -32,9 +34,13 @@ pub(super) struct Survey<'a> {
     verdicts: Arc<Verdicts>,
     markers: Option<MarkerFiles>,
     /// Indexes into `found`, by the path of the directory or manifest.
-    numbers: HashMap<String, usize>,
+    numbers: BTreeMap<String, usize>,
     /// Each with its number of files that count toward MAX_FILES.
     found: Vec<(Standing, u32)>,
+    /// New data files in the directories of ready deliveries that the load does not select.
+    pub(super) unselected: FileTally,
+    /// The deliveries that have such files, each with the first.
+    pub(super) partial: HashMap<u32, String>,
 }
 
 impl<'a> Survey<'a> {
@@ -57,8 +63,10 @@ impl<'a> Survey<'a> {
             rule,
             verdicts,
             markers,
-            numbers: HashMap::new(),
+            numbers: BTreeMap::new(),
             found: Vec::new(),
+            unselected: FileTally::default(),
+            partial: HashMap::new(),
         })
     }
 
@@ -77,10 +85,10 @@ impl<'a> Survey<'a> {
 
     pub(super) async fn run(&mut self, batch: Option<Vec<FileEntry>>) -> Result<()> {
         if let Some(files) = batch {
-            for file in files {
-                self.add(&file, None, None).await?;
+            for file in &files {
+                self.add(file, None, None).await?;
             }
-            return Ok(());
+            return self.find_unselected(Some(files.into_iter().map(|file| file.path).collect())).await;
         }
         let (cutoff_ms, mut listing) =
             (settled_until_ms(self.options, self.replica.clock()), self.listing()?);
@@ -94,6 +102,34 @@ impl<'a> Survey<'a> {
                 *standing = Standing::OverMaxFiles;
             }
             left = left.saturating_sub(*files);
+        }
+        self.find_unselected(None).await
+    }
+
+    /// Lists the marked directories of which the path, PATTERN or a pipe's `batch` may select only a part.
+    async fn find_unselected(&mut self, batch: Option<HashSet<String>>) -> Result<()> {
+        let ResolvedSource { store, prefix, .. } = self.source;
+        let storage_type = store.root().storage_type();
+        if self.markers.is_none() || storage_type.is_http() {
+            return Ok(());
+        }
+        let selector = FileSelector::new(storage_type, prefix, self.source.list_options()?.pattern);
+        let is_selected =
+            |path: &str| batch.as_ref().map_or_else(|| selector.selects(path), |batch| batch.contains(path));
+        for (directory, number) in &self.numbers {
+            let is_whole = batch.is_none() && !selector.has_pattern() && directory.starts_with(prefix);
+            if is_whole || self.found[*number].0 != Standing::Ready {
+                continue;
+            }
+            let data = FileSelector::new(storage_type, directory, None).continuous();
+            let mut files = store.list(directory, ListOptions::default());
+            while let Some(FileEntry { path, version }) = files.try_next().await? {
+                let is_data = version.size > 0 && data.selects(&path) && !self.is_marker(&path);
+                if is_data && !is_selected(&path) && self.is_unread(&path, &version)? {
+                    self.unselected.add(&path);
+                    self.partial.entry(*number as u32).or_insert(path);
+                }
+            }
         }
         Ok(())
     }
@@ -126,6 +162,12 @@ impl<'a> Survey<'a> {
             self.rule.decide(self.options.on_change, status, &[], version, 0),
             ClaimOutcome::Claimed(_)
         ) && self.verdicts.attempts(view, path, version, LoadOutcome::Failed)?.is_empty()
+            && self.verdicts.attempts(view, path, version, LoadOutcome::Empty)?.is_empty())
+    }
+
+    fn is_unread(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        let view = &*self.replica.local();
+        Ok(self.verdicts.of(view, path, version)?.status == VersionStatus::New
             && self.verdicts.attempts(view, path, version, LoadOutcome::Empty)?.is_empty())
     }
 
