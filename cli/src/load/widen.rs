@@ -11,7 +11,6 @@ use stevedore_types::schema::{converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 
 use super::Column;
-use super::hints::with_flags;
 use super::remote::Remote;
 
 /// DOUBLE holds every integer up to this magnitude.
@@ -34,11 +33,6 @@ impl Widening<'_> {
         let found =
             error.diagnostic().filter(|found| found.code == Code::INVALID_VALUE && found.option.is_none())?;
         let failed = self.known.iter().find(|column| Some(&column.name) == found.column.as_ref())?;
-        if found.value.as_deref().is_some_and(|value| self.may_have_thousands(value)) {
-            return Some(with_flags(
-                "use DECIMAL_SEPARATOR = ',' if the point separates thousands, and otherwise DECIMAL_SEPARATOR = '.'",
-            ));
-        }
         let file = error.file()?;
         let files = self.server.scratch.reopen(self.files).await.ok()?;
         // Reading every file to its end would delay the error too much.
@@ -90,16 +84,6 @@ impl Widening<'_> {
                 modify_statement(self.table, &changed)
             )
         })
-    }
-
-    /// `1.250` in a semicolon-separated file, which a wider column would read as 1.25.
-    fn may_have_thousands(&self, value: &str) -> bool {
-        let is_grouped = |(whole, group): (&str, &str)| {
-            matches!(whole.parse(), Ok(1..=999_u16)) && group.len() == 3 && group.parse::<u16>().is_ok()
-        };
-        self.format.get("FIELD_DELIMITER") == Some("';'")
-            && !self.format.has_option("DECIMAL_SEPARATOR")
-            && value.trim_start_matches('-').split_once('.').is_some_and(is_grouped)
     }
 
     async fn has_large_integers(&self, column: &Column) -> bool {

@@ -51,13 +51,22 @@ def test_the_type_of_a_column_resolves_its_values(loads: Loads) -> None:
     assert loads.rows()[0] == (2.1, "7/20/45")
 
 
-@pytest.mark.parametrize(("rows", "exists"), [(SIZES[0], False), (SIZES[1], False), (SIZES[0], True)])
-def test_a_late_point_needs_the_separator(loads: Loads, rows: int, exists: bool) -> None:
-    loads.write({"a.csv": "n;note\n" + f"7;{PADDING}\n" * rows + "2.500;x\n"})
-    if exists:
-        loads.create("n INT, note VARCHAR")
+@pytest.mark.parametrize(("rows", "known"), [(SIZES[0], ""), (SIZES[1], ""), (SIZES[0], "INT"), (SIZES[0], "DOUBLE")])
+def test_a_late_point_needs_the_separator(loads: Loads, rows: int, known: str) -> None:
+    loads.write({"a.csv": "n;note\n" + f"7;{PADDING}\n" * rows + "12.000;x\n"})
+    if known:
+        loads.create(f"n {known}, note VARCHAR")
     loads.loaded(*hinted_flags(loads.failed())[:2])
-    assert loads.sql("SELECT max(n) FROM t") == [(2500,)]
+    assert loads.sql("SELECT max(n) FROM t") == [(12000,)]
+
+
+@pytest.mark.parametrize("source", ["{}", "(SELECT $1::DOUBLE FROM {})"])
+def test_only_a_point_that_could_separate_thousands_is_ambiguous(loads: Loads, source: str) -> None:
+    loads.write({"a.csv": "0.125\n1.25\n1.5000\n1234.500\n1.250\n-999.000\n"})
+    loads.create("n DOUBLE")
+    options = "FILE_FORMAT = (TYPE = CSV ERROR_ON_AMBIGUOUS_NUMBER = TRUE) ON_ERROR = CONTINUE"
+    loads.sql(f"COPY INTO t FROM {source.format(loads.location)} {options}")
+    assert loads.rows() == [(0.125,), (1.25,), (1.5,), (1234.5,)]
 
 
 @pytest.mark.parametrize("rows", SIZES)

@@ -61,6 +61,7 @@ impl FileFormat {
             "SKIP_FOOTER" => self.skip_footer.to_string(),
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers.to_string(),
             "SKIP_NULL_RECORDS" => self.skip_null_records.to_string(),
+            "ERROR_ON_AMBIGUOUS_NUMBER" => self.error_on_ambiguous_number.to_string(),
             "FIELD_COUNT" => self.field_count.to_string(),
             "DATE_FORMAT" => quoted_or_auto(&self.date_format),
             "TIMESTAMP_FORMAT" => quoted_or_auto(&self.timestamp_format),

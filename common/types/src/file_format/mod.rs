@@ -143,6 +143,10 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub field_count: usize,
+    /// ERROR_ON_AMBIGUOUS_NUMBER (CSV, TSV): a number like `1.250` is invalid unless DECIMAL_SEPARATOR is set.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub error_on_ambiguous_number: bool,
     /// HEADER_PATTERN: the first line with a match is the header, and the lines above it are skipped. May be empty.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
@@ -218,13 +222,21 @@ impl FileFormat {
             currency_symbol: _,
             skip_null_records,
             field_count,
+            error_on_ambiguous_number,
             header_pattern,
             explicit: _,
             warnings: _,
         } = self;
         // Older members cannot print an option that they do not know, even at its default.
-        let is_named = self.is_explicit("SKIP_NULL_RECORDS") || self.is_explicit("HEADER_PATTERN");
-        if *skip_null_records || *field_count > 0 || !header_pattern.is_empty() || is_named {
+        let is_named = ["SKIP_NULL_RECORDS", "HEADER_PATTERN", "ERROR_ON_AMBIGUOUS_NUMBER"]
+            .iter()
+            .any(|option| self.is_explicit(option));
+        if *error_on_ambiguous_number
+            || *skip_null_records
+            || *field_count > 0
+            || !header_pattern.is_empty()
+            || is_named
+        {
             return 3;
         }
         if *epoch_unit != EpochUnit::Auto
@@ -273,6 +285,7 @@ impl FileFormat {
             ("CURRENCY_SYMBOL", !self.currency_symbol.is_empty()),
             ("SKIP_NULL_RECORDS", self.skip_null_records),
             ("FIELD_COUNT", self.field_count > 0),
+            ("ERROR_ON_AMBIGUOUS_NUMBER", self.error_on_ambiguous_number),
             ("HEADER_PATTERN", !self.header_pattern.is_empty()),
         ];
         options.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
@@ -356,6 +369,7 @@ impl FileFormat {
             currency_symbol: String::new(),
             skip_null_records: false,
             field_count: 0,
+            error_on_ambiguous_number: false,
             header_pattern: String::new(),
             explicit: Vec::new(),
             warnings: Vec::new(),

@@ -164,6 +164,7 @@ impl FileFormat {
             "SKIP_FOOTER" => self.skip_footer = value.as_u64(option)?,
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers = value.as_bool(option)?,
             "SKIP_NULL_RECORDS" => self.skip_null_records = value.as_bool(option)?,
+            "ERROR_ON_AMBIGUOUS_NUMBER" => self.error_on_ambiguous_number = value.as_bool(option)?,
             "FIELD_COUNT" => self.field_count = field_count(value)?,
             "DATE_FORMAT" => self.date_format = datetime_format(option, value)?,
             "TIMESTAMP_FORMAT" => self.timestamp_format = datetime_format(option, value)?,

@@ -15,6 +15,8 @@ use super::{INVALID_NUMBER, Reason, trim};
 pub(super) const NOT_GROUPED: Reason = "not a valid number with DECIMAL_SEPARATOR ',': a point must be followed by a group of three digits, \
      as in 1.234,56";
 
+pub(super) const AMBIGUOUS: Reason = "the number is ambiguous";
+
 /// The default thousands separators with a decimal comma. Spaces may be narrow or non-breaking.
 const POINT_AND_SPACES: &[&[u8]] = &[b".", b" ", "\u{a0}".as_bytes(), "\u{202f}".as_bytes()];
 const SPACES: &[&[u8]] = POINT_AND_SPACES.split_at(1).1;
@@ -195,6 +197,13 @@ pub(super) fn with_plain<R>(text: &[u8], notation: &Notation, read: impl FnOnce(
     plain.get(..length).map(read)
 }
 
+/// Whether a number like `1.250` would also be valid with a decimal comma.
+#[inline]
+fn may_have_thousands(text: &[u8]) -> bool {
+    let [whole @ .., b'.', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9'] = text else { return false };
+    matches!(split_digits(Amount::split(whole, b"").digits), ([b'1'..=b'9', rest @ ..], []) if rest.len() < 3)
+}
+
 /// Parses a numeric type in a notation.
 pub(crate) struct FormattedNumber<P>(pub(crate) P, pub(crate) Notation);
 
@@ -203,6 +212,9 @@ impl<P: ValueText> ValueText for FormattedNumber<P> {
 
     #[inline]
     fn parse(&self, text: &[u8]) -> Result<Native<P>, Reason> {
+        if self.1.rejects_ambiguous && may_have_thousands(trim(text)) {
+            return Err(AMBIGUOUS);
+        }
         let has_points =
             self.1.separator == DecimalSeparator::Comma && matches!(self.1.thousands, None | Some('.'));
         with_plain(text, &self.1, |text| self.0.parse(text)).ok_or(if has_points {

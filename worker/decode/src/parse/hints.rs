@@ -5,7 +5,7 @@ use stevedore_types::file_format::{
 };
 use stevedore_types::sql_type::SqlType;
 
-use super::amount::{Currency, NOT_GROUPED, currency_in, implies_decimal_point, with_plain};
+use super::amount::{AMBIGUOUS, Currency, NOT_GROUPED, currency_in, implies_decimal_point, with_plain};
 use super::binary::parse_binary;
 use super::datetime::{INVALID_DATE, INVALID_TIMESTAMP};
 use super::epoch::DAYS as RECENT_DAYS;
@@ -44,6 +44,10 @@ pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation)
     }
     match reason {
         _ if is_bad_date => date_hint(value.as_bytes(), ty, notation),
+        AMBIGUOUS => Some(suggest(
+            "DECIMAL_SEPARATOR = ','",
+            "if the point separates thousands, and otherwise DECIMAL_SEPARATOR = '.'",
+        )),
         INVALID_DIGIT | INVALID_NUMBER | NOT_GROUPED if ty.is_numeric() && value.len() <= VALUE_CHARS => {
             number_hint(value, ty, notation)
         }

@@ -37,6 +37,9 @@ pub struct Notation {
     pub source: Option<FormatKind>,
     /// How a cast to BINARY decodes a string. `None` takes its own bytes.
     pub binary: Option<BinaryFormat>,
+    /// Whether a number is invalid if its point could separate thousands.
+    #[doc(hidden)]
+    pub rejects_ambiguous: bool,
 }
 
 impl Notation {
@@ -52,6 +55,7 @@ impl Notation {
             timestamp_format: pattern(&format.timestamp_format),
             source: Some(format.kind).filter(|kind| !kind.says_columns()),
             binary: None,
+            rejects_ambiguous: format.error_on_ambiguous_number && !format.is_explicit("DECIMAL_SEPARATOR"),
         }
     }
 
@@ -63,6 +67,7 @@ impl Notation {
             thousands: None,
             currency: Currency::default(),
             source: None,
+            rejects_ambiguous: false,
             ..*self
         }
     }

@@ -102,7 +102,7 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         rules: &TextRules,
         then: W,
     ) -> Option<W::Output> {
-        match rules.notation.has_amounts() {
+        match rules.notation.has_amounts() || rules.notation.rejects_ambiguous {
             false => checked(parser, ty, rules, then),
             true => checked(FormattedNumber(parser, rules.notation), ty, rules, then),
         }

@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{Depth, Planner, infer_columns};
@@ -40,6 +41,11 @@ impl Planner<'_> {
             *format = skipping;
         }
         Ok(typed)
+    }
+
+    /// Whether [`Self::check_later_points`] can miss the points in the numbers of new columns.
+    pub(super) fn may_hide_points(&self, columns: &[Column], is_sampled: bool) -> bool {
+        self.request.types.is_some() || is_sampled && columns.iter().all(|column| column.ty != FRACTIONS)
     }
 
     /// Looks for a column in which every point could separate thousands, and that no note covers.
@@ -81,6 +87,13 @@ impl Planner<'_> {
             .push(Note::new(diagnostic, format!("{finding}; the point is read as a {reading}")));
         Ok(())
     }
+}
+
+/// Whether the load must reject numbers like 1.250 for `columns`, because nothing has shown the decimal separator.
+pub(super) fn needs_number_check(detected: &Detected, columns: &[Column]) -> bool {
+    !detected.format.has_option(SEPARATOR)
+        && is_separator_open(detected, false)
+        && columns.iter().any(|column| SqlType::parse(&column.ty).is_ok_and(|ty| ty.is_numeric()))
 }
 
 /// Whether a point may separate thousands, and neither an option nor a note says how it is read.

@@ -37,6 +37,8 @@ use crate::{Column, Detected, FormatOptions, Messages, Source, ambiguous, check_
 pub const MAX_FILES: usize = 1_000;
 /// The feature level of LOAD_FORMAT and ERROR_ON_UNKNOWN_FIELD.
 const OPTIONS_LEVEL: u32 = 2;
+/// The feature level of ERROR_ON_AMBIGUOUS_NUMBER.
+const NUMBER_CHECK_LEVEL: u32 = 3;
 
 pub fn plan<'a>(server: &'a dyn Server, request: &'a LoadRequest) -> BoxFuture<'a, Result<Plan>> {
     Box::pin(async move { Planner::open(server, request).await?.plan().await })
@@ -109,6 +111,12 @@ impl<'a> Planner<'a> {
                 .await
                 .map(|(columns, is_sampled)| (Some(columns), is_sampled))?,
         };
+        let unchecked = match &new_columns {
+            Some(columns) => Some(columns).filter(|columns| self.may_hide_points(columns, is_sampled)),
+            None => known.as_ref(),
+        };
+        let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
+            && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
         let Detected { format, to_remember, sample, .. } = detected;
 
         let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
@@ -133,6 +141,7 @@ impl<'a> Planner<'a> {
             is_detected: !sample.is_empty(),
             save_format: load_format
                 .map(|option| format!("ALTER TABLE {} SET OPTIONS ({option})", request.table)),
+            rejects_ambiguous_numbers,
             new_columns,
             table_options,
             is_sampled,

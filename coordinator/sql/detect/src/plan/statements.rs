@@ -45,6 +45,9 @@ pub struct Plan {
     pub is_detected: bool,
     /// Whether a JSON field that the sample lacks is an error, like a value of another type.
     pub rejects_late_fields: bool,
+    /// Whether a number like 1.250 is an error, because the decimal separator is only assumed.
+    #[serde(default)]
+    pub(super) rejects_ambiguous_numbers: bool,
     /// The copy options that decide which rows are rejected.
     pub(super) row_options: Vec<String>,
     pub(super) other_options: Vec<String>,
@@ -103,6 +106,9 @@ impl Plan {
     pub fn copy_with(&self, files: &Files, other_options: &[String], layout: Layout) -> String {
         let format = match self.rejects_late_fields {
             true => self.format.clone().or("ERROR_ON_UNKNOWN_FIELD", "TRUE").in_sql(),
+            false if self.rejects_ambiguous_numbers => {
+                self.format.clone().or("ERROR_ON_AMBIGUOUS_NUMBER", "TRUE").in_sql()
+            }
             false => self.format.in_sql(),
         };
         let format =

@@ -46,7 +46,12 @@ impl ValueFormat {
             SqlType::Vector(_) => self.affects(&SqlType::Float32),
             SqlType::Map(key, value) => self.affects(key) || self.affects(value),
             SqlType::Tuple(fields) => fields.iter().any(|(_, ty)| self.affects(ty)),
-            _ => to.is_numeric() && (self.notation.has_amounts() || self.nan_display.is_some()),
+            _ => {
+                to.is_numeric()
+                    && (self.notation.has_amounts()
+                        || self.notation.rejects_ambiguous
+                        || self.nan_display.is_some())
+            }
         }
     }
 
