@@ -18,7 +18,15 @@ pub(super) struct ChangeRule {
 
 impl ChangeRule {
     pub(super) fn of(load: &Load) -> Self {
-        Self { on_change: load.on_change, force: load.force }
+        // By default, a changed upload is loaded with this warning.
+        let skips = load
+            .on_warning
+            .as_ref()
+            .is_some_and(|rule| rule.skips_files() && rule.applies_to(&Code::POSSIBLE_DUPLICATE));
+        Self {
+            on_change: load.on_change.or((skips && !load.force).then_some(OnChange::Skip)),
+            force: load.force,
+        }
     }
 
     /// Whether to upload and load a file with this status.

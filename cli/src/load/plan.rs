@@ -38,17 +38,13 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
         Err(error) => Err(error.without_position()),
     }?;
     let load = server.load;
-    // Readers look for a total only where detection cannot.
-    let total = plan.notes.iter().find(|note| note.diagnostic.code == Code::POSSIBLE_TOTAL);
-    if let Some((on_warning, total)) = load.on_warning.as_ref().zip(total) {
-        on_warning.check(std::slice::from_ref(total))?;
-    }
-    Ok(plan.with_rules(&CopyOptions {
+    let plan = plan.with_rules(&CopyOptions {
         on_warning: load.on_warning.clone(),
         rescued_data_column: load.rescued_data_column.clone(),
         allow_unrelated_files: load.allow_unrelated_files.then_some(true),
         ..CopyOptions::default()
-    }))
+    });
+    plan.check_warnings().map(|()| plan)
 }
 
 pub(super) fn print(plan: &Plan, is_dry_run: bool) {

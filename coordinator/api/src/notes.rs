@@ -28,6 +28,7 @@ const PLAN_CODES: &[Code] = &[
     Code::POSSIBLE_TOTAL,
     Code::RECORD_PATH,
     Code::REQUIRED_OPTION,
+    Code::SKIPPED_CHANGE,
     Code::SKIPPED_REVERTED,
     Code::SKIPPED_ROWS,
     Code::TEXT_BECAUSE_OF_VALUE,

@@ -222,3 +222,28 @@ def test_load_aborts_for_a_possible_total_and_for_a_copy(loads):
     assert "possible_total" in loads.failed("--on-warning", "abort", path="total.csv")
     loads.loaded("--on-warning", "abort", path="a.csv")
     assert "duplicate_content" in loads.failed("--on-warning", "abort", path="b.csv")
+
+
+@pytest.mark.parametrize(
+    ("code", "value", "option"),
+    [("ambiguous_dates", "01/02/2025", "DATE_ORDER = DMY"), ("ambiguous_numbers", "1.840", "DECIMAL_SEPARATOR = ','")],
+)
+def test_load_stops_for_a_warning_of_detection_or_stores_it(loads, code, value, option):
+    loads.sql("DROP TABLE t")
+    loads.write({"a.csv": f"id;v\n1;{value}\n2;{value}\n"})
+    for mode in "abort", f"skip_file({code})":
+        assert code in loads.refused("--on-warning", mode)
+    loads.loaded("--on-warning", "abort(empty_file)")
+    assert [stored for _, stored in warnings(loads)] == [code]
+    loads.sql("DROP TABLE t")
+    loads.loaded("--on-warning", "abort", "--format-options", option)
+
+
+def test_load_stops_for_a_changed_upload(loads, tmp_path):
+    loads.folder = tmp_path
+    loads.write({"a.csv": GOOD})
+    loads.loaded()
+    loads.write({"a.csv": GOOD + "2,a\n"})
+    assert "possible_duplicate" in loads.failed("--on-warning", "abort")
+    assert "skipped, although changed" in loads.loaded("--on-warning", "skip_file")
+    assert len(loads.rows()) == 1

@@ -205,6 +205,11 @@ impl<'a> Work<'a> {
             return Err(self.load.missing_table());
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, known.is_some())).await?;
+        if let Some(on_warning) = &self.load.on_warning {
+            on_warning
+                .check(&stored_notes::of_upload(&ready, self.load))
+                .map_err(|error| error.reworded(hints::with_copy_flags))?;
+        }
         if ready.is_all_skipped() {
             let job = v1::Job::default();
             self.report(&job, &ready, out).await;
@@ -342,7 +347,11 @@ impl<'a> Work<'a> {
         let request = LoadRequest { new_table: true, all_records: true, ..request };
         let plan = match self.plan(&request).await {
             Ok(plan) => plan,
-            Err(cause) if cause.has_code(&Code::AMBIGUOUS_NUMBERS) => return Err(cause),
+            Err(cause)
+                if cause.has_code(&Code::AMBIGUOUS_NUMBERS) || cause.has_code(&Code::WARNING_ABORT) =>
+            {
+                return Err(cause);
+            }
             Err(_) => return Err(error),
         };
         for note in plan.notes.iter().filter(|note| !sampled.notes.contains(note)) {
@@ -441,7 +450,7 @@ impl<'a> Work<'a> {
         let job = self.committed.get_or_init(|| job);
         // After the commit, no error may drop the table.
         self.created.store(false, Ordering::Relaxed);
-        stored_notes::send(self.client, &job_id, plan, ready).await;
+        stored_notes::send(self.client, &job_id, plan, &stored_notes::of_upload(ready, self.load)).await;
         match rejects {
             // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
             Some(rejects) => rejects.save(job, self.settled.is_empty().then_some(self.interrupt)).await,

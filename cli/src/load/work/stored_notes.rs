@@ -7,12 +7,12 @@ use stevedore_storage::{SKIPPED_CHANGED, SKIPPED_REVERTED};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
 use crate::client::Client;
-use crate::load::print_note;
 use crate::load::upload::Ready;
+use crate::load::{Load, print_note};
 
 /// A failure is only a note, because the load has committed.
-pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, ready: &Ready) {
-    let notes: Vec<_> = plan.notes.iter().chain(&of_upload(ready)).map(note_message).collect();
+pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, of_upload: &[Note]) {
+    let notes: Vec<_> = plan.notes.iter().chain(of_upload).map(note_message).collect();
     let request = v1::AddPlanNotesRequest { job_id: job_id.to_owned(), notes };
     if !request.notes.is_empty()
         && let Err(status) = client.diagnostics().add_plan_notes(request).await
@@ -26,12 +26,15 @@ pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, ready: &Rea
     }
 }
 
-fn of_upload(ready: &Ready) -> Vec<Note> {
+pub(super) fn of_upload(ready: &Ready, load: &Load) -> Vec<Note> {
     let reloaded = ready.reloaded.iter().map(|name| {
-        let text = "changed since the last load, and loaded as a new file: the earlier rows remain";
+        let text = format!(
+            "'{name}' has changed since the last load, and counts as a new file: the earlier rows remain"
+        );
         Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
     });
-    let changed = ready.skipped_changed.noted(Code::CHANGED_FILE, SKIPPED_CHANGED, str::to_owned);
+    let code = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
+    let changed = ready.skipped_changed.noted(code, SKIPPED_CHANGED, str::to_owned);
     let reverted = ready.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned);
     reloaded.chain(changed).chain(reverted).collect()
 }

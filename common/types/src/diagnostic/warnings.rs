@@ -35,7 +35,16 @@ const WARNINGS: &[Code] = &[
     Code::UNREADABLE_NAME,
 ];
 
-/// Information that arises at the same time. ON_WARNING applies to it only if it names the code.
+/// The warnings that only format detection finds. `stevedore load` applies ON_WARNING to them.
+const OF_DETECTION: &[Code] = &[
+    Code::AMBIGUOUS_DATES,
+    Code::AMBIGUOUS_NUMBERS,
+    Code::FILES_DIFFER,
+    Code::HEADER_GUESS,
+    Code::NOT_TABULAR,
+];
+
+/// Information that arises while files are listed or read. ON_WARNING applies to it only if it names the code.
 const INFORMATION: &[Code] = &[
     Code::NO_MATCHING_FILE,
     Code::NOT_READY,
@@ -138,7 +147,7 @@ impl OnWarning {
 }
 
 fn code_named(name: &str) -> Result<Code> {
-    let known = || WARNINGS.iter().chain(INFORMATION);
+    let known = || WARNINGS.iter().chain(OF_DETECTION).chain(INFORMATION);
     known().find(|code| code.as_str().eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
         Error::invalid(format!("unknown code '{name}' in ON_WARNING"))
             .hint(format!("the codes are {}", list(known())))

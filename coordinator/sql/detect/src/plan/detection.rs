@@ -7,6 +7,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{Audience, Choice, Files, Planner, exclusion, is_manifest_name, table_definition};
 use crate::compare::mismatch;
+use crate::notes::suggested;
 use crate::{Column, Detected, Detector, FileReport, FormatOptions, Messages, Request, Source};
 
 const QUERY_CONCURRENCY: usize = 4;
@@ -25,7 +26,9 @@ impl Planner<'_> {
         detected.format.check().map_err(|error| error.without_position().context("file_format"))?;
         // An existing table has its types already.
         let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
-        self.findings().notes.extend(detected.notes.iter().filter(applies).cloned());
+        self.findings()
+            .notes
+            .extend(detected.notes.iter().filter(applies).map(|note| graded(note, &detected)));
         Ok(detected)
     }
 
@@ -71,6 +74,17 @@ impl Planner<'_> {
         self.findings().may_have_manifest |= reports.iter().any(|file| is_manifest_name(&file.name));
         Ok(reports)
     }
+}
+
+/// A guess about the point in 1.840 can change values by a factor of 1,000. It is a warning unless earlier loads confirm it.
+fn graded(note: &Note, detected: &Detected) -> Note {
+    const SEPARATOR: &str = "DECIMAL_SEPARATOR";
+    let is_remembered = detected.format.has_option(SEPARATOR) && detected.to_remember.is_none();
+    let mut note = note.clone();
+    if note.diagnostic.code == Code::FORMAT_GUESS && suggested(&note, SEPARATOR).is_some() && !is_remembered {
+        note.diagnostic.code = Code::AMBIGUOUS_NUMBERS;
+    }
+    note
 }
 
 impl Messages for Planner<'_> {

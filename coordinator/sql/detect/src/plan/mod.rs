@@ -149,6 +149,7 @@ impl<'a> Planner<'a> {
             row_options,
             other_options,
             may_have_manifest,
+            on_warning: settings.copy_options.on_warning.clone(),
             notes,
         })
     }

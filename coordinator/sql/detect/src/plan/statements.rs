@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::{self, literal};
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::load_rules::OnWarning;
+use stevedore_types::{Error, Result};
 
 use super::Files;
 use crate::{Column, FormatOptions, options};
@@ -57,6 +59,9 @@ pub struct Plan {
     /// Whether an examined file is named like a Redshift manifest.
     pub may_have_manifest: bool,
     pub notes: Vec<Note>,
+    /// That of the stage, unless [`Self::with_rules`] overrides it.
+    #[serde(default)]
+    pub(super) on_warning: Option<OnWarning>,
 }
 
 impl Plan {
@@ -64,11 +69,23 @@ impl Plan {
     #[must_use]
     pub fn with_rules(mut self, options: &CopyOptions) -> Self {
         self.row_options.extend(options.rule_pairs().map(|(name, value)| format!("{name} = {value}")));
+        self.on_warning = options.on_warning.clone().or(self.on_warning);
         if let (Some(columns), Some(name)) = (&mut self.new_columns, &options.rescued_data_column) {
             columns.push(Column { name: name.clone(), ty: "VARIANT".to_owned() });
             self.rejects_late_fields = false;
         }
         self
+    }
+
+    /// Applies ON_WARNING to the notes of detection. They are about the format of all files, so SKIP_FILE also stops the load.
+    #[doc(hidden)]
+    pub fn check_warnings(&self) -> Result<()> {
+        let Some(on_warning) = &self.on_warning else { return Ok(()) };
+        let Some(note) = on_warning.first_of(&self.notes) else { return Ok(()) };
+        let diagnostic = Diagnostic { code: Code::WARNING_ABORT, ..note.diagnostic.clone() };
+        Err(Error::bad_data(on_warning.cause(note))
+            .diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
+            .hint("nothing was loaded; state the format, or list only the codes that matter in ON_WARNING"))
     }
 
     /// Has no IF NOT EXISTS, which would silently ignore a type that the user corrects after a failed load.
