@@ -205,6 +205,7 @@ impl<'a> Class<'a> {
             | Statement::AlterTableModifyColumns { .. }
             | Statement::AlterTableConstraints { .. }
             | Statement::AlterTableAddColumn { .. }
+            | Statement::AlterTableAddField { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }
             | Statement::AlterConnection(_)

@@ -87,7 +87,11 @@ impl Engine {
                 self.rename_table(handle, &table, if_exists, to).await
             }
             Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column } => {
-                self.add_column(handle, &table, if_exists, if_not_exists, column).await
+                self.add_column(handle, &table, if_exists, if_not_exists, TableEdit::AddColumns(vec![column]))
+                    .await
+            }
+            Statement::AlterTableAddField { table, if_exists, if_not_exists, field } => {
+                self.add_column(handle, &table, if_exists, if_not_exists, TableEdit::AddField(field)).await
             }
             Statement::AlterTableConstraints { table, if_exists, change } => {
                 self.alter_constraints(handle, &table, if_exists, &change).await

@@ -250,3 +250,19 @@ def test_a_pipe_continues_through_a_conversion(loads, database):
     loads.sql("ALTER TABLE t MODIFY COLUMN v INT")
     wait_for(lambda: loads.rows() == [(n, n) for n in range(12)])
     loads.sql(f"DROP PIPE {database}")
+
+
+def test_add_column_takes_the_path_of_a_nested_field(loads):
+    loads.create("id INT, a TUPLE(items ARRAY(TUPLE(x INT))), m MAP(VARCHAR, TUPLE(x INT))")
+    loads.write({"1": '{"id": 1, "a": {"items": [{"x": 1}]}, "m": {}}'})
+    loads.copied("TYPE = NDJSON")
+    for path in "a.b", "A.items.element.y", "m.value.y", "IF NOT EXISTS a.b":
+        loads.sql(f"ALTER TABLE t ADD COLUMN {path} INT")
+    loads.write({"2": '{"id": 2, "a": {"items": [{"x": 2, "y": 3}], "b": 4}, "m": {"k": {"x": 5, "y": 6}}}'})
+    assert loads.copied("TYPE = NDJSON") == [
+        (1, {"items": [{"x": 1, "y": None}], "b": None}, []),
+        (2, {"items": [{"x": 2, "y": 3}], "b": 4}, [("k", {"x": 5, "y": 6})]),
+    ]
+    errors = {"a.B INT": "already exists", "a.items.z INT": "no tuple 'a.items'", "a.c INT NOT NULL": "only a type"}
+    for field, error in errors.items():
+        assert error in loads.error(f"ALTER TABLE t ADD COLUMN {field}")

@@ -25,6 +25,7 @@ pub(super) fn check_supported<'a>(
         | Statement::CreateTable(_)
         | Statement::AlterTableConstraints { .. }
         | Statement::AlterTableAddColumn { .. }
+        | Statement::AlterTableAddField { .. }
         | Statement::AlterTableDropColumn { .. }
         | Statement::AlterTableRenameColumn { .. }
         | Statement::AlterTableModifyColumns { .. }

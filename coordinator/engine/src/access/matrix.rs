@@ -216,7 +216,9 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterTableDropColumn { .. } | Statement::AlterTableDropMissingFiles { .. } => 16,
         Statement::AlterTableRenameColumn { .. } => 17,
         Statement::AlterTableModifyColumns { .. } => 18,
-        Statement::AlterTableAddColumn { .. } | Statement::AlterTableConstraints { .. } => 19,
+        Statement::AlterTableAddColumn { .. }
+        | Statement::AlterTableAddField { .. }
+        | Statement::AlterTableConstraints { .. } => 19,
         Statement::AlterTableSetOptions { .. } => 20,
         Statement::CreateConnection { .. } => 21,
         Statement::DropConnection { .. } => 22,

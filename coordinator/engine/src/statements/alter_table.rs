@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use async_trait::async_trait;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
-use stevedore_parser::ast::ObjectRef;
+use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChangeKind};
 use stevedore_state::statements::StatementKey;
@@ -30,6 +30,7 @@ pub(crate) enum TableEdit {
     Truncate { id: String, now_ms: i64 },
     DropFiles { files: Vec<String>, id: String, now_ms: i64 },
     AddColumns(Vec<Column>),
+    AddField(NewField),
     DropColumn(String),
     RenameColumn { column: String, to: String },
     ModifyColumns(Vec<ColumnChange>),
@@ -44,6 +45,7 @@ impl TableEdit {
             Self::RenameColumn { to, .. } => vec![to],
             Self::Truncate { .. }
             | Self::DropFiles { .. }
+            | Self::AddField(_)
             | Self::DropColumn(_)
             | Self::ModifyColumns(_)
             | Self::SetProperties(_) => Vec::new(),
@@ -62,6 +64,7 @@ impl TableEdit {
                 committer.plan_drop_files(base, files, id, *now_ms).await
             }
             Self::AddColumns(columns) => committer.plan_add_columns(base, columns, last_reserved_id).await,
+            Self::AddField(field) => committer.plan_add_field(base, field, last_reserved_id).await,
             Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
             Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
             Self::ModifyColumns(changes) => {
@@ -168,9 +171,8 @@ impl Engine {
         table: &ObjectRef,
         if_exists: bool,
         if_not_exists: bool,
-        column: Column,
+        edit: TableEdit,
     ) -> Result<Execution> {
-        let edit = TableEdit::AddColumns(vec![column]);
         match self.alter_columns(handle, table, if_exists, edit).await {
             Err(error) if if_not_exists && error.kind() == ErrorKind::AlreadyExists => {
                 Ok(Execution::nothing())

@@ -146,6 +146,7 @@ impl Resolver<'_> {
             | S::AlterTableRenameColumn { table, .. }
             | S::AlterTableModifyColumns { table, .. }
             | S::AlterTableConstraints { table, .. }
+            | S::AlterTableAddField { table, .. }
             | S::AlterTableAddColumn { table, .. }
             | S::AlterTableSetOptions { table, .. }
             | S::DropView { view: table, .. }

@@ -1,5 +1,6 @@
 //! Plans changes to a table's columns or properties, which change no rows.
 
+mod nested;
 pub(super) mod widening;
 
 use std::collections::HashMap;

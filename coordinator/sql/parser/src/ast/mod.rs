@@ -53,7 +53,7 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
 #[doc(hidden)]
-pub use table::ConstraintChange;
+pub use table::{ConstraintChange, NewField};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
 #[doc(hidden)]
 pub use task::{AlertOption, ConfigureWebhook, WebhookAction};
@@ -230,6 +230,13 @@ pub enum Statement {
         table: ObjectRef,
         if_exists: bool,
         change: Box<ConstraintChange>,
+    },
+    #[doc(hidden)]
+    AlterTableAddField {
+        table: ObjectRef,
+        if_exists: bool,
+        if_not_exists: bool,
+        field: NewField,
     },
     AlterTableDropColumn {
         table: ObjectRef,
@@ -575,7 +582,7 @@ impl Statement {
             Self::AlterTableRenameColumn { .. } => "ALTER TABLE RENAME COLUMN",
             Self::AlterTableModifyColumns { .. } => "ALTER TABLE MODIFY COLUMN",
             Self::AlterTableConstraints { change, .. } => change.statement_name(),
-            Self::AlterTableAddColumn { .. } => "ALTER TABLE ADD COLUMN",
+            Self::AlterTableAddColumn { .. } | Self::AlterTableAddField { .. } => "ALTER TABLE ADD COLUMN",
             Self::AlterTableSetOptions { .. } => "ALTER TABLE SET OPTIONS",
             Self::CreateConnection { .. } => "CREATE CONNECTION",
             Self::AlterConnection(_) => "ALTER CONNECTION",

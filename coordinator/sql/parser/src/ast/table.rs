@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use stevedore_types::schema::Column;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{AnalyzedQuery, CreateMode, ObjectRef};
@@ -165,4 +166,14 @@ impl InsertSource {
             Self::Values { query, .. } | Self::Select(query) => query,
         }
     }
+}
+
+/// `ADD COLUMN column.parents.name type`.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewField {
+    pub column: String,
+    pub parents: Vec<String>,
+    pub name: String,
+    pub ty: SqlType,
 }

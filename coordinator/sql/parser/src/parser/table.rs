@@ -7,8 +7,8 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    ConstraintChange, CreateMode, CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform,
-    Statement,
+    ConstraintChange, CreateMode, CreateTable, NewField, ObjectRef, OptimizeWhat, PartitionField,
+    PartitionTransform, Statement,
 };
 use crate::lexer::{Tok, Token};
 use crate::query;
@@ -399,6 +399,9 @@ impl<'a> Parser<'a> {
             }
             self.eat_kw("COLUMN");
             let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);
+            if let Some(field) = self.new_field()? {
+                return Ok(Statement::AlterTableAddField { table, if_exists, if_not_exists, field });
+            }
             let mut checks = Vec::new();
             let (column, unsupported) = self.column_definition(&mut checks)?;
             if let Some(what) = unsupported {
@@ -478,6 +481,25 @@ impl<'a> Parser<'a> {
             }
         }
         Err(self.expected("ADD COLUMN, ADD CONSTRAINT, SET OPTIONS, DROP, RENAME or MODIFY"))
+    }
+
+    /// After ADD COLUMN: `column.[field.]name type`. Returns `None` if the name has no dot.
+    fn new_field(&mut self) -> Result<Option<NewField>> {
+        let mut parents = Vec::new();
+        while self.peek_at(1).is_some_and(|token| token.is_sym(".")) {
+            parents.push(self.name("the name of a column or field")?.text);
+            self.pos += 1;
+        }
+        if parents.is_empty() {
+            return Ok(None);
+        }
+        let (token, mut checks) = (self.peek(), Vec::new());
+        let (Column { name, ty, nullable, default, comment, .. }, other) =
+            self.column_definition(&mut checks)?;
+        if !nullable || !checks.is_empty() || default.or(comment).or(other).is_some() {
+            return Err(self.at_token(Error::invalid("a nested field takes only a type"), token));
+        }
+        Ok(Some(NewField { column: parents.remove(0), parents, name, ty }))
     }
 
     /// After MODIFY: `[COLUMN] name [TYPE] [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'], …`.

@@ -32,7 +32,7 @@ pub(in crate::committer) fn check_widening(
         && adds_fields(known, ty)
     {
         return Err(Error::invalid(format!("the default of column '{name}' lacks the new fields"))
-            .hint("give the column a new DEFAULT in the same statement"));
+            .hint("give the column its new type and a new DEFAULT in one MODIFY COLUMN"));
     }
     Ok(())
 }
