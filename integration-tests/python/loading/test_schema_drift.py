@@ -37,7 +37,10 @@ def create(loads, columns, row=None, options=""):
 
 def changes(loads):
     rows = "system.load_warnings WHERE database = current_database() AND code = 'schema_changed'"
-    return [(file, text.split(": ", 1)[1]) for file, text in loads.sql(f"SELECT file, message FROM {rows} ORDER BY 1")]
+    return [
+        (file, text.removeprefix("the schema changed: "))
+        for file, text in loads.sql(f"SELECT file, message FROM {rows} ORDER BY 1")
+    ]
 
 
 def iceberg(loads):

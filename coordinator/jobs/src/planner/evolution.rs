@@ -221,12 +221,15 @@ pub(crate) fn change_notes<'a>(
                 Some(note) => note.text += &format!(", {change}"),
                 None => notes.push(Note::new(
                     Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file),
-                    format!("file '{}' changed the schema: {change}", display_name(file)),
+                    format!("the schema changed: {change}"),
                 )),
             }
         }
     }
-    by_file.into_values().flatten().collect()
+    by_file
+        .into_iter()
+        .flat_map(|(file, notes)| notes.into_iter().map(move |note| note.naming_file(display_name(file))))
+        .collect()
 }
 
 /// How files are inspected.

@@ -54,7 +54,7 @@ impl Tallies {
             (&self.changed_under_purge, Code::CHANGED_FILE.into(), CHANGED_UNDER_PURGE),
             (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
             (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
-            (&self.empty, Code::EMPTY_FILE.into(), "of 0 bytes"),
+            (&self.empty, Code::EMPTY_FILE.into(), "with no content (0 bytes)"),
             (&self.emptied, Code::NOW_EMPTY.into(), NOW_EMPTY),
             (&self.of_replaced_table, Code::POSSIBLE_DUPLICATE.into(), OF_REPLACED_TABLE),
             (&self.forced, Code::RELOADED_FILE.into(), FORCED),
