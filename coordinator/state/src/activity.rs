@@ -9,13 +9,16 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
 
-use crate::jobs::{self, Job, JobKind};
+use crate::jobs::{self, FileStatusKind, Job, JobKind};
 use crate::keys;
+use crate::ledger::{LoadOutcome, TableLedger};
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
 
 /// More than one, so that the records of tables that are no longer loaded disappear too.
 const EXPIRED_PER_NEW_BUCKET: usize = 16;
+/// The files with errors that one commit looks up in the ledger.
+const MAX_COMPARED_FILES: usize = 1_000;
 
 /// Consecutive buckets of equal length, aligned to the Unix epoch. The constants are part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,13 +98,38 @@ pub(crate) fn record(writes: &mut WriteSet<'_>, job: &Job) -> Result<()> {
     let has_loaded = job.kind == JobKind::Copy && job.phase.is_committed() && job.files > 0;
     let Some(table) = job.table.filter(|_| has_loaded) else { return Ok(()) };
     let statistics = jobs::job_statistics(writes.view(), job.id)?.unwrap_or_default();
+    let repeated = if statistics.failed_files > 0 && writes.level()? >= 3 {
+        repeated_errors(writes.view(), job)?
+    } else {
+        0
+    };
     let loaded = Loaded {
         rows: job.rows,
         bytes: job.bytes.saturating_sub(statistics.failed_bytes),
         files: u64::from(job.files).saturating_sub(statistics.failed_files),
-        rejected_rows: job.errors,
+        rejected_rows: job.errors.saturating_sub(repeated),
     };
     [Series::HOUR, Series::DAY, Series::WEEK, Series::MONTH]
         .into_iter()
         .try_for_each(|series| series.add(writes, table, loaded))
+}
+
+/// The errors of the failed files that a committed job has counted before.
+fn repeated_errors(view: &dyn ReadView, job: &Job) -> Result<u64> {
+    let Some(ledger) = TableLedger::of_job(job) else { return Ok(0) };
+    let (files, _) = jobs::files_with_errors(view, job, None, MAX_COMPARED_FILES)?;
+    let mut errors = 0;
+    for file in files.iter().filter(|file| file.status == FileStatusKind::Failed) {
+        for (by, outcome) in ledger.history(view, job.store, &file.path)?.loads {
+            if outcome == LoadOutcome::Failed
+                && by.job != job.id
+                && by.version.same_content(&file.version)
+                && jobs::job(view, by.job)?.is_none_or(|earlier| earlier.phase.is_committed())
+            {
+                errors += file.errors;
+                break;
+            }
+        }
+    }
+    Ok(errors)
 }

@@ -189,6 +189,13 @@ def test_a_batch_is_retried_through_its_pipe(console: Console) -> None:
     assert target.details(batch)["no_retry_reason"] == "the pipe was dropped"
 
 
+def test_a_file_that_fails_again_adds_no_rejected_rows(console: Console) -> None:
+    target = Target(console, {"a.csv": "bad\n"})
+    for _ in range(3):
+        assert target.load("ON_ERROR = SKIP_FILE")["rejected_rows"] == 1
+    assert console.user(f"INSERT ON default.{target.table}").get("activity")["total"]["rejected_rows"] == 1
+
+
 def test_users_see_their_own_loads_and_the_activity_of_their_tables(console: Console) -> None:
     target = Target(console, MIXED)
     foreign = target.load("FILES = ('a.csv')")

@@ -82,7 +82,7 @@ pub struct Volume {
     pub bytes: u64,
     /// Source files, except those that failed or were skipped.
     pub files: u64,
-    /// Includes the errors of failed files, each time that they are read.
+    /// Includes the errors of failed files, but not those of their retries.
     pub rejected_rows: u64,
 }
 
