@@ -1,6 +1,7 @@
 //! The files that are delivered. The nth delivery has the ids from 10 n, so each row names its delivery.
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use stevedore_integration_tests::files;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -57,25 +58,33 @@ impl Content {
         self.readable_rows() == 4
     }
 
-    pub fn bytes(self, delivery: usize) -> Vec<u8> {
+    /// NDJSON with a `null` before each record.
+    pub fn with_null_records(self, delivery: usize) -> Vec<u8> {
+        let csv = String::from_utf8(self.bytes(delivery, false)).unwrap();
+        let rows = csv.lines().skip(1).map(|line| line.split_once(',').unwrap());
+        rows.flat_map(|(id, v)| format!("null\n{}\n", json!({"id": id, "v": v})).into_bytes()).collect()
+    }
+
+    pub fn bytes(self, delivery: usize, has_titles: bool) -> Vec<u8> {
+        let titles = "Daily export\n".repeat(if has_titles { delivery % 3 } else { 0 });
         let [a, b, c, d] = ids(delivery).map(|id| format!("{id},{}", value(id)));
-        let start = format!("id,v\n{a}\n{b}\n{c}\n");
+        let start = format!("{titles}id,v\n{a}\n{b}\n{c}\n");
         match self {
             Self::Good => format!("{start}{d}\n").into(),
-            Self::Gzip => files::gzip(&Self::Good.bytes(delivery)),
+            Self::Gzip => files::gzip(&Self::Good.bytes(delivery, has_titles)),
             Self::Wide => {
                 let rows = [a, b, c, d].map(|row| format!(r#"{row},e,"{{""b"": ""nested""}}""#));
-                format!("id,v,extra,p\n{}\n", rows.join("\n")).into()
+                format!("{titles}id,v,extra,p\n{}\n", rows.join("\n")).into()
             }
             Self::Rejected => {
-                format!("id,v,junk,p\n{},j,{}\n", bad_record(delivery), r#""{""junk"": 1}""#).into()
+                format!("{titles}id,v,junk,p\n{},j,{}\n", bad_record(delivery), r#""{""junk"": 1}""#).into()
             }
             Self::BadRow => format!("{start}{}\n{d}\n", bad_record(delivery)).into(),
-            Self::OpenQuote => format!("id,v\n{a}\n{b}\n{}\n{d}\n", c.replace(',', ",\"")).into(),
+            Self::OpenQuote => format!("{titles}id,v\n{a}\n{b}\n{}\n{d}\n", c.replace(',', ",\"")).into(),
             Self::Truncated => [&files::gzip(start.as_bytes()), &files::gzip(d.as_bytes())[..11]].concat(),
             Self::Archive => files::zip(&[
                 ("selected.csv", start.as_bytes()),
-                ("other.csv", format!("id,v\n{d}\n").as_bytes()),
+                ("other.csv", format!("{titles}id,v\n{d}\n").as_bytes()),
             ]),
         }
     }

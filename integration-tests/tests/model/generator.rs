@@ -65,7 +65,7 @@ pub fn script(seed: u64) -> Script {
         names: Vec::new(),
         random,
     };
-    Script(generator.history())
+    Script(seed.is_multiple_of(3).then_some(Op::AddNoise).into_iter().chain(generator.history()).collect())
 }
 
 impl Generator {
@@ -90,6 +90,7 @@ impl Generator {
             let remedy = self.remedy(round.last().unwrap());
             ops.extend(round.into_iter().chain(remedy));
         }
+        ops.push(Op::SendCopies);
         // Whatever still waits must be loadable.
         ops.extend([Op::Resume, Op::Retry, Op::Load(Route::Copy, vec![Opt::Continue]), Op::Consume]);
         ops

@@ -20,6 +20,10 @@ pub enum Op {
     /// Drops the events that have not been sent yet.
     LoseEvents,
     EnableVersioning,
+    /// Applies to the whole history: staged files have titles for HEADER_PATTERN, and local ones are NDJSON with `null` records.
+    AddNoise,
+    /// Validates a copy of every staged delivery, which must be a duplicate exactly if the delivery is loaded.
+    SendCopies,
 
     Load(Route, Options),
     /// Sends the events, and lets the pipe list and load.
@@ -78,7 +82,14 @@ pub enum Op {
 impl Op {
     /// Whether the server does not notice it until the next operation.
     pub fn is_silent(&self) -> bool {
-        matches!(self, Self::Deliver(..) | Self::Withdraw(_) | Self::LoseEvents | Self::EnableVersioning)
+        matches!(
+            self,
+            Self::Deliver(..)
+                | Self::Withdraw(_)
+                | Self::LoseEvents
+                | Self::EnableVersioning
+                | Self::AddNoise
+        )
     }
 }
 

@@ -42,7 +42,7 @@ pub fn copy(options: &Options) -> String {
             Opt::SkipWarned => clauses.extend(["ON_WARNING = SKIP_FILE", WARNINGS]),
             Opt::AbortWarned => clauses.extend(["ON_WARNING = ABORT", WARNINGS]),
             Opt::Rescue => clauses.extend(rescues(options).then_some("RESCUED_DATA_COLUMN = rest")),
-            Opt::FieldCount => clauses.extend(["FILE_FORMAT = (", FORMAT, "FIELD_COUNT = 2)"]),
+            Opt::FieldCount => clauses.push("FILE_FORMAT = (FORMAT_NAME = 'two_fields')"),
             Opt::Purge => clauses.push("PURGE = TRUE"),
             Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
             Opt::SkipDelivery => {
@@ -126,9 +126,22 @@ pub fn create_table() -> String {
     format!("CREATE OR REPLACE TABLE t {COLUMNS}")
 }
 
+pub fn create_formats(has_titles: bool) -> [String; 2] {
+    let header = if has_titles { "HEADER_PATTERN = '^id,v'" } else { "" };
+    [("feed", ""), ("two_fields", "FIELD_COUNT = 2")]
+        .map(|(name, count)| format!("CREATE FILE FORMAT {name} {FORMAT} {header} {count}"))
+}
+
+pub fn validate_copies(directory: &str) -> String {
+    format!(
+        "COPY INTO t FROM 's3://{directory}' CONNECTION = (CONNECTION_NAME = 'lake') FILE_FORMAT = (FORMAT_NAME = 'feed') \
+         ON_WARNING = SKIP_FILE (duplicate_content) VALIDATION_MODE = RETURN_ERRORS"
+    )
+}
+
 pub fn create_stage() -> String {
     format!(
         "CREATE OR REPLACE STAGE s URL = 's3://{STAGE}' CONNECTION = (CONNECTION_NAME = 'lake') \
-         FILE_FORMAT = ({FORMAT})"
+         FILE_FORMAT = (FORMAT_NAME = 'feed')"
     )
 }

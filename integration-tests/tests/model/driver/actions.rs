@@ -17,7 +17,11 @@ impl Driver {
         match &intent.op {
             Op::Deliver(name, content) => {
                 let mut oracle = self.oracle.borrow_mut();
-                let bytes = content.bytes(oracle.next_delivery());
+                let bytes = if self.has_noise && name.starts_with(LOCAL) {
+                    content.with_null_records(oracle.next_delivery())
+                } else {
+                    content.bytes(oracle.next_delivery(), self.has_noise)
+                };
                 let version = if name.starts_with(LOCAL) {
                     files::write(&site.directory().join(name), bytes);
                     None
@@ -31,6 +35,7 @@ impl Driver {
             Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),
             Op::LoseEvents => self.events.borrow_mut().clear(),
             Op::EnableVersioning => site.store.enable_versioning(),
+            Op::AddNoise => {}
             Op::Poll => {
                 self.send_events().await;
                 site.list_and_load().await;
@@ -97,6 +102,10 @@ impl Driver {
     async fn upload(&self, options: &Options) -> Result<(), String> {
         let sources = vec![self.site.directory().join(LOCAL).display().to_string()];
         let mut load = Load { sources, table: "t".to_owned(), header: Header::Yes, ..Load::default() };
+        if self.has_noise {
+            load.header = Header::Auto;
+            load.format_options = Some("TYPE = NDJSON SKIP_NULL_RECORDS = TRUE".to_owned());
+        }
         for option in options {
             match option {
                 Opt::Continue => load.on_error = Some("continue".to_owned()),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::model::oracle::{Check, Setting};
-use crate::model::statements::START_STREAM;
+use crate::model::statements::{START_STREAM, unique_name, validate_copies};
 
 /// How many listings a pipe gets to load or report a file. States and alerts follow their causes asynchronously.
 const MAX_ROUNDS: u32 = 12;
@@ -90,6 +90,17 @@ impl Driver {
     pub(super) async fn check_stream(&self) -> Check {
         let mirror = self.site.run("SELECT * FROM mirror").await;
         self.oracle.borrow().check_stream(&mirror)
+    }
+
+    pub(super) async fn check_copies(&self) -> Check {
+        let directory = format!("lake/{}/", unique_name());
+        for (name, delivery) in self.oracle.borrow().copies() {
+            self.site
+                .store
+                .put(&format!("{directory}{name}"), delivery.content.bytes(delivery.number, self.has_noise));
+        }
+        let errors = self.site.run(&validate_copies(&directory)).await;
+        self.oracle.borrow().check_copies(&errors)
     }
 
     pub(super) async fn trace_state(&self) {

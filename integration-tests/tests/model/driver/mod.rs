@@ -34,17 +34,21 @@ struct Driver {
     events: RefCell<Vec<String>>,
     endpoints: RefCell<Vec<String>>,
     crash: Notify,
+    has_noise: bool,
     is_verbose: bool,
 }
 
 pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
     let site = Site::start().await;
-    for sql in ["DROP TABLE t", &statements::create_table(), &statements::create_stage()] {
+    let has_noise = script.0.contains(&Op::AddNoise);
+    let [feed, two_fields] = statements::create_formats(has_noise);
+    for sql in [&feed, &two_fields, "DROP TABLE t", &statements::create_table(), &statements::create_stage()]
+    {
         site.run(sql).await;
     }
     site.back_up().await;
     let (endpoints, (oracle, events, crash)) = (RefCell::new(vec![site.s3.endpoint()]), Default::default());
-    let driver = Driver { site, oracle, events, endpoints, crash, is_verbose };
+    let driver = Driver { site, oracle, events, endpoints, crash, has_noise, is_verbose };
     for (index, op) in script.0.iter().enumerate() {
         let step = AssertUnwindSafe(driver.step(op).boxed_local()).catch_unwind();
         let result = match timeout(STEP_DEADLINE, step).await {
@@ -84,6 +88,7 @@ impl Driver {
         match op {
             Op::During(request, held, others) => self.overlap(*request, held, others).await?,
             Op::Failing(request, refusal, op) => self.with_refusals(*request, *refusal, op).await?,
+            Op::SendCopies => return self.check_copies().await,
             // Every step ends with that.
             Op::Poll => {}
             _ if op.is_silent() => return self.perform(op).await.map(drop),

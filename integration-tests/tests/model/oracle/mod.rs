@@ -3,6 +3,7 @@
 //! It does not predict which of two overlapping operations wins. Instead, each row that appears or disappears needs an operation
 //! that explains it ([`table`]), and each file that stays unloaded needs a true reason ([`reports`]).
 
+mod copies;
 mod delivery;
 mod directories;
 mod effects;

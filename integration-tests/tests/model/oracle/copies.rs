@@ -1,0 +1,33 @@
+//! `duplicate_content`: a copy of a file is a duplicate exactly while that file is loaded.
+
+use stevedore_integration_tests::site::Row;
+
+use super::delivery::{Delivery, State};
+use super::{Check, Oracle, Rule};
+
+impl Oracle {
+    /// The staged deliveries, each with the name of a copy in the same partition.
+    pub fn copies(&self) -> impl Iterator<Item = (String, &Delivery)> {
+        let staged = self.deliveries.iter().filter(|file| file.version.is_some());
+        staged.map(|file| (format!("{}.{}.csv", file.name, file.number), file))
+    }
+
+    pub fn check_copies(&self, errors: &[Row]) -> Check {
+        for (name, file) in self.copies() {
+            let is_duplicate = errors
+                .iter()
+                .any(|row| row["file"].ends_with(&name) && row["reason"].contains("duplicate_content"));
+            match file.state {
+                // An adopted file is not compared.
+                State::Loaded if !is_duplicate && self.lost_histories == 0 => {
+                    return Rule::RowsDoubled.broken(format!("a copy of {file} would load"));
+                }
+                State::New | State::Removed if is_duplicate => {
+                    return Rule::WronglyHeldBack.broken(format!("a copy of {file} is a duplicate"));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
