@@ -140,6 +140,10 @@ COPY INTO corrected FROM @raw/bad/
 REVERT FILE 'bad/1.csv' IN corrected FORGET
 CREATE CONNECTION paid STORAGE_TYPE = 's3'
 ALTER CONNECTION paid SET REQUESTER_PAYS = TRUE
+CREATE TABLE checked (id BIGINT CHECK (id >= 0), row INT, text VARCHAR)
+COPY INTO checked FROM @raw/delivered/ MARKER_FILE = '_SUCCESS' ON_ERROR = SKIP_DELIVERY
+COPY INTO checked FROM @raw/empty/ ON_WARNING = SKIP_FILE
+COPY INTO checked (id) FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON) ON_WARNING = SKIP_FILE
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
@@ -180,6 +184,9 @@ ALTER PIPE passing REFRESH
 DROP PIPE passing
 CREATE OR REPLACE PIPE recent AUTO_INGEST = TRUE START_WITH = NEW AS COPY INTO piped FROM @raw/lossless/
 COPY INTO piped FROM @raw/lossless/ SETTLE_TIME = 1 SECOND MARKER_FILE = '_SUCCESS'
+ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL GROUP_INTERVAL = 1 SECOND
+CREATE PIPE rejecting AUTO_INGEST = TRUE MAX_DELAY = 0 ERROR_INTEGRATION = alerts AS COPY INTO checked FROM @raw/bad/ ON_ERROR = CONTINUE SETTLE_TIME = 0
+until name = 'rejecting' AND loaded_files = 1
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.
@@ -206,6 +213,10 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("rejected/1.csv"), "no number,a,1\n");
     files::write(&folder.join("skipped/1.csv"), "1,1,a\nno number,2,b\n");
     files::write(&folder.join("skipped/2.csv"), "2,1,a\n");
+    files::write(&folder.join("delivered/1.csv"), "1,1,a\n");
+    files::write(&folder.join("delivered/2.csv"), "-2,1,a\n");
+    files::write(&folder.join("delivered/_SUCCESS"), "");
+    files::write(&folder.join("empty/1.csv"), "");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");
 }
 
@@ -301,6 +312,7 @@ async fn record_external_catalog(client: &Client, folder: &Path) {
         "RESOLVE TABLE far.default.t",
         "ALTER TABLE far.default.t CLEAR LOAD HISTORY",
         "INSERT INTO far.default.t (id) VALUES (1)",
+        "COPY INTO far.default.t (id) FROM (SELECT $1 FROM @raw/bad/) ON_ERROR = CONTINUE REJECTS = default.default.far_rejects",
         "DROP CATALOG far",
     ] {
         run(client, sql, folder).await;
