@@ -8,7 +8,7 @@ use crate::errors::cut;
 const MIN_RECORDS: usize = 3;
 const MAX_RECORDS: usize = 20;
 
-/// The warning for a file that is one such object, or has one as a member.
+/// The note for a file that is one such object, or has one as a member.
 pub(super) fn note(text: &str) -> Option<Note> {
     let object = Some(text.trim()).filter(|text| first_value(text).len() == text.len())?;
     let (input, id) = match first_id(object) {

@@ -7,11 +7,12 @@ fn detected(text: &str) -> Detection {
     detect(head, None).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-/// The codes of the warnings, each with its column.
+/// The codes of the warnings, and of the notes about a column or the record path, each with its column.
 fn warnings(text: &str) -> String {
     let all = detected(text).notes.into_iter().map(|note| note.diagnostic);
     let shown = all
-        .filter(|found| found.code.is_warning() && found.code != Code::REQUIRED_OPTION)
+        .filter(|found| found.code.is_warning() || found.column.is_some() || found.code == Code::RECORD_PATH)
+        .filter(|found| found.code != Code::REQUIRED_OPTION)
         .map(|found| format!("{} {}", found.code.as_str(), found.column.unwrap_or_default()));
     shown.collect::<String>().trim().to_owned()
 }
