@@ -82,12 +82,15 @@ async fn assert_loaded(cluster: &Cluster, load: JoinHandle<usize>, data_files: u
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn two_workers_fill_one_data_file() {
+async fn two_workers_fill_one_data_file_over_flight() {
     let (cluster, s3) = cluster_with_files(TABLE).await;
-    let (load, writer, _) = load_halfway(&cluster, &s3).await;
+    let (load, writer, helper) = load_halfway(&cluster, &s3).await;
     assert!(!cluster.worker_log(writer).contains(HELPS));
     s3.release();
     assert_loaded(&cluster, load, 1).await;
+    let log = cluster.worker_log(helper);
+    assert!(log.lines().filter(|line| line.contains(HELPS)).all(|line| line.contains("Flight")), "{log}");
+    assert!(!cluster.worker_log(writer).contains("a helper failed"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

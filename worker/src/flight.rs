@@ -1,12 +1,12 @@
-//! The worker's Flight service, which serves query results and receives a client's rows.
+//! The worker's Flight service, which serves query results, receives a client's rows, and helps with other workers' lanes.
 //!
 //! Takes a `QuerySpec`: a query, or a check of what a COPY would do. In a ticket, the spec
 //! is run and its rows are streamed; in a descriptor's command, only its schema is returned. Results are Arrow batches in
 //! messages of bounded size, produced at the reader's pace. The query stops if the reader disconnects. Rows from DoPut are
-//! passed undecoded, with backpressure, to the attempt named in their descriptor ([`crate::inbox`]). All other calls are
-//! unimplemented.
+//! passed undecoded, with backpressure, to the attempt named in their descriptor ([`crate::inbox`]). DoExchange runs a task
+//! of a lane, or returns the rows that one has retained. All other calls are unimplemented.
 //!
-//! Only coordinators are meant to call this service. Specs contain credentials and are never logged.
+//! Only coordinators and workers are meant to call this service. Specs contain credentials and are never logged.
 
 use std::future::ready;
 use std::pin::Pin;
@@ -235,9 +235,16 @@ impl FlightService for WorkerFlight {
 
     async fn do_exchange(
         &self,
-        _: Request<Streaming<FlightData>>,
+        request: Request<Streaming<FlightData>>,
     ) -> Result<Response<Self::DoExchangeStream>, Status> {
-        unimplemented("DoExchange")
+        let mut messages = request.into_inner();
+        let request = messages.message().await?.unwrap_or_default();
+        let Some(response) = self.runner.clone().exchange(&request).map_err(status_of)? else {
+            return unimplemented("DoExchange");
+        };
+        // Read the request to its end, or HTTP/2 may reset the stream after the response.
+        messages.trailers().await?;
+        Ok(Response::new(response.map_err(status_of).boxed()))
     }
 
     async fn do_action(&self, _: Request<Action>) -> Result<Response<Self::DoActionStream>, Status> {

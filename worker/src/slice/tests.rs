@@ -3,6 +3,7 @@
 
 mod epoch_units;
 mod file_outcomes;
+mod lane_calls;
 mod rejects;
 mod skip_file;
 mod source_queries;

@@ -367,7 +367,7 @@ impl Holder<'_> {
     async fn append(&mut self, output: TaskOutput) -> Result<()> {
         let (runner, TaskOutput { files, rows, .. }) = (self.lane.runner, output);
         if !rows.is_empty() {
-            let streams = runner.read_spooled(rows).try_collect().await?;
+            let streams = runner.read_spooled(rows).map_ok(|stream| vec![stream]).try_collect().await?;
             runner.write_streams(streams, &mut self.writers.target).await?;
         }
         for file in files {

@@ -2,16 +2,19 @@
 //!
 //! The holder divides the slice into [`portions`]: runs of files, or byte ranges of one. The leader names idle workers as
 //! helpers, at any time. Helpers and the holder itself take portions from the [`queue`] and run them as [`task`]s, which return
-//! finished Parquet row groups. Rows of many partitions are first exchanged between the workers ([`shuffle`]).
+//! finished Parquet row groups. Rows of many partitions are first exchanged between the workers ([`shuffle`]). Both travel
+//! over Arrow Flight ([`flight_data`]).
 //!
 //! Exactly once: a task's output is held back until it is complete, and the [`holder`] accepts one output per portion, in file
 //! order. Only the holder writes to the warehouse, under its own attempt, so lanes add nothing to the replicated state. A
 //! helper's failure never fails the slice. Whenever an output is in doubt, the holder reads that portion itself, so errors are
 //! those of a sequential read.
 
+mod flight_data;
 mod holder;
+mod older_workers;
 mod output;
-mod peers;
+pub(super) mod peers;
 mod portion_sink;
 mod portions;
 mod queue;
@@ -28,10 +31,10 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) use older_workers::LaneServer;
 use parking_lot::Mutex;
 use peers::Peers;
 use retained::RetainedRows;
-pub(crate) use service::LaneServer;
 use stevedore_files::write::TableLayout;
 use stevedore_proto::v1::LaneHelpers;
 use stevedore_types::ids::AttemptKey;

@@ -18,6 +18,9 @@ use stevedore_proto::v1::lane_output::Output;
 use stevedore_proto::v1::{LaneOutput, TaskEnd, WorkerPeer};
 use stevedore_types::{Error, Result};
 
+/// An Arrow IPC stream, in consecutive pieces.
+pub(super) type IpcStream = Vec<Bytes>;
+
 #[derive(Default)]
 pub(super) struct TaskOutput {
     pub(super) files: Vec<EncodedFile>,
@@ -74,12 +77,14 @@ pub(super) fn to_stream(batch: &RecordBatch) -> Result<Bytes> {
 }
 
 /// Decodes streams into one batch that shares no memory with them. CPU-bound.
-pub(super) fn from_streams(streams: Vec<Bytes>) -> Result<Option<RecordBatch>> {
+pub(super) fn from_streams(streams: Vec<IpcStream>) -> Result<Option<RecordBatch>> {
     let mut batches = Vec::new();
     for stream in streams {
-        let (mut decoder, mut buffer) = (StreamDecoder::new(), Buffer::from(stream));
-        while let Some(batch) = decoder.decode(&mut buffer)? {
-            batches.push(batch);
+        let mut decoder = StreamDecoder::new();
+        for mut buffer in stream.into_iter().map(Buffer::from) {
+            while let Some(batch) = decoder.decode(&mut buffer)? {
+                batches.push(batch);
+            }
         }
         decoder.finish()?;
     }

@@ -1,18 +1,27 @@
-//! Connections to other workers, kept between tasks.
+//! Calls to other workers, over connections that are kept between tasks.
 
 use std::collections::HashMap;
+use std::future::ready;
 use std::time::{Duration, Instant};
 
+use arrow_flight::FlightData;
+use arrow_flight::flight_service_client::FlightServiceClient;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use stevedore_proto::MAX_MESSAGE_BYTES;
-use stevedore_proto::v1::WorkerPeer;
-use stevedore_proto::v1::lane_service_client::LaneServiceClient;
+use stevedore_proto::v1::{FetchRows, LaneOutput, LaneTask, WorkerPeer};
 use stevedore_server::tls::Role;
-use stevedore_status::{BearerToken, Dialer};
+use stevedore_status::{BearerToken, Dialer, error_of_status};
 use stevedore_types::Result;
 use stevedore_types::secret::Secret;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use tonic::{Code, Response, Status, Streaming};
+
+use super::flight_data::{self, Decoder, FETCH, RUN};
+use super::older_workers;
+use super::output::IpcStream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const KEPT_FOR: Duration = Duration::from_secs(60);
@@ -21,18 +30,19 @@ const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 32 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
 
-pub(super) type LaneClient = LaneServiceClient<InterceptedService<Channel, BearerToken>>;
+pub(super) type Connection = InterceptedService<Channel, BearerToken>;
+type Messages<T> = BoxStream<'static, Result<T>>;
 
 /// Channels by address, each with its last use.
 #[derive(Debug, Default)]
-pub(super) struct Peers(Mutex<HashMap<String, (Channel, Instant)>>);
+pub(in crate::slice) struct Peers(Mutex<HashMap<String, (Channel, Instant)>>);
 
 impl Peers {
     /// A call fails once the peer has been silent for about `lease_ms`.
     ///
     /// # Errors
     /// The address or the token is malformed.
-    pub(super) fn client(&self, dialer: &Dialer, peer: &WorkerPeer, lease_ms: u64) -> Result<LaneClient> {
+    pub(in crate::slice) fn get(&self, dialer: &Dialer, peer: &WorkerPeer, lease_ms: u64) -> Result<Peer> {
         let mut channels = self.0.lock();
         channels.retain(|_, (_, used)| used.elapsed() < KEPT_FOR);
         let channel = match channels.remove(&peer.address) {
@@ -52,8 +62,52 @@ impl Peers {
             }
         };
         channels.insert(peer.address.clone(), (channel.clone(), Instant::now()));
-        Ok(LaneServiceClient::with_interceptor(channel, BearerToken::new(&Secret::new(peer.token.clone()))?)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+        Ok(Peer(InterceptedService::new(channel, BearerToken::new(&Secret::new(peer.token.clone()))?)))
     }
+}
+
+/// Every call tries Flight first, so a worker's upgrade takes effect immediately.
+pub(in crate::slice) struct Peer(Connection);
+
+impl Peer {
+    /// Runs a task. The rows that it retains are freed when the stream is dropped.
+    pub(in crate::slice) async fn run(&self, task: LaneTask) -> Result<Messages<LaneOutput>> {
+        match self.exchange(flight_data::request(RUN, &task), Decoder::output).await? {
+            Some(outputs) => Ok(outputs),
+            None => messages(older_workers::client(self.0.clone()).run(task).await),
+        }
+    }
+
+    /// Returns one bucket of retained rows.
+    pub(in crate::slice) async fn fetch(&self, request: &FetchRows) -> Result<Messages<IpcStream>> {
+        if let Some(streams) = self.exchange(flight_data::request(FETCH, request), Decoder::rows).await? {
+            return Ok(streams);
+        }
+        let rows = messages(older_workers::client(self.0.clone()).fetch(request.clone()).await)?;
+        Ok(rows.map_ok(|rows| vec![rows.stream]).boxed())
+    }
+
+    /// Returns `None` if the worker's version has no DoExchange.
+    async fn exchange<T: Send + 'static>(
+        &self,
+        request: FlightData,
+        decode: fn(&mut Decoder, FlightData) -> Result<Option<T>>,
+    ) -> Result<Option<Messages<T>>> {
+        let mut client = FlightServiceClient::new(self.0.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        let response = client.do_exchange(stream::iter([request])).await;
+        if response.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
+            return Ok(None);
+        }
+        let mut decoder = Decoder::default();
+        Ok(Some(
+            messages(response)?.try_filter_map(move |message| ready(decode(&mut decoder, message))).boxed(),
+        ))
+    }
+}
+
+fn messages<T: 'static>(response: Result<Response<Streaming<T>>, Status>) -> Result<Messages<T>> {
+    let error = |status: Status| error_of_status(&status);
+    Ok(response.map_err(error)?.into_inner().map_err(error).boxed())
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt};
 use stevedore_proto::v1::{LaneTask, WorkerPeer};
-use stevedore_status::{error_info, error_of_status};
+use stevedore_status::error_info;
 use stevedore_types::Result;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -108,9 +108,8 @@ impl Lane<'_> {
     }
 
     async fn run_there(&self, helper: &WorkerPeer, task: LaneTask) -> Result<TaskOutput> {
-        let mut client = self.runner.lanes.peers.client(&self.runner.dialer, helper, self.spec.lease_ms)?;
-        let response = client.run(task).await.map_err(|status| error_of_status(&status))?;
-        let mut messages = response.into_inner().map_err(|status| error_of_status(&status));
+        let peer = self.runner.lanes.peers.get(&self.runner.dialer, helper, self.spec.lease_ms)?;
+        let mut messages = peer.run(task).await?;
         let output = TaskOutput::collect(&mut messages, self.runner.spool()).await?;
         let retention = output.end.retained.is_some().then(|| Box::new(messages) as _);
         Ok(TaskOutput { worker: Some(helper.clone()), retention, ..output })

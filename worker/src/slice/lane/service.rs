@@ -1,43 +1,50 @@
-//! The gRPC service through which a worker helps others. Requests contain credentials and are never logged.
+//! The calls through which a worker helps others. Requests contain credentials and are never logged.
 
 use std::sync::Arc;
 
+use arrow_flight::FlightData;
+use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use stevedore_proto::MAX_MESSAGE_BYTES;
-use stevedore_proto::v1::lane_service_server::{LaneService, LaneServiceServer};
 use stevedore_proto::v1::lane_task::Work;
-use stevedore_proto::v1::{ArrowRows, FetchRows, LaneOutput, LaneTask};
+use stevedore_proto::v1::{FetchRows, LaneOutput, LaneTask};
 use stevedore_server::telemetry::SpanParentExt;
-use stevedore_status::status_of;
-use stevedore_types::Error;
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
+use super::flight_data::{Encoder, FETCH, RUN, metadata};
 use super::task::OUTPUTS_READY;
 use crate::slice::SliceRunner;
 
-pub(crate) struct LaneServer(Arc<SliceRunner>);
-
-impl LaneServer {
-    /// The service for a gRPC server, with its message limits.
-    pub(crate) fn of(runner: Arc<SliceRunner>) -> LaneServiceServer<Self> {
-        LaneServiceServer::new(Self(runner))
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES)
+impl SliceRunner {
+    /// Serves a DoExchange call, at the caller's pace. Returns `None` if its descriptor is not that of a lane.
+    pub(crate) fn exchange(
+        self: Arc<Self>,
+        request: &FlightData,
+    ) -> Result<Option<BoxStream<'static, Result<FlightData>>>> {
+        let mut encoder = Encoder::default();
+        let messages = match &request.flight_descriptor {
+            Some(descriptor) if descriptor.path == RUN => self
+                .serve_task(metadata(request)?, "Flight")
+                .map(move |output| encoder.output(output?))
+                .boxed(),
+            Some(descriptor) if descriptor.path == FETCH => {
+                self.retained_rows(&metadata(request)?)?.map(move |stream| encoder.rows(stream?)).boxed()
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(messages.map_ok(|messages| stream::iter(messages).map(Ok)).try_flatten().boxed()))
     }
-}
 
-#[tonic::async_trait]
-impl LaneService for LaneServer {
-    type RunStream = BoxStream<'static, Result<LaneOutput, Status>>;
-    type FetchStream = BoxStream<'static, Result<ArrowRows, Status>>;
-
-    async fn run(&self, request: Request<LaneTask>) -> Result<Response<Self::RunStream>, Status> {
-        let (task, runner) = (request.into_inner(), self.0.clone());
+    /// Runs a task for another worker. Dropping the stream stops the task and frees the rows that it retained.
+    pub(super) fn serve_task(
+        self: Arc<Self>,
+        task: LaneTask,
+        protocol: &'static str,
+    ) -> BoxStream<'static, Result<LaneOutput>> {
         let spec = task.slice.as_ref();
         let slice = spec.and_then(|spec| spec.slice.clone()).unwrap_or_default();
         let span = tracing::info_span!("lane_task", job = slice.job_id, slice = slice.slice);
@@ -45,12 +52,12 @@ impl LaneService for LaneServer {
         let (out, messages) = mpsc::channel(OUTPUTS_READY);
         let run = async move {
             // The semaphore is never closed.
-            let slot = runner.lanes.helping.acquire().await;
+            let slot = self.lanes.helping.acquire().await;
             match task.work {
-                Some(Work::Merge(_)) => tracing::info!("merging rows for another worker"),
-                _ => tracing::info!("reading a portion for another worker"),
+                Some(Work::Merge(_)) => tracing::info!(protocol, "merging rows for another worker"),
+                _ => tracing::info!(protocol, "reading a portion for another worker"),
             }
-            let retained = runner.run_task(task, &out).boxed().await?;
+            let retained = self.run_task(task, &out).boxed().await?;
             drop(slot);
             if retained.is_some() {
                 out.closed().await;
@@ -61,16 +68,13 @@ impl LaneService for LaneServer {
         let failure = async move {
             let ended =
                 run.await.unwrap_or_else(|e| Err(Error::internal(format!("a task of a lane failed: {e}"))));
-            stream::iter(ended.err().map(|error| Err(status_of(error))))
+            stream::iter(ended.err().map(Err))
         };
-        Ok(Response::new(ReceiverStream::new(messages).map(Ok).chain(failure.flatten_stream()).boxed()))
+        ReceiverStream::new(messages).map(Ok).chain(failure.flatten_stream()).boxed()
     }
 
-    async fn fetch(&self, request: Request<FetchRows>) -> Result<Response<Self::FetchStream>, Status> {
-        let FetchRows { bucket, ids } = request.into_inner();
-        let pieces = self.0.lanes.retained.bucket(&ids, bucket).map_err(status_of)?;
-        Ok(Response::new(
-            self.0.read_spooled(pieces).map_ok(|stream| ArrowRows { stream }).map_err(status_of).boxed(),
-        ))
+    /// The Arrow IPC streams of a bucket that this worker has retained.
+    pub(super) fn retained_rows(&self, request: &FetchRows) -> Result<BoxStream<'static, Result<Bytes>>> {
+        Ok(self.read_spooled(self.lanes.retained.bucket(&request.ids, request.bucket)?))
     }
 }

@@ -17,12 +17,12 @@ use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
     FetchRows, LaneOutput, LaneTask, MergeRows, ReadPortion, RetainedSource, SliceSpec, TaskEnd,
 };
-use stevedore_status::{error_info, error_of_status};
+use stevedore_status::error_info;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::output::{TaskOutput, from_streams};
+use super::output::{IpcStream, TaskOutput, from_streams};
 use super::portion_sink::PortionSink;
 use super::retained::Retained;
 use crate::slice::load_sink::LoadSink;
@@ -159,7 +159,7 @@ impl SliceRunner {
                         });
                     }
                 };
-                bytes += stream.len();
+                bytes += stream.iter().map(Bytes::len).sum::<usize>();
                 streams.push(stream);
                 if bytes >= DECODED_BYTES {
                     bytes = 0;
@@ -172,7 +172,11 @@ impl SliceRunner {
     }
 
     /// Decodes Arrow IPC streams and writes their rows.
-    pub(super) async fn write_streams(&self, streams: Vec<Bytes>, writer: &mut TableWriter) -> Result<()> {
+    pub(super) async fn write_streams(
+        &self,
+        streams: Vec<IpcStream>,
+        writer: &mut TableWriter,
+    ) -> Result<()> {
         match self.resources.cpu.run_writing(move || from_streams(streams)).await? {
             Some(rows) => writer.write(rows).await,
             None => Ok(()),
@@ -185,19 +189,17 @@ impl SliceRunner {
         source: RetainedSource,
         bucket: u32,
         lease_ms: u64,
-    ) -> (Vec<String>, BoxStream<'static, Result<Bytes>>) {
+    ) -> (Vec<String>, BoxStream<'static, Result<IpcStream>>) {
+        let request = FetchRows { bucket, ids: source.ids };
         let fetched = async {
-            if let Ok(pieces) = self.lanes.retained.bucket(&source.ids, bucket) {
-                return Ok(self.read_spooled(pieces));
+            if let Ok(streams) = self.retained_rows(&request) {
+                return Ok(streams.map_ok(|stream| vec![stream]).boxed());
             }
             let worker = source.worker.as_ref().ok_or_else(|| missing("the place of its rows"))?;
-            let mut client = self.lanes.peers.client(&self.dialer, worker, lease_ms)?;
-            let response = client.fetch(FetchRows { bucket, ids: source.ids.clone() }).await;
-            let rows = response.map_err(|status| error_of_status(&status))?.into_inner();
-            Ok(rows.map_ok(|rows| rows.stream).map_err(|status| error_of_status(&status)).boxed())
+            self.lanes.peers.get(&self.dialer, worker, lease_ms)?.fetch(&request).await
         };
         let rows = fetched.await.unwrap_or_else(|error: Error| stream::iter([Err(error)]).boxed());
-        (source.ids, rows)
+        (request.ids, rows)
     }
 
     pub(super) fn read_spooled(&self, pieces: Vec<Spooled>) -> BoxStream<'static, Result<Bytes>> {
