@@ -86,6 +86,7 @@ use stevedore_types::storage_type::StorageType;
 use table_scope::{Access, TableScope};
 #[doc(hidden)]
 pub use table_uri::canonical as canonical_uri;
+use tokio::sync::Semaphore;
 pub use warehouse::Warehouse;
 
 /// The operator's restrictions on what a store may access.
@@ -260,8 +261,12 @@ impl StorageSpec {
     }
 }
 
-/// Number of small files read concurrently on stores that need one request per file.
-const SMALL_FILE_CONCURRENCY: usize = 16;
+/// How many small files all users of a store read at a time, each on its own connection. At 30 ms per request, 256 reach the
+/// request rate that object stores allow. Other servers get fewer.
+fn small_file_concurrency(storage: StorageType) -> usize {
+    use StorageType::{Azblob, Cos, Gcs, Oss, S3};
+    if matches!(storage, S3 | Azblob | Gcs | Oss | Cos) { 256 } else { 96 }
+}
 
 /// A cache of stores, so that the slices of a job share connections. Each cache belongs to one runtime.
 #[derive(Debug, Default)]
@@ -301,6 +306,7 @@ pub struct Store {
     /// The top of the bucket or file system, as written in Iceberg metadata.
     top_uri: Arc<str>,
     scope: Option<Arc<TableScope>>,
+    small_reads: Arc<Semaphore>,
 }
 
 impl fmt::Debug for Store {
@@ -363,6 +369,7 @@ impl Store {
             root: Arc::new(spec.root.clone()),
             top_uri: table_uri::of_store(spec).into(),
             scope: None,
+            small_reads: Arc::new(Semaphore::new(small_file_concurrency(spec.root.storage_type()))),
         }
     }
 
@@ -530,11 +537,12 @@ impl Store {
         {
             return read;
         }
-        futures::stream::iter(files)
-            .map(|(path, version)| async move { self.open(&path, &version).await?.read_all(version.size).await })
-            .buffered(SMALL_FILE_CONCURRENCY)
-            .collect()
-            .await
+        let reads = files.into_iter().map(|(path, version)| async move {
+            // The semaphore is never closed.
+            let _permit = self.small_reads.acquire().await;
+            self.open(&path, &version).await?.read_all(version.size).await
+        });
+        futures::future::join_all(reads).await
     }
 
     /// Opens the current version of a file: calls [`Store::head`], then [`Store::open`].

@@ -175,3 +175,26 @@ async fn a_gateway_that_serves_other_blocks_is_found_out() {
     assert_eq!(error.kind(), ErrorKind::BadData, "{error}");
     assert!(error.to_string().contains("does not match its CID"), "{error}");
 }
+
+#[tokio::test]
+async fn small_files_are_read_concurrently_up_to_a_limit_that_clones_share() {
+    const LIMIT: usize = 4;
+    // Responds only when `LIMIT` requests are waiting.
+    let waiting = Arc::new(tokio::sync::Barrier::new(LIMIT));
+    let respond = move |request: Request| async move {
+        waiting.wait().await;
+        Faulty::answer(&request, &Mutex::default(), &AtomicUsize::new(0))
+    };
+    let mut spec = s3_spec(serve(Router::new().fallback(any(respond))).await, "s3://bucket/", SECRET);
+    spec.params.insert("region".into(), "us-east-1".into());
+    let store = Store { small_reads: Arc::new(Semaphore::new(LIMIT)), ..Store::build(&spec).unwrap() };
+    let heads = futures::future::try_join_all((0..LIMIT).map(|_| store.head("a.bin"))).await.unwrap();
+    let (view, files) =
+        (store.for_load(None), vec![("a.bin".to_owned(), heads[0].version.clone()); 3 * LIMIT]);
+
+    let mut reads = view.read_small(files).boxed();
+    assert!(reads.as_mut().now_or_never().is_none());
+    assert_eq!(store.small_reads.available_permits(), 0);
+    assert!(reads.await.into_iter().map(Result::unwrap).eq(vec![content(0); 3 * LIMIT]));
+    assert_eq!(store.small_reads.available_permits(), LIMIT);
+}

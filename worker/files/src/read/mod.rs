@@ -338,11 +338,12 @@ impl Reader {
         }
     }
 
-    /// Each group keeps a thread busy for a while, so fewer are needed in flight.
     fn max_in_flight(&self) -> usize {
         let ahead = self.resources.settings.files_ahead.max(1);
-        match self.in_flight.back() {
-            Some(last) if last.files.len() > 1 => ahead.min(2 * self.resources.cpu.threads() + 2),
+        match self.in_flight.front().zip(self.in_flight.back()) {
+            Some((first, last)) if last.files.len() > 1 => {
+                ahead.min(ahead::max_groups(&self.store, &self.resources, first.files.start == 0))
+            }
             _ => ahead,
         }
     }
