@@ -10,22 +10,24 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http import HTTPStatus
+from socketserver import StreamRequestHandler, ThreadingTCPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 from xml.sax.saxutils import escape, unescape
 
 BUCKET = "bucket"
 KEYS_PER_PAGE = 1_000
-CHUNK_BYTES = 1 << 20
+FIRST_CHUNK_BYTES, CHUNK_BYTES = 64 << 10, 1 << 20
 
 
-class SlowS3(ThreadingHTTPServer):
+class SlowS3(ThreadingTCPServer):
+    daemon_threads = True
     request_queue_size = 1_024
 
     def __init__(self, latency_seconds: float, bytes_per_second: float) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.latency_seconds, self.bytes_per_second = latency_seconds, bytes_per_second
-        self.endpoint = f"http://127.0.0.1:{self.server_port}"
+        self.endpoint = f"http://127.0.0.1:{self.server_address[1]}"
         self.objects: dict[str, bytes] = {}
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.upload_ids = itertools.count()
@@ -74,17 +76,29 @@ def read_object(data: bytes, tag: str, range_header: str) -> tuple[int, memoryvi
     return 206, memoryview(data)[start:end], headers
 
 
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
+class Handler(StreamRequestHandler):
+    """Parses HTTP itself, because the CPU time of `http.server` would limit loads of small files."""
+
     disable_nagle_algorithm = True
     server: SlowS3
+
+    def handle(self) -> None:
+        while line := self.rfile.readline():
+            self.command, self.path, _ = line.decode().split()
+            self.headers: dict[str, str] = {}
+            while header := self.rfile.readline().decode().strip():
+                name, _, value = header.partition(":")
+                self.headers[name.lower()] = value.strip()
+            if "expect" in self.headers:
+                self.wfile.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self.serve()
 
     def serve(self) -> None:
         url = urlsplit(self.path)
         key = unquote(url.path).removeprefix(f"/{BUCKET}").removeprefix("/")
         query = dict(parse_qsl(url.query, keep_blank_values=True))
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        time.sleep(self.server.latency_seconds + len(body) / self.server.bytes_per_second)
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.responds_at = time.monotonic() + self.server.latency_seconds + len(body) / self.server.bytes_per_second
         if self.command not in ("GET", "HEAD"):
             self.server.requests.append("PUT")
             self.write(key, query, body)
@@ -95,25 +109,21 @@ class Handler(BaseHTTPRequestHandler):
             self.server.requests.append("LIST")
             self.list_objects(query)
 
-    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
-
     def respond(self, status: int, body: str | memoryview = "", headers: dict[str, str] | None = None) -> None:
         data = memoryview(body.encode()) if isinstance(body, str) else body
-        self.send_response_only(status)
-        for name, value in {"Content-Length": str(len(data)), **(headers or {})}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        started = time.monotonic()
-        for start in range(0, 0 if self.command == "HEAD" else len(data), CHUNK_BYTES):
-            chunk = data[start : start + CHUNK_BYTES]
-            time.sleep(max(0, started + (start + len(chunk)) / self.server.bytes_per_second - time.monotonic()))
-            self.wfile.write(chunk)
+        fields = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
+        head = f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Length: {len(data)}\r\n{fields}\r\n".encode()
+        if self.command == "HEAD":
+            data = data[:0]
+        for start, end in itertools.pairwise([0, *range(FIRST_CHUNK_BYTES, len(data), CHUNK_BYTES), len(data)]):
+            time.sleep(max(0, self.responds_at + end / self.server.bytes_per_second - time.monotonic()))
+            self.wfile.write(data[start:end] if start else head + data[:end])
 
     def read(self, key: str) -> None:
         data = self.server.objects.get(key)
         if data is None:
             return self.respond(404, element("Error", Code="NoSuchKey"))
-        return self.respond(*read_object(data, etag(data), self.headers.get("Range", "")))
+        return self.respond(*read_object(data, etag(data), self.headers.get("range", "")))
 
     def list_objects(self, query: dict[str, str]) -> None:
         prefix, delimiter = query.get("prefix", ""), query.get("delimiter")
@@ -153,7 +163,7 @@ class Handler(BaseHTTPRequestHandler):
             for name in keys:
                 objects.pop(name, None)
             self.respond(200, element("DeleteResult", *(element("Deleted", Key=name) for name in keys)))
-        elif self.headers.get("If-None-Match") == "*" and key in objects:
+        elif self.headers.get("if-none-match") == "*" and key in objects:
             self.respond(412, element("Error", Code="PreconditionFailed"))
         else:
             objects[key] = body
