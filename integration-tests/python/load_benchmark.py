@@ -6,15 +6,15 @@
 Run it with the Python of the tests' virtual environment (integration-tests/python/run makes it). The sets
 (those of gigabytes, `many` and `year` only when named) are made once, in STEVEDORE_BENCHMARK_DIR (default:
 ~/.cache/stevedore-benchmark), and read once before, so that no engine pays for a cold page cache. Each set is loaded
-three times (--runs says otherwise) into a new table of a new server; printed are the medians
-of the seconds, input megabytes per second and megabytes written, of the seconds that the same COPY takes again (it finds every file
-loaded), and the server's largest resident memory (VmHWM).
+three times (--runs says otherwise) into a new table of a new server. The output is a Markdown table: median seconds,
+megabytes written, the server's largest resident memory (VmHWM), and the seconds that the same COPY takes again (it finds
+every file loaded). The time of `stevedore load` includes the start and the end of its process.
 
     python -m venv peers && peers/bin/pip install chdb duckdb polars
     python integration-tests/python/load_benchmark.py --peers chdb duckdb polars --peers-python peers/bin/python
 
 loads the same files by other engines too (load_peers.py says how), each run in a process of its own, in turn with ours.
-It is no test: nothing is asserted but the number of rows.
+All engines must load the same number of rows and, for the loads of benchmarks/load_statements.py, the same values.
 """
 
 import argparse
@@ -28,21 +28,28 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 import duckdb
+import fastavro
 import numpy
 import pyarrow as pa
 import pyarrow.compute
+import pyarrow.orc
 import pyarrow.parquet
 
 from benchmarks import load_shapes
+from benchmarks.load_statements import DIMENSIONS, STATEMENTS, Statement, checksums
 from load_peers import COLUMNS
-from stevedore_server import Server, run
+from stevedore_server import Server, binary, run
 
 ROWS = 200_000
 BIG = 15_000_000
 CACHE = Path(os.environ.get("STEVEDORE_BENCHMARK_DIR", Path.home() / ".cache" / "stevedore-benchmark")).resolve()
+PEER_NAMES = {"chdb": "chDB", "databend": "Databend", "duckdb": "DuckDB", "polars": "Polars"}
+QUICK_HELP = "repeat only the peers whose first run took at most a quarter longer than the fastest peer's"
 WORDS = ["lane", "change", "slow", "truck", "wet", "road", "left", "merge", "night", "tunnel", "crossing", "stop"]
 
 
@@ -78,6 +85,20 @@ def write_csv(path, table):
     duckdb.from_arrow(as_text(table)).write_csv(str(path), header=False)
 
 
+def write_headed(path: Path, table: pa.Table) -> None:
+    duckdb.from_arrow(as_text(table)).write_csv(str(path), header=True)
+
+
+def with_bad_rows(percent: int) -> Callable[[Path, pa.Table], None]:
+    def write(path: Path, table: pa.Table) -> None:
+        is_bad = numpy.random.default_rng(table["id"][0].as_py()).random(len(table)) < percent / 100
+        speed = table["speed"].cast(pa.string())
+        with_unit = pyarrow.compute.binary_join_element_wise(speed, "km/h", " ")
+        write_csv(path, table.set_column(6, "speed", pyarrow.compute.if_else(is_bad, with_unit, speed)))
+
+    return write
+
+
 def write_year(path, table):
     """The days of a year, in no order."""
     days = numpy.random.default_rng(table["id"][0].as_py()).integers(19_723, 19_723 + 365, len(table), dtype=numpy.int32)
@@ -104,6 +125,19 @@ def write_ndjson(path, table):
 
 def write_parquet(path, table):
     pyarrow.parquet.write_table(table, path, compression="zstd")
+
+
+def write_avro(path: Path, table: pa.Table) -> None:
+    types = {"BIGINT": "long", "VARCHAR": "string", "DOUBLE": "double", "INTEGER": "int", "BOOLEAN": "boolean"}
+    types |= {"TIMESTAMP": {"type": "long", "logicalType": "timestamp-micros"}, "DATE": {"type": "int", "logicalType": "date"}}
+    fields = [{"name": name, "type": types[kind]} for name, kind in COLUMNS.items()]
+    with open(path, "wb") as file:
+        fastavro.writer(file, {"type": "record", "name": "row", "fields": fields}, table.to_pylist(), codec="deflate")
+
+
+def write_embeddings(path: Path, table: pa.Table) -> None:
+    vectors = numpy.random.default_rng(table["id"][0].as_py()).normal(size=(len(table), DIMENSIONS))
+    pyarrow.parquet.write_table(pa.table({"id": table["id"], "embedding": list(vectors)}), path)
 
 
 def gzipped(write):
@@ -152,6 +186,14 @@ SETS = {
     "sparse": (6, ROWS, shaped("sparse"), "(TYPE = CSV)"),
     "long-text": (4, 16_000, shaped("long-text"), "(TYPE = CSV)"),
     "nested": (6, ROWS, shaped("nested"), "(TYPE = NDJSON)"),
+    "avro": (8, ROWS, write_avro, "(TYPE = AVRO)"),
+    "orc": (8, ROWS, lambda path, table: pyarrow.orc.write_table(table, path, compression="snappy"), "(TYPE = ORC)"),
+    "embeddings": (4, 20_000, write_embeddings, "(TYPE = PARQUET)"),
+    "events": (4, 100_000, shaped("events"), "(TYPE = NDJSON)"),
+    "bad-1": (8, ROWS, with_bad_rows(1), "(TYPE = CSV)"),
+    "bad-50": (8, ROWS, with_bad_rows(50), "(TYPE = CSV)"),
+    "headed": (8, ROWS, write_headed, "(TYPE = CSV SKIP_HEADER = 1)"),
+    "small-headed": (2_000, 200, write_headed, "(TYPE = CSV SKIP_HEADER = 1)"),
     "year": (8, ROWS, write_year, "(TYPE = CSV)"),
     "big": (1, BIG, write_big_csv, "(TYPE = CSV)"),
     "many": (20_000, 1, write_csv, "(TYPE = CSV)"),
@@ -177,15 +219,26 @@ VARIANTS = {
     "insert": ("parquet", None, "true"),
     "insert-where": ("parquet", None, "speed > 60"),
 }
-DEFAULT = [name for name in [*SETS, *VARIANTS] if not name.startswith(("big", "many", "huge", "year"))]
+ONLY_FOR_STATEMENTS = {statement.of_set for statement in STATEMENTS.values()} - {"csv"}
+LOADS = [*(name for name in SETS if name not in ONLY_FOR_STATEMENTS), *VARIANTS, *STATEMENTS]
+DEFAULT = [name for name in LOADS if not name.startswith(("big", "many", "huge", "year"))]
+
+
+class Result(NamedTuple):
+    seconds: float
+    rows: int
+    written_bytes: int
+    peak_bytes: int = 0
+    seconds_again: float = 0
+    checksums: dict[str, int] | None = None
 
 
 def columns_of(name):
     return load_shapes.types_of(load_shapes.SHAPES[name]) if name in load_shapes.SHAPES else COLUMNS
 
 
-def create_table(name, columns, partition=None):
-    definitions = ", ".join(f"{column} {kind}" for column, kind in columns.items())
+def create_table(name, columns, partition=None, checks=()):
+    definitions = ", ".join([*map(" ".join, columns.items()), *(f"CHECK ({check})" for check in checks)])
     return f"CREATE TABLE {name} ({definitions})" + (f" PARTITION BY ({partition})" if partition else "")
 
 
@@ -198,7 +251,7 @@ def prepare(folder, name):
     target = folder / name
     if not target.is_dir():
         count, size, write, _ = SETS[name]
-        print(f"writing {target} …", flush=True)
+        print(f"writing {target} …", file=sys.stderr)
         partial = folder / f"{name}.partial"
         shutil.rmtree(partial, ignore_errors=True)
         partial.mkdir(parents=True)
@@ -218,79 +271,133 @@ def peak_memory(pid):
     return int(line.split()[1]) * 1024
 
 
-def load(folder, name, partition, where):
-    """(seconds, rows, bytes written, peak of resident memory, seconds of the same COPY again) on a fresh server."""
+def result_of(seconds: float, files: list[Path], statement: Statement | None, peak: int, again: float = 0) -> Result:
+    sums = checksums(files, statement.columns if statement else {})
+    return Result(seconds, sums["rows"], sum(path.stat().st_size for path in files), peak, again, statement and sums)
+
+
+def load(folder: Path, name: str, partition: str | None, where: str | None, statement: Statement | None = None) -> Result:
+    """Runs COPY on a fresh server."""
+    plan = statement or Statement(name, columns_of(name))
     with tempfile.TemporaryDirectory(prefix="stevedore-benchmark-") as temporary:
         with Server(Path(temporary) / "data", allow_fs=[folder]) as server, server.connect() as connection:
-            run(connection, create_table("t", columns_of(name), partition))
+            run(connection, create_table("t", plan.columns, partition, plan.checks))
             run(connection, f"CREATE STAGE s URL = 'fs://{folder}/' FILE_FORMAT = {SETS[name][3]}")
             started = time.monotonic()
-            report = run(connection, "COPY INTO t FROM @s")
+            report = run(connection, f"COPY INTO t FROM {plan.copy}")
             elapsed = time.monotonic() - started
             [count] = run(connection, "SELECT count(*) AS n FROM t")
-            expected = SETS[name][0] * SETS[name][1]
-            if count["n"] != expected or sum(row["Rows_loaded"] for row in report) != expected:
+            reported = sum(row["Rows_loaded"] for row in report)
+            expected = reported if statement else SETS[name][0] * SETS[name][1]
+            if not count["n"] == reported == expected:
                 raise SystemExit(f"{name}: expected {expected} rows, the table has {count['n']}")
             started = time.monotonic()
-            if again := run(connection, "COPY INTO t FROM @s"):
+            if again := run(connection, f"COPY INTO t FROM {plan.copy}"):
                 raise SystemExit(f"{name}: loaded again: {again[:3]}")
             repeated, table = time.monotonic() - started, "u" if where else "t"
             if where:
-                run(connection, create_table("u", columns_of(name)))
+                run(connection, create_table("u", plan.columns))
                 started = time.monotonic()
                 run(connection, "INSERT INTO u SELECT * FROM t" + ("" if where == "true" else f" WHERE {where}"))
                 elapsed = time.monotonic() - started
-                [count] = run(connection, "SELECT count(*) AS n FROM u")
-            written = sum(path.stat().st_size for path in server.data_dir.rglob(f"{table}-*/data/*.parquet"))
-            return elapsed, count["n"], written, peak_memory(server.process.pid), repeated
+            files = list(server.data_dir.rglob(f"{table}-*/data/*.parquet"))
+            return result_of(elapsed, files, statement, peak_memory(server.process.pid), repeated)
 
 
-def load_by_peer(python, peer, folder, name, partition, where):
-    """(seconds, rows, bytes written) of another engine."""
-    task = json.dumps({"columns": columns_of(name), "partition": partition, "where": where or "true"})
+def load_by_command(folder: Path, statement: Statement) -> Result:
+    with tempfile.TemporaryDirectory(prefix="stevedore-benchmark-") as home:
+        started = time.monotonic()
+        ran = subprocess.run([binary(), "load", folder, "--into=t", f"--data-dir={home}"], capture_output=True, text=True)
+        elapsed = time.monotonic() - started
+        if ran.returncode != 0:
+            raise SystemExit(f"stevedore failed to load {folder}: {ran.stderr}")
+        return result_of(elapsed, list(Path(home).rglob("t-*/data/*.parquet")), statement, peak=0)
+
+
+def load_by_peer(
+    python: str, peer: str, folder: Path, name: str, partition: str | None, where: str | None,
+    statement: Statement | None = None,
+) -> Result:
+    task = {"columns": columns_of(name), "partition": partition, "where": where or "true"}
     script = Path(__file__).resolve().with_name("load_peers.py")
     # Some engines leave files where they are started.
     with tempfile.TemporaryDirectory(prefix="stevedore-peers-") as started_in:
-        command = [os.path.abspath(python), str(script), peer, str(folder), extension_of(name), task]
+        if statement:
+            needs_schema = extension_of(name) in ("csv", "ndjson") and not statement.detects
+            task["columns"] = columns_of(name) | statement.read_as if needs_schema else None
+            task |= {"query": statement.queries[peer], "skips_errors": "CONTINUE" in statement.copy, "target": started_in}
+        command = [os.path.abspath(python), str(script), peer, str(folder), extension_of(name), json.dumps(task)]
         ran = subprocess.run(command, cwd=started_in, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    if ran.returncode != 0:
-        raise SystemExit(f"{peer} failed to load {name}: {ran.stderr.strip()[-500:]}")
+        if ran.returncode != 0:
+            raise SystemExit(f"{peer} failed to load {name}: {ran.stderr.strip()[-500:]}")
+        sums = statement and checksums(list(Path(started_in).rglob("*.parquet")), statement.columns)
     seconds, count, written = ran.stdout.split()[-3:]
-    return float(seconds), int(count), int(written)
+    return Result(float(seconds), int(count), int(written), checksums=sums)
+
+
+def compare(name: str, arguments: argparse.Namespace) -> tuple[Path, list[Result], dict[str, list[Result]]]:
+    """Runs the engines in turn. Returns the input, our results, and those of the peers that can run the load."""
+    statement = STATEMENTS.get(name)
+    task = (*VARIANTS.get(name, (statement.of_set if statement else name, None, None)), statement)
+    folder = prepare(CACHE, task[0])
+    peers = [peer for peer in arguments.peers if not statement or peer in statement.queries]
+    ours, theirs = [], {peer: [] for peer in peers}
+    for _ in range(arguments.runs):
+        ours.append(load_by_command(folder, statement) if statement and statement.detects else load(folder, *task))
+        for peer in peers:
+            result = load_by_peer(arguments.peers_python, peer, folder, *task)
+            if (result.rows, result.checksums) != (ours[-1].rows, ours[-1].checksums):
+                raise SystemExit(f"{name}: the results differ\nstevedore: {ours[-1]}\n{peer}: {result}")
+            theirs[peer].append(result)
+        if arguments.quick:
+            peers = contenders({peer: theirs[peer][0].seconds for peer in peers})
+    return folder, ours, theirs
+
+
+def contenders(seconds: dict[str, float]) -> list[str]:
+    return [peer for peer in seconds if seconds[peer] <= 1.25 * min(seconds.values())]
+
+
+def print_row(*cells: str) -> None:
+    print(f"| {' | '.join(cells)} |", flush=True)
+
+
+def print_header(*titles: str) -> None:
+    print_row(*titles)
+    print("|---" * len(titles) + "|")
+
+
+def figures(folder: Path, ours: list[Result], theirs: dict[str, list[Result]], peers: list[str]) -> list[str]:
+    seconds = statistics.median(result.seconds for result in ours)
+    medians = {peer: statistics.median(result.seconds for result in results) for peer, results in theirs.items()}
+    peak, again = max(result.peak_bytes for result in ours), statistics.median(result.seconds_again for result in ours)
+    by_duckdb = f" ({theirs['duckdb'][0].written_bytes / 1e6:.1f})" if "duckdb" in theirs else ""
+    return [
+        f"{sum(path.stat().st_size for path in folder.iterdir()) / 1e6:.0f}",
+        f"{seconds:.2f}",
+        *(f"{medians[peer]:.2f}" if peer in medians else "" for peer in peers),
+        f"{min(medians.values()) / seconds:.1f}" if medians else "",
+        f"{ours[0].written_bytes / 1e6:.1f}{by_duckdb}",
+        f"{peak / 1e6:.0f}" if peak else "",
+        f"{again:.2f}" if again else "",
+    ]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("sets", nargs="*", metavar="SET", help=f"any of {', '.join([*SETS, *VARIANTS])}")
+    parser.add_argument("sets", nargs="*", metavar="SET", help=f"any of {', '.join(LOADS)}")
     parser.add_argument("--runs", type=int, default=3, help="loads of each set by each engine; 3 by default")
-    parser.add_argument("--peers", nargs="+", choices=["chdb", "databend", "duckdb", "polars"], default=[])
+    parser.add_argument("--quick", action="store_true", help=QUICK_HELP)
+    parser.add_argument("--peers", nargs="+", choices=list(PEER_NAMES), default=[])
     parser.add_argument("--peers-python", default=sys.executable, help="the Python that has the peers; this one by default")
     arguments = parser.parse_args()
     chosen = arguments.sets or DEFAULT
-    if unknown := set(chosen) - {*SETS, *VARIANTS}:
+    if unknown := set(chosen) - set(LOADS):
         parser.error(f"unknown sets: {', '.join(sorted(unknown))}")
-    print(f"{'set':<13} {'engine':<9} {'seconds':>8} {'MB/s':>7} {'MB out':>7} {'again s':>8} {'peak MB':>8}")
+    engines = ["Stevedore", *(PEER_NAMES[peer] for peer in arguments.peers)]
+    print_header("Load", "MB read", *engines, "Speedup", "MB written (DuckDB)", "Peak memory, MB", "Again, s")
     for name in chosen:
-        task = VARIANTS.get(name, (name, None, None))
-        folder = prepare(CACHE, task[0])
-        megabytes = sum(path.stat().st_size for path in folder.iterdir()) / 1e6
-        runs, peers = [], {peer: [] for peer in arguments.peers}
-        for _ in range(arguments.runs):
-            runs.append(load(folder, *task))
-            for peer, theirs in peers.items():
-                theirs.append(load_by_peer(arguments.peers_python, peer, folder, *task))
-                if theirs[-1][1] != runs[-1][1]:
-                    raise SystemExit(f"{peer} loaded {theirs[-1][1]} rows of {name}")
-
-        def line(engine, results, rest=""):
-            seconds = statistics.median(result[0] for result in results)
-            figures = f"{seconds:>8.3f} {megabytes / seconds:>7.1f} {results[0][2] / 1e6:>7.1f}"
-            print(f"{name:<13} {engine:<9} {figures}{rest}", flush=True)
-
-        again, peak = statistics.median(run[4] for run in runs), max(run[3] for run in runs) / 1e6
-        line("stevedore", runs, f" {again:>8.2f} {peak:>8.0f}")
-        for peer, theirs in peers.items():
-            line(peer, theirs)
+        print_row(name, *figures(*compare(name, arguments), arguments.peers))
 
 
 if __name__ == "__main__":

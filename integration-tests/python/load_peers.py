@@ -5,6 +5,9 @@
 TASK is JSON: the `columns` with their types, a `partition` column or null, and a `where`. DuckDB and Polars write zstd
 Parquet, chDB a MergeTree table, Databend a table of its own. Starting the engine is not counted. Printed are the seconds,
 the number of rows that it then has, and the bytes of its files.
+
+DuckDB and chDB also take a `query` from benchmarks/load_statements.py, and both write its result as Parquet. `skips_errors`
+makes them skip bad rows, and with null `columns` they detect the schema. The files are kept if TASK names a `target` directory.
 """
 
 import json
@@ -25,37 +28,52 @@ CLICKHOUSE = {
 }
 
 
-def duckdb(folder, extension, target, columns, partition, where):
+def clickhouse_type(kind: str) -> str:
+    if kind.endswith("[]"):
+        return f"Array({clickhouse_type(kind[:-2])})"
+    return re.sub(r"\b[A-Z]+\b", lambda name: f"Nullable({CLICKHOUSE[name[0]]})", kind.replace("STRUCT", "Tuple"))
+
+
+def duckdb(folder, extension, target, columns, partition, where, query=None, skips_errors=False):
     import duckdb
 
-    columns = str(columns).replace("'VARIANT'", "'JSON'")
-    source = {
-        "csv": f"read_csv('{folder}/*', header = false, columns = {columns})",
-        "ndjson": f"read_json('{folder}/*', format = 'newline_delimited', columns = {columns})",
-        "parquet": f"read_parquet('{folder}/*')",
+    options = f"columns = {columns}, ignore_errors = {skips_errors}".replace("'VARIANT'", "'JSON'")
+    reader, options = {
+        "csv": ("read_csv", f", header = false, {options}"),
+        "ndjson": ("read_json", f", format = 'newline_delimited', {options}"),
+        "parquet": ("read_parquet", ""),
     }[extension]
+    source = f"{reader}('{folder}/*'{options if columns else ''})"
+    query = query.format(files=source) if query else f"FROM {source} WHERE {where}"
     connection = duckdb.connect()
     started = time.monotonic()
     files = f"PARTITION_BY ({partition})" if partition else "PER_THREAD_OUTPUT"
-    connection.execute(f"COPY (FROM {source} WHERE {where}) TO '{target}/t' (FORMAT parquet, COMPRESSION zstd, {files})")
+    connection.execute(f"COPY ({query}) TO '{target}/t' (FORMAT parquet, COMPRESSION zstd, {files})")
     elapsed = time.monotonic() - started
     return elapsed, connection.execute(f"SELECT count(*) FROM '{target}/**/*.parquet'").fetchone()[0]
 
 
-def chdb(folder, extension, target, columns, partition, where):
+def chdb(folder, extension, target, columns, partition, where, query=None, skips_errors=False):
     from chdb import session
 
-    columns = ", ".join(f"`{name}` Nullable({CLICKHOUSE[type]})" for name, type in columns.items())
-    format = {"csv": "CSV", "ndjson": "JSONEachRow", "parquet": "Parquet"}[extension]
+    columns = ", ".join(f"`{name}` {clickhouse_type(type)}" for name, type in (columns or {}).items())
+    format = {"csv": "CSV", "ndjson": "JSONEachRow", "parquet": "Parquet", "avro": "Avro", "orc": "ORC"}[extension]
+    source = f"file('{folder}/*', '{format}', '{columns or 'auto'}')"
     engine = session.Session(f"{target}/chdb")
-    engine.query("CREATE DATABASE d ENGINE = Atomic")
-    parts = f"PARTITION BY assumeNotNull({partition})" if partition else ""
-    engine.query(f"CREATE TABLE d.t ({columns}) ENGINE = MergeTree {parts} ORDER BY tuple()")
+    engine.query("SET date_time_input_format = 'best_effort', max_partitions_per_insert_block = 0, session_timezone = 'UTC'")
+    engine.query(f"SET input_format_allow_errors_ratio = {skips_errors:d}, output_format_parquet_compression_method = 'zstd'")
+    if query:
+        table = f"file('{target}/t.parquet', 'Parquet')"
+        insert = f"INSERT INTO FUNCTION {table} {query.format(files=source)}"
+    else:
+        table, parts = "d.t", f"PARTITION BY assumeNotNull({partition})" if partition else ""
+        engine.query("CREATE DATABASE d ENGINE = Atomic")
+        engine.query(f"CREATE TABLE {table} ({columns}) ENGINE = MergeTree {parts} ORDER BY tuple()")
+        insert = f"INSERT INTO {table} SELECT * FROM {source} WHERE {where}"
     started = time.monotonic()
-    engine.query(f"""INSERT INTO d.t SELECT * FROM file('{folder}/*', '{format}', '{columns.replace("'", "")}')
-        WHERE {where} SETTINGS date_time_input_format = 'best_effort', max_partitions_per_insert_block = 0""")
+    engine.query(insert)
     elapsed = time.monotonic() - started
-    return elapsed, int(str(engine.query("SELECT count() FROM d.t")).strip())
+    return elapsed, int(str(engine.query(f"SELECT count() FROM {table}")).strip())
 
 
 def polars(folder, extension, target, columns, partition, where):
@@ -101,8 +119,10 @@ PEERS = {"duckdb": duckdb, "chdb": chdb, "polars": polars, "databend": databend}
 
 def main():
     peer, folder, extension, task = sys.argv[1:]
-    with tempfile.TemporaryDirectory(prefix="stevedore-peers-") as target:
-        result = PEERS[peer](folder, extension, target, **json.loads(task))
+    with tempfile.TemporaryDirectory(prefix="stevedore-peers-") as temporary:
+        task = json.loads(task)
+        target = task.pop("target", temporary)
+        result = PEERS[peer](folder, extension, target, **task)
         print(*result, sum(path.stat().st_size for path in Path(target).rglob("*") if path.is_file()))
         # Engines that are still tidying up would only complain that their folder has gone.
         sys.stdout.flush()

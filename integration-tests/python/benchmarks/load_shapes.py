@@ -14,6 +14,10 @@ def below(limit: int, salt: int | str) -> str:
     return f"(hash(n * 4099 + {salt}) % {limit})::BIGINT"
 
 
+def word(salt: int) -> str:
+    return f"{WORDS}[1 + {below(12, salt)}]"
+
+
 def wide(columns: int) -> Shape:
     def column(place: int) -> tuple[str, str]:
         return [
@@ -45,6 +49,31 @@ SHAPES: dict[str, Shape] = {
                 'route': [{below(99, 3)}, {below(99, 4)}],
                 'box': {{'code': 'MSCU' || {below(10_000_000, 5)}, 'empty': {below(9, 6)} = 0}}
             }}""",
+        ),
+    },
+    "events": {
+        "id": ("BIGINT", "n"),
+        "sent": ("TIMESTAMP", f"TIMESTAMP '2024-01-01' + to_seconds({below(30_000_000, 1)})"),
+        "ship": (
+            "STRUCT(imo BIGINT, class VARCHAR, position STRUCT(port VARCHAR, lat DOUBLE))",
+            f"""{{
+                'imo': 9000000 + {below(5_000, 2)}, 'class': {word(3)},
+                'position': {{'port': 'P' || {below(200, 4)}, 'lat': {below(90_000, 5)} / 1000}}
+            }}""",
+        ),
+        "document": (
+            "STRUCT(link VARCHAR, remark VARCHAR)",
+            f"""{{
+                'link': concat_ws('/', '', {word(6)}, {word(7)}, {below(100_000, 8)}),
+                'remark': concat_ws(' ', {", ".join(map(word, range(9, 13)))})
+            }}""",
+        ),
+        "boxes": (
+            "STRUCT(code BIGINT, pallets BIGINT, weight DOUBLE)[]",
+            f"""[{{
+                'code': {below(100_000, "20 + b")}, 'pallets': {below(40, "30 + b")},
+                'weight': {below(3_000_000, "40 + b")} / 100
+            }} for b in range(1 + {below(7, 13)})]""",
         ),
     },
 }

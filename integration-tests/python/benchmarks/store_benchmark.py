@@ -4,7 +4,7 @@
     integration-tests/python/run module benchmarks.store_benchmark --peers chdb duckdb polars
 
 It loads the sets of load_benchmark.py. The store is slow_s3.py, in this process. DuckDB's httpfs extension
-must be installed. Printed are the median seconds, the requests of the last run, and the megabytes of Parquet written.
+must be installed, by DuckDB or from PyPI. The output is a Markdown table of median seconds and the last run's requests.
 """
 
 import argparse
@@ -23,7 +23,18 @@ import pyarrow as pa
 import pyarrow.parquet
 
 from benchmarks.store_peers import KEY, PEERS, REGION, SECRET
-from load_benchmark import CACHE, SETS, create_table, extension_of, prepare
+from load_benchmark import (
+    CACHE,
+    PEER_NAMES,
+    QUICK_HELP,
+    SETS,
+    contenders,
+    create_table,
+    extension_of,
+    prepare,
+    print_header,
+    print_row,
+)
 from load_peers import COLUMNS
 from stevedore_server import Server, run
 from support.mocks.slow_s3 import BUCKET, SlowS3, slow_s3
@@ -35,7 +46,6 @@ LOADS = ["csv", "parquet", "small", "small-parquet"]
 class Result:
     seconds: float
     requests: Counter[str]
-    written_bytes: int
 
 
 def environment(store: SlowS3) -> dict[str, str]:
@@ -78,30 +88,34 @@ def measure(store: SlowS3, name: str, engine: str, python: str) -> Result:
     rows = sum(pyarrow.parquet.read_metadata(pa.BufferReader(data)).num_rows for data in files)
     if rows != SETS[name][0] * SETS[name][1]:
         raise SystemExit(f"{engine} wrote {rows} rows of {name}")
-    return Result(seconds, requests, sum(map(len, files)))
+    return Result(seconds, requests)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sets", nargs="*", default=LOADS, help=f"any of {', '.join(LOADS)}; all by default")
     parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--quick", action="store_true", help=QUICK_HELP)
     parser.add_argument("--latency-ms", type=float, default=30, help="per request")
     parser.add_argument("--megabytes-per-second", type=float, default=80, help="per connection")
     parser.add_argument("--peers", nargs="+", choices=list(PEERS), default=[])
     parser.add_argument("--peers-python", default=sys.executable, help="the Python that has the peers")
     arguments = parser.parse_args()
-    print(f"{'set':<13} {'engine':<9} seconds  LIST   GET   PUT MB out")
+    print_header("Load", "Stevedore", *(PEER_NAMES[peer] for peer in arguments.peers), "Speedup")
     for name in arguments.sets:
         with slow_s3(arguments.latency_ms / 1e3, arguments.megabytes_per_second * 1e6) as store:
             store.objects |= {f"in/{path.name}": path.read_bytes() for path in prepare(CACHE, name).iterdir()}
             results: dict[str, list[Result]] = {engine: [] for engine in ["stevedore", *arguments.peers]}
+            peers = arguments.peers
             for _ in range(arguments.runs):
-                for engine, runs in results.items():
-                    runs.append(measure(store, name, engine, arguments.peers_python))
-        for engine, runs in results.items():
-            seconds, last = statistics.median(result.seconds for result in runs), runs[-1]
-            requests = " ".join(f"{last.requests[kind]:>5}" for kind in ("LIST", "GET", "PUT"))
-            print(f"{name:<13} {engine:<9} {seconds:>7.2f} {requests} {last.written_bytes / 1e6:>6.1f}", flush=True)
+                for engine in ["stevedore", *peers]:
+                    results[engine].append(measure(store, name, engine, arguments.peers_python))
+                if arguments.quick:
+                    peers = contenders({peer: results[peer][0].seconds for peer in peers})
+        seconds = {engine: statistics.median(result.seconds for result in runs) for engine, runs in results.items()}
+        cells = [f"{seconds[engine]:.2f} ({runs[-1].requests.total():,})" for engine, runs in results.items()]
+        ours, *theirs = seconds.values()
+        print_row(name, *cells, f"{min(theirs) / ours:.1f}" if theirs else "")
 
 
 if __name__ == "__main__":

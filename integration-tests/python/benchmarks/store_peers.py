@@ -6,11 +6,12 @@ It reads the bucket's `in/` and writes zstd Parquet to `out/`, with the engine's
 Prints the seconds, without the start of the engine.
 """
 
-import importlib
+import importlib.util
 import json
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 from load_peers import CLICKHOUSE
 from support.mocks.slow_s3 import BUCKET
@@ -21,7 +22,9 @@ Load = Callable[[], object]
 
 def duckdb(endpoint: str, extension: str, columns: dict[str, str]) -> Load:
     connection = importlib.import_module("duckdb").connect(config={"autoinstall_known_extensions": False})
-    connection.execute("LOAD httpfs")
+    package = importlib.util.find_spec("duckdb_extension_httpfs")
+    httpfs = next(Path(package.origin).parent.rglob("*.duckdb_extension")) if package and package.origin else "httpfs"
+    connection.execute(f"LOAD '{httpfs}'")
     connection.execute(f"""CREATE SECRET (TYPE s3, KEY_ID '{KEY}', SECRET '{SECRET}', REGION '{REGION}',
         ENDPOINT '{endpoint.removeprefix("http://")}', USE_SSL false, URL_STYLE 'path')""")
     files = f"'s3://{BUCKET}/in/*'"
