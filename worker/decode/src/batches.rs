@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow::array::{
     ArrayRef, AsArray as _, BooleanArray, BooleanBufferBuilder, RecordBatch, RecordBatchOptions,
 };
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::FilterBuilder;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
@@ -116,6 +117,13 @@ fn width(ty: &SqlType) -> usize {
 fn text_bytes(array: &ArrayRef) -> Option<usize> {
     let text = array.as_string_opt::<i32>().map(|array| array.value_data().len());
     text.or_else(|| array.as_binary_opt::<i32>().map(|array| array.value_data().len()))
+}
+
+/// The values whose bit is set in a mask without NULLs.
+pub fn selected<T: Copy>(values: &[T], mask: &BooleanArray) -> Vec<T> {
+    let mut selected = Vec::with_capacity(mask.true_count());
+    mask.values().set_slices().for_each(|(start, end)| selected.extend_from_slice(&values[start..end]));
+    selected
 }
 
 /// Builds the batches of one block.
@@ -254,26 +262,23 @@ impl<'a> BatchAssembler<'a> {
         let mut errors = Vec::new();
         let mut kept = rows;
         if !self.rejects.is_empty() {
-            let keep: BooleanArray = (0..rows).map(|row| Some(!self.rejects.contains(row))).collect();
+            let keep =
+                BooleanArray::from(BooleanBuffer::collect_bool(rows, |row| !self.rejects.contains(row)));
             errors = self
                 .rejects
                 .take()
                 .into_iter()
                 .map(|(row, fault)| RowFault { line: lines[row], row: row_numbers[row], fault })
                 .collect();
-            if let Some(hints) = &self.hints {
+            if let Some(hints) = &mut self.hints {
                 hints.add_to(&mut errors);
             }
             kept = rows - errors.len();
             let filter = FilterBuilder::new(&keep).optimize().build();
             arrays = arrays.iter().map(|array| filter.filter(array)).collect::<Result<Vec<ArrayRef>, _>>()?;
-            let keeps = |row: usize| keep.value(row);
-            let mut row = 0;
-            lines.retain(|_| (keeps(row), row += 1).0);
-            row = 0;
-            row_numbers.retain(|_| (keeps(row), row += 1).0);
+            (lines, row_numbers) = (selected(&lines, &keep), selected(&row_numbers, &keep));
             for marked in defaulted.iter_mut().flatten() {
-                *marked = (0..rows).filter(|row| keeps(*row)).map(|row| Some(marked.value(row))).collect();
+                *marked = filter.filter(marked)?.as_boolean().clone();
             }
         }
         let options = RecordBatchOptions::new().with_row_count(Some(kept));
@@ -291,7 +296,7 @@ impl<'a> BatchAssembler<'a> {
         self.finished_bytes = read;
         self.finished_rows += rows as u64;
         DecodedBatch { batch, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
-            .with_faults(&errors, &self.plan.spec)
+            .with_faults(errors, &self.plan.spec)
     }
 
     /// Finishes the block and emits the remaining rows, if any.

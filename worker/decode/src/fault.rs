@@ -109,6 +109,14 @@ impl Fault {
         }
     }
 
+    /// Equals [`Fault::of_expression`] of [`Fault::to_cast_error`], without rendering the message.
+    #[must_use]
+    pub fn into_expression_fault(self) -> Self {
+        let hinted = self.hint_and_option().map(|(_, option)| option.to_owned());
+        let Self { ty, value, option, reason, .. } = self;
+        Self { ty, value, option: option.or(hinted), ..Self::new(FaultKind::InvalidValue, reason) }
+    }
+
     /// A failed cast keeps its own type.
     #[must_use]
     pub fn in_column(mut self, number: usize, name: &str, ty: &SqlType) -> Self {
@@ -222,9 +230,37 @@ pub struct RowFault {
     pub fault: Fault,
 }
 
+/// The faults of a batch. Most differ only in their value, so the rest is stored once.
+#[derive(Default, Serialize, Deserialize)]
+struct PackedFaults {
+    templates: Vec<Fault>,
+    /// The index of each fault's template, and its value.
+    rows: Vec<(usize, Option<String>)>,
+}
+
+impl PackedFaults {
+    /// Bounds the search for a template.
+    const RECENT: usize = 8;
+
+    fn push(&mut self, mut fault: Fault) {
+        let (value, count) = (fault.value.take(), self.templates.len());
+        let known = (0..count).rev().take(Self::RECENT).find(|index| self.templates[*index] == fault);
+        if known.is_none() {
+            self.templates.push(fault);
+        }
+        self.rows.push((known.unwrap_or(count), value));
+    }
+
+    fn unpack(self) -> impl Iterator<Item = Fault> {
+        let Self { templates, rows } = self;
+        rows.into_iter()
+            .map(move |(index, value)| Fault { value, ..templates.get(index).cloned().unwrap_or_default() })
+    }
+}
+
 impl DecodedBatch {
     /// Sets the rejected rows.
-    pub(crate) fn with_faults(mut self, faults: &[RowFault], spec: &DecodeSpec) -> Result<Self> {
+    pub(crate) fn with_faults(mut self, faults: Vec<RowFault>, spec: &DecodeSpec) -> Result<Self> {
         let error = |RowFault { line, row, fault }: &RowFault| RowError {
             line: *line,
             row: *row,
@@ -232,11 +268,9 @@ impl DecodedBatch {
         };
         self.errors = faults.iter().map(error).collect();
         if spec.keeps_faults && !faults.is_empty() {
-            let described: Vec<_> = faults
-                .iter()
-                .map(|row| Some(&row.fault).filter(|fault| **fault != Fault::default()))
-                .collect();
-            let json = serde_json::to_string(&described)
+            let mut packed = PackedFaults::default();
+            faults.into_iter().for_each(|row| packed.push(row.fault));
+            let json = serde_json::to_string(&packed)
                 .map_err(|e| Error::internal(format!("encoding row errors: {e}")))?;
             self.batch.schema_metadata_mut().insert(FAULTS_KEY.to_owned(), json);
         }
@@ -251,10 +285,13 @@ impl DecodedBatch {
     #[doc(hidden)]
     pub fn faults(&self) -> Vec<RowFault> {
         let json = self.batch.schema_ref().metadata().get(FAULTS_KEY);
-        let kept: Option<Vec<Option<Fault>>> = json.and_then(|json| serde_json::from_str(json).ok());
-        let mut kept = kept.filter(|kept| kept.len() == self.errors.len()).into_iter().flatten();
+        let kept: Option<PackedFaults> = json.and_then(|json| serde_json::from_str(json).ok());
+        let mut kept = kept
+            .filter(|kept| kept.rows.len() == self.errors.len())
+            .into_iter()
+            .flat_map(PackedFaults::unpack);
         let typed = |RowError { line, row, message }: &RowError| {
-            let fault = kept.next().map_or_else(|| Fault::malformed(message), Option::unwrap_or_default);
+            let fault = kept.next().unwrap_or_else(|| Fault::malformed(message));
             RowFault { line: *line, row: *row, fault }
         };
         self.errors.iter().map(typed).collect()

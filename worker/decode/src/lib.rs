@@ -45,3 +45,6 @@ pub use csv::header;
 pub use padded::Padded;
 
 pub use crate::compat::in_root::*;
+
+#[doc(hidden)]
+pub use batches::selected;

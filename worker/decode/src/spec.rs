@@ -84,6 +84,9 @@ pub struct CastOptions {
     /// NAN_DISPLAY, for strings that come from a file.
     #[doc(hidden)]
     pub nan_display: Option<String>,
+    /// Whether every rejected string gets a suggested format option, and not only the first ones of an array.
+    #[doc(hidden)]
+    pub hints_all: bool,
 }
 
 impl Default for CastOptions {
@@ -97,6 +100,7 @@ impl Default for CastOptions {
             epochs: Epochs::default(),
             inferred: false,
             nan_display: None,
+            hints_all: false,
         }
     }
 }

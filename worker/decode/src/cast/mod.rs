@@ -93,8 +93,9 @@ pub fn cast_with_faults(
     let mut rejects = Vec::new();
     let values = convert(array, from, to, &Env::new(options)?, &mut rejects)?;
     sort_and_dedup_rejects(&mut rejects);
+    let to = if rejects.is_empty() { String::new() } else { to.to_string() };
     let typed = |reject: Reject| {
-        let mut fault = Fault::invalid_value(&reject.value, to, &reject.reason);
+        let mut fault = Fault::invalid_value(&reject.value, &to, &reject.reason);
         fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
         fault.option = reject.option;
 

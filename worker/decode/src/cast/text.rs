@@ -83,8 +83,9 @@ pub(super) fn from_text(
         _ => with_parser(to, &rules, Strings { strings, to, rejects }),
     };
     let is_from_file = rules.notation.source.is_some();
+    let hints = if env.options.hints_all { usize::MAX } else { MAX_HINTS };
     if let Some(values) = parsed {
-        for reject in rejects[first..].iter_mut().take(if is_from_file { MAX_HINTS } else { 0 }) {
+        for reject in rejects[first..].iter_mut().take(if is_from_file { hints } else { 0 }) {
             let (reason, option) =
                 with_hint(strings.value(reject.row).as_bytes(), to, &reject.reason, &rules.notation);
             (reject.reason, reject.option) = (reason.into(), option);

@@ -101,7 +101,7 @@ impl ColumnPlan {
             decoded = attach_columns(&decoded, self.source_columns(batch), rows)?;
         }
         DecodedBatch { batch: decoded, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
-            .with_faults(&errors, &self.spec)
+            .with_faults(errors, &self.spec)
     }
 
     /// Returns the file's columns for source records. A column that cannot be converted is not loaded either, and is omitted.

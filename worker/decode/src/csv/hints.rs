@@ -13,27 +13,48 @@ const LABEL_BYTES: usize = 128;
 /// A rejected record with this many lines that look like rows is the result of a stray quote.
 const MIN_JOINED_ROWS: usize = 3;
 
+const COUNTED_BYTES: usize = 2048;
+
 pub(crate) struct RecordHints<'a> {
     pub(crate) block: &'a TextBlock,
     pub(crate) dialect: &'a Dialect,
     pub(crate) format: &'a FileFormat,
     /// The number of fields that a record must have.
     pub(crate) fields: Option<usize>,
+    /// The number of the last line that was located, and where it starts in the block.
+    pub(crate) located: (u64, usize),
 }
 
 impl RecordHints<'_> {
-    /// `errors` belong to the block and are in line order.
-    pub(crate) fn add_to(&self, errors: &mut [RowFault]) {
+    /// `errors` belong to the block and are in line order, also from one call to the next.
+    pub(crate) fn add_to(&mut self, errors: &mut [RowFault]) {
         let (bytes, record_end) = (&self.block.bytes[..], self.dialect.record_end);
-        let starts = std::iter::once(0).chain(memchr::memchr_iter(record_end, bytes).map(|end| end + 1));
-        let mut starts = (self.block.first_line..).zip(starts);
         for error in errors {
-            let Some((_, start)) = starts.find(|(number, _)| *number == error.line) else { return };
+            let Some(start) = self.locate(error.line) else { return };
             let text = &bytes[start..];
             let line = &text[..memchr::memchr(record_end, text).unwrap_or(text.len())];
             self.advise(&mut error.fault, line.strip_suffix(b"\r").unwrap_or(line), error.line);
             error.fault.swallows_rows = self.dialect.quote.is_some() && self.swallows_rows(text);
         }
+    }
+
+    /// Where a line starts.
+    fn locate(&mut self, line: u64) -> Option<usize> {
+        let (bytes, record_end) = (&self.block.bytes[..], self.dialect.record_end);
+        let (mut ahead, mut start) = (line.checked_sub(self.located.0)? as usize, self.located.1);
+        // Counting line ends is much faster than finding each.
+        while ahead > 8
+            && let Some(chunk) = bytes.get(start..start + COUNTED_BYTES)
+            && let ends = memchr::memchr_iter(record_end, chunk).count()
+            && ends < ahead
+        {
+            (ahead, start) = (ahead - ends, start + COUNTED_BYTES);
+        }
+        if ahead > 0 {
+            start += memchr::memchr_iter(record_end, &bytes[start..]).nth(ahead - 1)? + 1;
+        }
+        self.located = (line, start);
+        Some(start)
     }
 
     /// Whether the record that starts `text` never ends, or consists mostly of lines that look like rows.

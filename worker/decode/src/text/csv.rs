@@ -176,6 +176,7 @@ impl BlockDecoder for CsvDecoder {
         }
         batches.hints = Some(RecordHints {
             block: &block,
+            located: (block.first_line, 0),
             dialect: &self.dialect,
             format: &self.plan.spec.format,
             fields: layout.expected.map(|expected| expected.fields),
