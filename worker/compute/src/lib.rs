@@ -10,5 +10,6 @@ pub mod execution;
 pub mod expand;
 pub mod functions;
 pub mod normalize;
+pub mod row_errors;
 pub mod storage_types;
 pub mod text_output;

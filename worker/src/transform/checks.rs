@@ -1,17 +1,19 @@
 //! Evaluates a table's CHECK constraints, for every kind of write.
 //!
-//! Each condition yields a mask for a whole batch. A row violates it if the result is FALSE or cannot be computed; only the latter
-//! needs a search for the row. Conditions are compiled without the writer's settings, so their time zone is UTC.
+//! Each condition yields a mask for a whole batch. A row violates it if the result is FALSE or cannot be computed.
+//! Conditions are compiled without the writer's settings, so their time zone is UTC.
 
 mod compile;
 mod row_groups;
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt64Array};
+use arrow::compute::take;
 use arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
+use stevedore_compute::row_errors::{self, Evaluated, is_fatal};
 use stevedore_decode::cast::try_cast;
 use stevedore_decode::errors::cut;
 use stevedore_decode::fault::{Fault, FaultKind};
@@ -19,12 +21,14 @@ use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use super::evaluate::{Reject, Rejects};
 
 /// The number of values that a message shows.
 const MAX_SHOWN: usize = 8;
+/// The number of violating rows whose values are formatted together. Their texts are not truncated yet.
+const FORMATTED_ROWS: usize = 64;
 
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Checks(Arc<[Constraint]>);
@@ -41,9 +45,6 @@ struct Constraint {
     filter: Option<Arc<dyn RowFilter>>,
 }
 
-/// The violating rows, each with its error if the condition has failed.
-type Found = Vec<(usize, Option<Error>)>;
-
 impl Checks {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -58,11 +59,7 @@ impl Checks {
     pub(super) fn violations(&self, table: &[ArrayRef]) -> Result<Rejects<'_>> {
         let mut violations = Rejects::new();
         for constraint in &*self.0 {
-            let (batch, mut found) = (constraint.batch(constraint.inputs(table))?, Found::new());
-            constraint.search(&batch, 0, &mut found)?;
-            for (row, error) in found {
-                violations.entry(row).or_insert_with(|| constraint.violation(&batch, row, error));
-            }
+            constraint.add_violations(&constraint.batch(constraint.inputs(table))?, &mut violations)?;
         }
         Ok(violations)
     }
@@ -92,37 +89,34 @@ impl Constraint {
 
     fn mask(&self, batch: &RecordBatch) -> Result<BooleanArray> {
         let mask = self.condition.evaluate(batch).and_then(|value| value.into_array(batch.num_rows()));
-        let mask = mask.map_err(|e| from_datafusion(&e))?;
-        mask.as_boolean_opt().cloned().ok_or_else(|| Error::internal("a constraint did not return booleans"))
+        booleans(&mask.map_err(|e| from_datafusion(&e))?)
     }
 
-    /// `first` is the number of the batch's first row.
-    fn search(&self, batch: &RecordBatch, first: usize, found: &mut Found) -> Result<()> {
-        use ErrorKind::{Cancelled, Internal, ResourceExhausted};
-        match (self.mask(batch), batch.num_rows()) {
-            (Ok(mask), _) => {
-                let not_true = !mask.values();
-                let rows = not_true.set_indices().filter(|row| mask.is_valid(*row));
-                found.extend(rows.map(|row| (first + row, None)));
+    fn add_violations<'a>(&'a self, batch: &RecordBatch, violations: &mut Rejects<'a>) -> Result<()> {
+        let Evaluated { values, errors } = row_errors::evaluate(&self.condition, batch, is_fatal)?;
+        let mask = booleans(&values)?;
+        let not_true = !mask.values();
+        let found: Vec<(usize, Option<Error>)> = (not_true.set_indices().filter(|row| mask.is_valid(*row)))
+            .map(|row| (row, None))
+            .chain(errors.into_iter().map(|(row, cause)| (row, Some(cause.into_error()))))
+            .filter(|(row, _)| !violations.contains_key(row))
+            .collect();
+        for found in found.chunks(FORMATTED_ROWS) {
+            let rows = UInt64Array::from_iter_values(found.iter().map(|(row, _)| *row as u64));
+            let mut shown = Vec::new();
+            for ((_, column), values) in self.columns.iter().zip(batch.columns()).take(MAX_SHOWN) {
+                shown.push((column, texts_of(&take(values, &rows, None)?, &column.ty).into_iter()));
             }
-            (Err(error), _) if matches!(error.kind(), Internal | ResourceExhausted | Cancelled) => {
-                return Err(error);
-            }
-            (Err(_), 0) => {}
-            (Err(error), 1) => found.push((first, Some(error))),
-            (Err(_), rows) => {
-                let half = rows / 2;
-                self.search(&batch.slice(0, half), first, found)?;
-                self.search(&batch.slice(half, rows - half), first + half, found)?;
+            for (row, error) in found {
+                let values: Vec<_> =
+                    shown.iter_mut().map(|(column, texts)| (*column, texts.next().flatten())).collect();
+                violations.insert(*row, self.violation(&values, error.as_ref()));
             }
         }
         Ok(())
     }
 
-    fn violation(&self, batch: &RecordBatch, row: usize, error: Option<Error>) -> Reject<'_> {
-        let columns = self.columns.iter().map(|(_, column)| column).zip(batch.columns()).take(MAX_SHOWN);
-        let values: Vec<_> =
-            columns.map(|(column, values)| (column, text_of(&values.slice(row, 1), &column.ty))).collect();
+    fn violation<'a>(&self, values: &[(&'a Column, Option<String>)], error: Option<&Error>) -> Reject<'a> {
         let show = |(Column { name, ty, .. }, value): &(&Column, Option<String>)| match value {
             None => format!("{name} = NULL"),
             Some(value) if ty.is_numeric() || *ty == SqlType::Boolean => format!("{name} = {value}"),
@@ -134,15 +128,20 @@ impl Constraint {
             Some(error) => format!("{title} cannot be evaluated for {shown}: {}", error.message()),
         };
         let mut fault = Fault::new(FaultKind::CheckViolation, reason);
-        let [(column, value)] = &values[..] else { return Reject { column: None, fault } };
+        let [(column, value)] = values else { return Reject { column: None, fault } };
         fault.value.clone_from(value);
         Reject { column: Some(&column.name), fault }
     }
 }
 
-/// Formats the only value of an array.
-fn text_of(value: &ArrayRef, ty: &SqlType) -> Option<String> {
-    let text = try_cast(value, &ty.to_field("", true), &SqlType::String, &CastOptions::default()).ok();
-    let text = text.as_ref().and_then(|text| text.as_string_opt::<i32>()?.iter().next()?);
-    value.is_valid(0).then(|| cut(text.unwrap_or("…")).into_owned())
+fn booleans(mask: &ArrayRef) -> Result<BooleanArray> {
+    mask.as_boolean_opt().cloned().ok_or_else(|| Error::internal("a constraint did not return booleans"))
+}
+
+/// The values as a message shows them.
+fn texts_of(values: &ArrayRef, ty: &SqlType) -> Vec<Option<String>> {
+    let texts = try_cast(values, &ty.to_field("", true), &SqlType::String, &CastOptions::default()).ok();
+    let texts = texts.as_ref().and_then(|texts| texts.as_string_opt::<i32>());
+    let text = |row| texts.filter(|texts| texts.is_valid(row)).map_or("…", |texts| texts.value(row));
+    (0..values.len()).map(|row| values.is_valid(row).then(|| cut(text(row)).into_owned())).collect()
 }

@@ -1,22 +1,19 @@
 //! Evaluates a transform on a decoded batch, producing table rows and rejected rows.
-//!
-//! One bad row fails an expression for the whole batch, so on failure the batch is bisected until the bad rows are found. A
-//! cast at the top of an expression reports its bad rows directly and needs no bisection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::compute::kernels::zip::zip;
-use arrow::compute::{filter, filter_record_batch, interleave};
+use arrow::compute::{filter, filter_record_batch, interleave, not};
 use arrow::datatypes::{DataType, Field};
-use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::error::from_datafusion;
-use stevedore_compute::expand::deferred::{check_size, in_halves};
 use stevedore_compute::functions::cast::cast_column;
+use stevedore_compute::row_errors::{self, Evaluated, is_fatal};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::fault::{Fault, FaultKind, RowFault};
+use stevedore_decode::selected;
 use stevedore_decode::source_records::SourceRecords;
 use stevedore_decode::spec::{DecodedBatch, Member, OutputColumn, RowError};
 use stevedore_files::write::to_storage;
@@ -25,7 +22,7 @@ use stevedore_query::scans::hive_partitions::{HivePartitionColumn, HivePartition
 use stevedore_query::scans::stage_scan::{StageFile, names_elements};
 use stevedore_types::file_format::{FormatKind, MissingFieldAs};
 
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use super::rows::{BadRow, TableRows};
 use super::{Output, OutputSource, Transform};
@@ -133,7 +130,9 @@ impl Rows {
         let mask = values[0]
             .as_boolean_opt()
             .ok_or_else(|| Error::invalid("the WHERE clause of the COPY is not a boolean expression"))?;
-        self.retain(&mask.iter().map(|passes| Some(passes == Some(true))).collect())
+        let passes =
+            mask.nulls().map_or_else(|| mask.values().clone(), |nulls| mask.values() & nulls.inner());
+        self.retain(&passes.into())
     }
 
     /// The valid table rows and their numbers.
@@ -174,8 +173,7 @@ impl Rows {
         if rejects.is_empty() {
             return Ok(columns);
         }
-        let keep: BooleanArray =
-            (0..self.numbers.len()).map(|row| Some(!rejects.contains_key(&row))).collect();
+        let keep = not(&row_errors::mask(self.numbers.len(), rejects.keys().copied()))?;
         failures.add(rejects.into_iter().map(|(index, Reject { column, fault })| {
             let items = self.items.iter().map(|items| items[index]).filter(|item| *item > 0);
             let items: Vec<_> = items.map(|item| item.to_string()).collect();
@@ -190,12 +188,9 @@ impl Rows {
     }
 
     fn retain(&mut self, keep: &BooleanArray) -> Result<()> {
-        fn kept<T: Copy>(values: &[T], keep: &BooleanArray) -> Vec<T> {
-            values.iter().zip(keep.values()).filter_map(|(value, keep)| keep.then_some(*value)).collect()
-        }
         self.batch = filter_record_batch(&self.batch, keep)?;
-        (self.numbers, self.lines) = (kept(&self.numbers, keep), kept(&self.lines, keep));
-        self.items.iter_mut().for_each(|items| *items = kept(items, keep));
+        (self.numbers, self.lines) = (selected(&self.numbers, keep), selected(&self.lines, keep));
+        self.items.iter_mut().for_each(|items| *items = selected(items, keep));
         for rows in self.defaulted.iter_mut().flatten() {
             *rows = filter(rows, keep)?.as_boolean().clone();
         }
@@ -446,65 +441,28 @@ enum Purpose<'a> {
     Clause(&'a str),
 }
 
-/// Evaluates an expression. Rows that fail become NULL and are added to `rejects`.
-fn evaluate<'a>(
-    expr: &'a Arc<dyn PhysicalExpr>,
-    batch: &RecordBatch,
-    rejects: &mut Rejects<'a>,
-    purpose: Purpose<'a>,
-) -> Result<ArrayRef> {
-    let ty = expr.data_type(&batch.schema()).map_err(|e| from_datafusion(&e))?;
-    FallibleExpr { expr, ty, purpose }.evaluate(batch, 0, rejects)
-}
-
-/// An expression that may fail for individual rows.
-struct FallibleExpr<'a> {
-    expr: &'a Arc<dyn PhysicalExpr>,
-    ty: DataType,
-    purpose: Purpose<'a>,
-}
-
-impl<'a> FallibleExpr<'a> {
-    fn reject(&self, error: &Error) -> Reject<'a> {
-        let mut fault = Fault::of_expression(error);
-        match self.purpose {
-            Purpose::Output(output) => output.reject(fault),
-            Purpose::Clause(clause) => {
-                fault.reason += &format!(", in {clause}");
+impl<'a> Purpose<'a> {
+    fn reject(self, mut fault: Fault) -> Reject<'a> {
+        match self {
+            Self::Output(output) => output.reject(fault),
+            Self::Clause(clause) => {
+                fault.reason.extend([", in ", clause]);
                 Reject { column: None, fault }
             }
         }
     }
+}
 
-    fn evaluate(&self, batch: &RecordBatch, first: usize, rejects: &mut Rejects<'a>) -> Result<ArrayRef> {
-        let rows = batch.num_rows();
-        let error = match self.values(batch) {
-            Ok(values) => return Ok(values),
-            Err(error) => error,
-        };
-        if matches!(error.kind(), ErrorKind::Internal | ErrorKind::ResourceExhausted | ErrorKind::Cancelled) {
-            return Err(error);
-        }
-        if rows <= 1 {
-            // A constant expression fails even without rows.
-            if rows == 1 {
-                rejects.entry(first).or_insert_with(|| self.reject(&error));
-            }
-            return Ok(new_null_array(&self.ty, rows));
-        }
-        in_halves(batch, |half, offset| self.evaluate(half, first + offset, rejects))
+/// Evaluates an expression. Rows that fail become NULL and are added to `rejects`.
+fn evaluate<'a>(
+    expr: &Arc<dyn PhysicalExpr>,
+    batch: &RecordBatch,
+    rejects: &mut Rejects<'a>,
+    purpose: Purpose<'a>,
+) -> Result<ArrayRef> {
+    let Evaluated { values, errors } = row_errors::evaluate(expr, batch, is_fatal)?;
+    for (row, cause) in errors {
+        rejects.entry(row).or_insert_with(|| purpose.reject(cause.into_fault()));
     }
-
-    fn values(&self, batch: &RecordBatch) -> Result<ArrayRef> {
-        let rows = batch.num_rows();
-        match self.expr.evaluate(batch).map_err(|e| from_datafusion(&e))? {
-            ColumnarValue::Array(values) => Ok(values),
-            ColumnarValue::Scalar(value) => {
-                if rows > 1 {
-                    check_size(value.size().saturating_mul(rows))?;
-                }
-                value.to_array_of_size(rows).map_err(|e| from_datafusion(&e))
-            }
-        }
-    }
+    Ok(values)
 }

@@ -7,10 +7,7 @@ use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{
-    Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, StructArray, new_null_array,
-};
-use arrow::compute::concat;
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, StructArray};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, SchemaRef};
 use datafusion::common::{DFSchema, internal_err};
 use datafusion::error::Result as DfResult;
@@ -25,13 +22,12 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::error::{from_datafusion, to_datafusion};
 use crate::normalize::natural_array;
+use crate::row_errors::{self, Evaluated};
 
 const ATTEMPT: &str = "__attempt";
 pub const OUTCOME: &str = "__outcome";
 /// Prefixes the metadata keys of the value in the field of its attempt, which must not pass for a VARIANT itself.
 const OF_VALUE: &str = "value.";
-/// The memory limit for one expression's values in a batch.
-const COLUMN_BYTES: usize = 512 << 20;
 
 pub fn attempt(value: Expr) -> Expr {
     call(Step::Attempt, vec![value])
@@ -73,28 +69,6 @@ pub fn compiled(expr: Expr, schema: &DFSchema, properties: &ExecutionProps) -> D
     Ok(call(Step::Compiled(compiled), input.columns().into_iter().map(Expr::Column).collect()))
 }
 
-/// Checks the size of an expression's values for one batch.
-pub fn check_size(bytes: usize) -> Result<()> {
-    if bytes <= COLUMN_BYTES {
-        return Ok(());
-    }
-    let error =
-        format!("the values of an expression take more than {} MiB for a batch of rows", COLUMN_BYTES >> 20);
-    Err(Error::exhausted(error).hint("load fewer or shorter values"))
-}
-
-/// Evaluates each half of a batch, which is passed with its offset, and joins the results.
-pub fn in_halves(
-    batch: &RecordBatch,
-    mut evaluate: impl FnMut(&RecordBatch, usize) -> Result<ArrayRef>,
-) -> Result<ArrayRef> {
-    let half = batch.num_rows() / 2;
-    let left = evaluate(&batch.slice(0, half), 0)?;
-    let right = evaluate(&batch.slice(half, batch.num_rows() - half), half)?;
-    check_size(left.to_data().get_slice_memory_size()? + right.to_data().get_slice_memory_size()?)?;
-    Ok(concat(&[left.as_ref(), right.as_ref()])?)
-}
-
 fn call(step: Step, arguments: Vec<Expr>) -> Expr {
     let signature = match arguments.len() {
         0 => Signature::nullary(Volatility::Immutable),
@@ -134,10 +108,13 @@ fn pack(values: ArrayRef, errors: StringArray) -> Result<ArrayRef> {
 }
 
 fn unpack(attempts: &StructArray) -> Result<ArrayRef> {
-    match attempts.column(1).as_string::<i32>().iter().flatten().next() {
-        Some(error) => Err(decode(error).unwrap_or_else(|_| Error::internal(error))),
-        None => Ok(Arc::clone(attempts.column(0))),
+    let errors = attempts.column(1).as_string::<i32>();
+    if errors.null_count() < errors.len() {
+        for (row, text) in errors.iter().enumerate().filter_map(|(row, text)| Some((row, text?))) {
+            row_errors::report(row, errors.len(), || decode(text).unwrap_or_else(|_| Error::internal(text)))?;
+        }
     }
+    Ok(Arc::clone(attempts.column(0)))
 }
 
 #[derive(Debug, Eq)]
@@ -176,20 +153,18 @@ impl Compiled {
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {
         let rows = batch.num_rows();
         let ty = value_type(self.result.data_type()).map_err(|e| from_datafusion(&e))?;
-        match self
-            .expr
-            .evaluate(batch)
-            .and_then(|values| values.into_array(rows))
-            .map_err(|e| from_datafusion(&e))
-        {
-            Ok(values) => pack(natural_array(&values, ty)?, StringArray::new_null(rows)),
-            Err(error) if error.kind() == ErrorKind::Cancelled => Err(error),
-            Err(_) if rows > 1 => in_halves(batch, |half, _| self.evaluate(half)),
-            Err(error) => {
-                let text = encode(&error).map_err(|_| error)?;
-                pack(new_null_array(ty, rows), vec![text; rows].into())
-            }
+        let Evaluated { values, errors } =
+            row_errors::evaluate(&self.expr, batch, |error| error.kind() == ErrorKind::Cancelled)?;
+        let values = natural_array(&values, ty)?;
+        if errors.is_empty() {
+            return pack(values, StringArray::new_null(rows));
         }
+        let mut texts = vec![None; rows];
+        for (row, cause) in errors {
+            let error = cause.into_error();
+            texts[row] = Some(encode(&error).map_err(|_| error)?);
+        }
+        pack(values, texts.into())
     }
 }
 

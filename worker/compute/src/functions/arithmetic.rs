@@ -12,13 +12,14 @@ use datafusion::common::utils::take_function_args;
 use datafusion::common::{ScalarValue, plan_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use stevedore_types::Error;
 
 use super::checked::{Arithmetic, within_precision};
 use super::kernel::scalar_of;
 use super::numbers::decimals::{Decimals, Digits, Rounding, overflow};
+use super::operands::{Operand, compute_reporting};
 use crate::error::{division_by_zero, to_datafusion};
 
 /// The name of the function that implements `/` with a DOUBLE result.
@@ -171,14 +172,17 @@ impl ScalarUDFImpl for Division {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let [left, right] = take_function_args(self.name(), ColumnarValue::values_to_arrays(&args.args)?)?;
-        let quotients = match self.quotient {
+        let operands: [_; 2] = take_function_args(self.name(), ColumnarValue::values_to_arrays(&args.args)?)?;
+        let (operands, ty) = (operands.map(|array| Operand { array, constant: false }), args.return_type());
+        let kernel = |sides: &[Operand]| match self.quotient {
             Quotient::OrZero | Quotient::OrNull => {
-                self.quotient.allowing_zero(&left, &right, args.return_type())
+                self.quotient.allowing_zero(&sides[0].array, &sides[1].array, ty)
             }
-            _ => self.quotient.of(&left, &right, args.return_type()),
+            _ => self.quotient.of(&sides[0].array, &sides[1].array, ty),
         };
-        let quotients = quotients.map_err(|error| to_datafusion(error_of(error)))?;
+        let quotients =
+            compute_reporting(&operands, Operator::Divide, ty, kernel, |_, error| error_of(error))
+                .map_err(to_datafusion)?;
         if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
             return Ok(ColumnarValue::Scalar(scalar_of(&quotients)?));
         }

@@ -1,7 +1,7 @@
 //! One evaluation of a function: typed access to its argument columns, and row-by-row construction of its result.
 //!
 //! A constant argument is a single value and is not repeated. A row with a NULL argument yields NULL, unless the function
-//! handles NULLs itself. The first bad row fails the batch, except in a `try_` function.
+//! handles NULLs itself. A bad row is [reported](report), except in a `try_` function.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use arrow::array::{
     Array, ArrayAccessor, ArrayRef, ArrowPrimitiveType, AsArray, BinaryArray, BooleanBuilder, PrimitiveArray,
     PrimitiveBuilder, StringArray, StringBuilder,
 };
+use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Date32Type, FieldRef, Float64Type, Int64Type, TimestampMicrosecondType};
 use stevedore_decode::parse::datetime::Zone;
@@ -18,6 +19,7 @@ use stevedore_types::{Error, Result};
 
 use super::kernel;
 use crate::normalize::natural_field;
+use crate::row_errors::{report, report_casts};
 
 /// One evaluation of a function on a batch.
 pub(super) struct Call<'a> {
@@ -49,14 +51,10 @@ impl Argument {
         lenient: bool,
     ) -> Result<Self> {
         let cast = kernel::cast(&self.array, &self.field, to, options).map_err(|e| e.context(name))?;
-        match cast.rejects.first() {
-            Some((_, reason)) if !lenient => Err(Error::invalid(format!("{name}: {reason}"))),
-            _ => Ok(Self {
-                array: cast.values,
-                field: Arc::new(to.to_field("value", true)),
-                constant: self.constant,
-            }),
+        for (row, reason) in cast.rejects.iter().filter(|_| !lenient) {
+            report(*row, self.array.len(), || Error::invalid(format!("{name}: {reason}")))?;
         }
+        Ok(Self { array: cast.values, field: Arc::new(to.to_field("value", true)), constant: self.constant })
     }
 
     /// The argument as a numeric column.
@@ -150,13 +148,10 @@ impl Call<'_> {
     pub(super) fn argument_as(&self, index: usize, to: &SqlType) -> Result<Argument> {
         let Argument { array, field, constant } = self.argument(index)?;
         let cast = kernel::cast(array, field, to, self.options)?;
-        match cast.rejects.into_iter().next() {
-            Some((_, fault)) if !self.lenient => Err(fault.to_cast_error()),
-            _ => {
-                let field = Arc::new(to.to_field("value", true));
-                Ok(Argument { array: cast.values, field, constant: *constant })
-            }
+        if !self.lenient {
+            report_casts(cast.rejects, array.len())?;
         }
+        Ok(Argument { array: cast.values, field: Arc::new(to.to_field("value", true)), constant: *constant })
     }
 
     fn argument(&self, index: usize) -> Result<&Argument> {
@@ -217,9 +212,16 @@ impl Call<'_> {
         Error::invalid(format!("{} of '{value}': {reason}", self.name))
     }
 
-    fn is_null(&self, row: usize) -> bool {
-        !self.receives_nulls
-            && self.arguments.iter().any(|argument| !argument.constant && argument.array.is_null(row))
+    /// Handles the error of a row. Unless this fails, the function continues with NULL for the row.
+    pub(super) fn fail(&self, row: usize, error: Error) -> Result<()> {
+        if self.lenient { Ok(()) } else { report(row, self.rows, || error) }
+    }
+
+    /// Tests whether a row is NULL because of a NULL argument.
+    fn null_test(&self) -> impl Fn(usize) -> bool {
+        let columns = self.arguments.iter().filter(|argument| !argument.constant && !self.receives_nulls);
+        let nulls = columns.fold(None, |all, column| NullBuffer::union(all.as_ref(), column.array.nulls()));
+        move |row| nulls.as_ref().is_some_and(|nulls| nulls.is_null(row))
     }
 
     fn each<T>(
@@ -227,15 +229,18 @@ impl Call<'_> {
         mut body: impl FnMut(usize) -> Result<Option<T>>,
         mut push: impl FnMut(Option<T>),
     ) -> Result<()> {
+        let is_null = self.null_test();
         for row in 0..self.rows {
-            if self.is_null(row) {
+            if is_null(row) {
                 push(None);
                 continue;
             }
             match body(row) {
                 Ok(value) => push(value),
-                Err(_) if self.lenient => push(None),
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.fail(row, error)?;
+                    push(None);
+                }
             }
         }
         Ok(())
@@ -245,14 +250,17 @@ impl Call<'_> {
     pub(super) fn texts(&self, mut body: impl FnMut(usize, &mut String) -> Result<bool>) -> Result<ArrayRef> {
         let mut builder = StringBuilder::with_capacity(self.rows, self.rows * 16);
         let mut buffer = String::new();
+        let is_null = self.null_test();
         for row in 0..self.rows {
             buffer.clear();
-            let filled = if self.is_null(row) { Ok(false) } else { body(row, &mut buffer) };
+            let filled = if is_null(row) { Ok(false) } else { body(row, &mut buffer) };
             match filled {
                 Ok(true) => builder.append_value(&buffer),
                 Ok(false) => builder.append_null(),
-                Err(_) if self.lenient => builder.append_null(),
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.fail(row, error)?;
+                    builder.append_null();
+                }
             }
         }
         Ok(Arc::new(builder.finish()))

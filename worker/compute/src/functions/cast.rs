@@ -32,6 +32,7 @@ pub use self::field_format::{Edit, FieldFormat};
 use super::kernel;
 use crate::error::to_datafusion;
 use crate::normalize::natural_field;
+use crate::row_errors::report_casts;
 
 /// The name of the strict cast.
 pub const CAST: &str = "__cast";
@@ -150,6 +151,7 @@ impl CastFunction {
             timezone: self.timezone.clone(),
             truncate: self.truncate,
             epochs: self.epochs.clone(),
+            hints_all: !self.lenient,
             ..CastOptions::default()
         }
     }
@@ -214,16 +216,14 @@ impl ScalarUDFImpl for CastFunction {
             ColumnarValue::Scalar(value) => (value.to_array()?, true),
         };
         let (field, options) = (kernel::typed_field(field, &array), self.options());
-        let outcome = match &self.format {
+        let mut outcome = match &self.format {
             Some(format) if self.name == PLAIN_NUMBER => format.plain_numbers(&array, &field, &options),
             Some(format) => format.cast(&array, &field, &ty, &options),
             None => kernel::cast(&array, &field, &ty, &options),
         }
         .map_err(to_datafusion)?;
-        let mut faults = outcome.rejects.iter().map(|(_, fault)| fault);
-        if let Some(fault) = faults.find(|fault| !self.lenient || field_cast::is_ambiguous(fault)) {
-            return Err(to_datafusion(fault.to_cast_error()));
-        }
+        outcome.rejects.retain(|(_, fault)| !self.lenient || field_cast::is_ambiguous(fault));
+        report_casts(outcome.rejects, array.len()).map_err(to_datafusion)?;
         if scalar {
             return Ok(ColumnarValue::Scalar(kernel::scalar_of(&outcome.values)?));
         }

@@ -8,16 +8,15 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Datum, PrimitiveArray};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
+use arrow::compute::cast;
 use arrow::compute::kernels::numeric::{
     add, add_wrapping, div, mul, mul_wrapping, neg, rem, sub, sub_wrapping,
 };
-use arrow::compute::{self, cast};
 use arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, DecimalType, FieldRef, Float64Type, Int64Type, UInt64Type,
 };
 use arrow::error::ArrowError;
-use arrow::util::display::array_value_to_string;
 use datafusion::common::{internal_err, plan_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::type_coercion::binary::BinaryTypeCoercer;
@@ -30,6 +29,7 @@ use stevedore_types::{Error, Result};
 
 use super::kernel::scalar_of;
 use super::numbers::decimals::{Decimals, Digits, MAX_DIGITS, Rounding};
+use super::operands::{Operand, compute_reporting};
 use crate::error::{division_by_zero, to_datafusion};
 use crate::execution::control::check_planning;
 
@@ -183,39 +183,9 @@ fn width(ty: &DataType) -> usize {
     ty.primitive_width().unwrap_or(8)
 }
 
-/// An operand: a column or a constant.
-#[derive(Clone)]
-struct Operand {
-    array: ArrayRef,
-    constant: bool,
-}
-
-impl Datum for Operand {
-    fn get(&self) -> (&dyn Array, bool) {
-        (self.array.as_ref(), self.constant)
-    }
-}
-
-impl Operand {
-    fn cast(&self, to: &DataType) -> std::result::Result<Self, ArrowError> {
-        if self.array.data_type() == to {
-            return Ok(self.clone());
-        }
-        let options = compute::CastOptions { safe: false, ..compute::CastOptions::default() };
-        let array = compute::cast_with_options(&self.array, to, &options)?;
-        Ok(Self { array, constant: self.constant })
-    }
-
-    fn row(&self, row: usize) -> Self {
-        if self.constant {
-            return self.clone();
-        }
-        Self { array: self.array.slice(row, 1), constant: false }
-    }
-
-    fn text(&self) -> String {
-        array_value_to_string(&self.array, 0).unwrap_or_default()
-    }
+/// DataFusion's `%` for integers of one type, except that it reports its bad rows.
+pub(crate) fn integer_remainder(operands: &[ColumnarValue; 2]) -> DfResult<ColumnarValue> {
+    Checked::new(Arithmetic::Remainder).invoke(operands, &operands[0].data_type())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -252,20 +222,12 @@ impl Checked {
     }
 
     fn evaluate(&self, operands: &[Operand], ty: &DataType) -> Result<ArrayRef> {
-        let error = match self.compute(operands, ty) {
-            Ok(values) => return Ok(values),
-            Err(ArrowError::DivideByZero) => return Err(division_by_zero()),
-            Err(ArrowError::ArithmeticOverflow(error)) => error,
-            Err(error) => return Err(Error::invalid(error.to_string())),
+        let describe = |sides: &[Operand], error| match error {
+            ArrowError::DivideByZero => division_by_zero(),
+            ArrowError::ArithmeticOverflow(_) => self.out_of_range(sides, ty),
+            error => Error::invalid(error.to_string()),
         };
-        let rows = operands.iter().filter(|side| !side.constant).map(|side| side.array.len()).max();
-        for row in 0..rows.unwrap_or(1) {
-            let sides: Vec<Operand> = operands.iter().map(|side| side.row(row)).collect();
-            if self.compute(&sides, ty).is_err() {
-                return Err(self.out_of_range(&sides, ty));
-            }
-        }
-        Err(Error::internal(format!("{} failed, but not on any single row: {error}", self.operation.name())))
+        compute_reporting(operands, self.operation.operator(), ty, |sides| self.compute(sides, ty), describe)
     }
 
     fn out_of_range(&self, sides: &[Operand], ty: &DataType) -> Error {
@@ -326,6 +288,7 @@ impl Checked {
             (Arithmetic::Subtract, false) => sub(&left, &right),
             (Arithmetic::Multiply, true) => mul_wrapping(&left, &right),
             (Arithmetic::Multiply, false) => mul(&left, &right),
+            (Arithmetic::Remainder, _) => rem(&left, &right),
             _ => div(&left, &right),
         }
     }

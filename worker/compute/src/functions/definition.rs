@@ -2,8 +2,8 @@
 //!
 //! It casts each argument to the kind that its function requires, so a VARIANT or a number is accepted where a string is
 //! expected. It also propagates NULLs, avoids repeating constants for every row, and builds errors that name the function and
-//! the value. Takes a table of definitions and a statement's settings, and returns functions to register. A bad row fails the
-//! batch, and the loader finds the row by bisection. A `try_` function returns NULL for it instead.
+//! the value. Takes a table of definitions and a statement's settings, and returns functions to register. A bad row is
+//! [reported](crate::row_errors). A `try_` function returns NULL for it instead.
 
 use std::any::Any;
 use std::hash::{Hash, Hasher};

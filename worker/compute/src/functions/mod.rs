@@ -30,6 +30,7 @@ mod nested;
 mod now;
 #[doc(hidden)]
 pub mod numbers;
+mod operands;
 mod regexp;
 #[doc(hidden)]
 pub mod single_value;
@@ -65,6 +66,7 @@ pub use chain::is_variant;
 pub use chain::type_of;
 #[doc(hidden)]
 pub use checked::Arithmetic;
+pub(crate) use checked::integer_remainder;
 use chrono::{DateTime, Utc};
 use datafusion::logical_expr::ScalarUDF;
 #[doc(hidden)]

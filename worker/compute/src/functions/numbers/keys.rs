@@ -27,14 +27,15 @@ fn keys(call: &Call<'_>) -> Result<ArrayRef> {
     let texts = call.text(0)?;
     let write = if call.int(1)?.get(0) == Some(1) { write_double } else { write_exact };
     let (mut keys, mut key) = (BinaryBuilder::with_capacity(call.rows(), call.rows() * 16), Vec::new());
-    for text in (0..call.rows()).map(|row| texts.get(row)) {
+    for row in 0..call.rows() {
+        let text = texts.get(row);
         key.clear();
         if let Some(text) = text
             && write(text.trim_ascii(), &mut key).is_none()
             && !call.lenient
         {
             let error = Error::invalid(format!("invalid value '{text:.100}' for a comparison with a number"));
-            return Err(error.hint("use try_to_double to treat such values as NULL"));
+            call.fail(row, error.hint("use try_to_double to treat such values as NULL"))?;
         }
         keys.append_option(text.map(|_| &key));
     }

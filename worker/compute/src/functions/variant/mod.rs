@@ -140,9 +140,10 @@ impl VariantFunction {
             Operation::TryParse => Arc::new(variant::parse_json(text).0),
             Operation::Parse => {
                 let (values, rejects) = variant::parse_json(text);
-                if let Some((row, reason)) = rejects.first() {
-                    let value: String = text.value(*row).chars().take(100).collect();
-                    return Err(Error::invalid(format!("parse_json of '{value}': {reason}")));
+                for (row, reason) in rejects {
+                    let error =
+                        || Error::invalid(format!("parse_json of '{:.100}': {reason}", text.value(row)));
+                    crate::row_errors::report(row, text.len(), error)?;
                 }
                 Arc::new(values)
             }
