@@ -57,6 +57,11 @@ pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Reads the current version of a file in one request. `None` if it exceeds `limit`, or must be opened for another reason.
+    async fn read_current(&self, _path: &str, _limit: u64) -> Result<Option<Bytes>> {
+        Ok(None)
+    }
+
     /// The error for writes and deletes. Only called on read-only stores.
     fn read_only(&self) -> Error {
         Error::not_supported("writing to locations of this kind")

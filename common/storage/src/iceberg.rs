@@ -23,7 +23,7 @@ type Result<T> = std::result::Result<T, iceberg::Error>;
 
 /// The maximum stored size of a table's metadata file, manifest list, manifest or load record.
 pub const MAX_METADATA_BYTES: u64 = 256 << 20;
-/// Smaller files are not worth a request for their first bytes.
+/// Smaller files are read in one request, without a check of their first bytes.
 const UNCHECKED_BYTES: u64 = 16 << 20;
 /// JSON, Avro, gzip, Zstandard and Iceberg's encryption.
 const METADATA_MAGIC: [&[u8]; 5] = [b"{", b"Obj\x01", b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"AGS1"];
@@ -112,6 +112,10 @@ impl Storage for StoreStorage {
 
     async fn read(&self, path: &str) -> Result<Bytes> {
         let (store, path) = self.locate(path)?;
+        let full_path = store.path_to_read(&path).await.map_err(explain)?;
+        if let Some(bytes) = store.backend.read_current(&full_path, UNCHECKED_BYTES).await.map_err(explain)? {
+            return Ok(bytes);
+        }
         let file = store.open_current(&path).await.map_err(explain)?;
         if store.scope.is_some() {
             check_size(&file, &store.uri(&path)).await.map_err(explain)?;

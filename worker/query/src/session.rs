@@ -63,6 +63,7 @@ use crate::scans::plain_scan::{PlainScan, ScanFilter};
 use crate::scans::readers::{Reader, Readers};
 use crate::scans::relations::Sources;
 use crate::scans::stage_scan::StageReader;
+use crate::scans::table_files::ParquetFiles;
 use crate::scans::table_scan::{IcebergTable, STORE_URL};
 
 /// The number of batches buffered between the CPU threads and the consumer of the results.
@@ -229,6 +230,7 @@ impl QueryEngine {
             cache: Arc::new(MetadataReader::new(METADATA_CACHE_BYTES)),
             stages: config.stages,
             io: io.clone(),
+            opened: None,
         };
         // Queries reserve from half of the worker's budget.
         let guard = Arc::new(MemoryGuard::new((config.memory_bytes as u64).saturating_mul(2)));
@@ -287,22 +289,42 @@ impl QueryEngine {
         spec: &'a QuerySpec,
         edit: impl FnOnce(&mut Statement) + Send + 'static,
     ) -> BoxFuture<'a, Result<PlannedQuery>> {
-        self.planned(spec, Box::new(edit))
+        self.planned(spec, Box::new(edit), None)
+    }
+
+    /// Like [`QueryEngine::plan`], for a query of one table. Reuses what was already fetched through `opened`.
+    #[doc(hidden)]
+    pub fn plan_on<'a>(
+        &'a self,
+        spec: &'a QuerySpec,
+        opened: Option<ParquetFiles>,
+    ) -> BoxFuture<'a, Result<PlannedQuery>> {
+        self.planned(spec, Box::new(|_| {}), opened)
     }
 
     /// Not generic, so that the future is compiled only in this crate.
-    fn planned<'a>(&'a self, spec: &'a QuerySpec, edit: Edit) -> BoxFuture<'a, Result<PlannedQuery>> {
-        self.analyzed(spec, edit).boxed()
+    fn planned<'a>(
+        &'a self,
+        spec: &'a QuerySpec,
+        edit: Edit,
+        opened: Option<ParquetFiles>,
+    ) -> BoxFuture<'a, Result<PlannedQuery>> {
+        self.analyzed(spec, edit, opened).boxed()
     }
 
-    async fn analyzed(&self, spec: &QuerySpec, edit: Edit) -> Result<PlannedQuery> {
+    async fn analyzed(
+        &self,
+        spec: &QuerySpec,
+        edit: Edit,
+        opened: Option<ParquetFiles>,
+    ) -> Result<PlannedQuery> {
         let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
         let step = analyze(
             self.session(&spec.settings)?,
             spec.clone(),
             edit,
-            Arc::clone(&self.sources),
+            Arc::new(Sources { opened, ..Sources::clone(&self.sources) }),
             Arc::clone(&origins),
         );
         let (state, plan, schema, field_formats) = self.cpu.current().plan(&stop.0, step.boxed()).await?;

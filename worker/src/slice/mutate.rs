@@ -303,7 +303,8 @@ impl SliceRunner {
             traceparent: query.traceparent.clone(),
             ..QuerySpec::default()
         };
-        let mut planned = self.engine.plan(&copy).await?;
+        let mut planned =
+            self.engine.plan_on(&copy, changes.sources.as_ref().map(SourceTranslator::store)).await?;
         if !source.rewritten.is_empty() {
             let metadata = self.engine.table(target_scan(query, &source.target)?).await?.metadata();
             planned = planned.sorted_by(|rows| sort_order::keys(&metadata, rows))?;

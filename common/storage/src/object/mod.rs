@@ -278,6 +278,16 @@ impl Backend for ObjectBackend {
         }))
     }
 
+    async fn read_current(&self, path: &str, limit: u64) -> Result<Option<Bytes>> {
+        let got = self.label.ok(self.store.get_opts(&self.path(path)?, GetOptions::default()).await, path)?;
+        let size = got.meta.size;
+        if size > limit {
+            return Ok(None);
+        }
+        // The reads of an opened file retry after a broken response.
+        Ok(got.bytes().await.ok().filter(|bytes| bytes.len() as u64 == size))
+    }
+
     async fn put(&self, path: &str, bytes: Bytes, new: bool) -> Result<()> {
         let mode = if new { PutMode::Create } else { PutMode::Overwrite };
         let options = PutOptions { mode, ..Default::default() };

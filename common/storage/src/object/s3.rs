@@ -440,6 +440,10 @@ impl Backend for S3AnyRegion {
         self.bucket().await?.open(path, version).await
     }
 
+    async fn read_current(&self, path: &str, limit: u64) -> Result<Option<Bytes>> {
+        self.bucket().await?.read_current(path, limit).await
+    }
+
     async fn put(&self, path: &str, bytes: Bytes, new: bool) -> Result<()> {
         self.bucket().await?.put(path, bytes, new).await
     }

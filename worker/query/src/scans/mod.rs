@@ -28,6 +28,7 @@ pub mod row_set;
 pub(crate) mod scan;
 pub(crate) mod schema_scan;
 #[doc(hidden)]
+mod small_files;
 pub mod source_columns;
 mod source_filter;
 #[doc(hidden)]

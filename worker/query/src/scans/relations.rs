@@ -27,6 +27,7 @@ use super::origins::Origins;
 use super::source_columns::SourceColumn;
 use super::source_filter::SourceFilter;
 use super::stage_scan::{StageReader, StageTable};
+use super::table_files::ParquetFiles;
 use super::table_scan::IcebergTable;
 use super::{schema_scan, stream_scan};
 use crate::planning::hidden_columns::Names;
@@ -37,11 +38,14 @@ use crate::planning::spelling::planned_names;
 const SMALL_FILES: u64 = 1 << 20;
 
 /// The resources for building relations.
+#[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) stores: Arc<Stores>,
     pub(crate) cache: Arc<MetadataReader>,
     pub(crate) stages: Arc<dyn StageReader>,
     pub(crate) io: Handle,
+    /// The files of the query's only table, if the caller has begun to read them.
+    pub(crate) opened: Option<ParquetFiles>,
 }
 
 /// The names that a statement mentions.
@@ -170,6 +174,9 @@ impl Sources {
         let file_io = self.file_io(scan.warehouse.as_ref())?;
         let cache = Arc::clone(&self.cache);
         let mut table = IcebergTable::open(file_io, scan, cache, self.io.clone()).await?;
+        if let Some(files) = &self.opened {
+            table.read_through(files.clone());
+        }
         if scan.empty {
             table.forget_snapshot();
         }

@@ -8,8 +8,6 @@ use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute::take;
 use arrow::datatypes::{DataType, Field};
 use arrow::error::ArrowError;
-use parquet::arrow::async_reader::AsyncFileReader;
-use stevedore_compute::error::from_datafusion;
 use stevedore_iceberg::row_source::{self, Segment, SegmentIndex, SegmentMap};
 use stevedore_types::error::ResultExt;
 use stevedore_types::schema::SOURCE_COLUMNS;
@@ -63,8 +61,7 @@ impl SourceColumn {
 
 /// Reads the segments in a data file's footer. There are none if the sources of its rows are unknown.
 pub async fn read_segments(files: ParquetFiles, location: String, bytes: u64) -> Result<SegmentMap> {
-    let footer =
-        files.open(&location, bytes)?.get_metadata(None).await.map_err(|e| from_datafusion(&e.into()))?;
+    let footer = files.footer(&location, bytes).await?;
     let mut entries = footer.file_metadata().key_value_metadata().into_iter().flatten();
     let entry = entries.find(|entry| entry.key == row_source::FOOTER_KEY);
     let Some(value) = entry.and_then(|entry| entry.value.clone()) else { return Ok(SegmentMap::default()) };

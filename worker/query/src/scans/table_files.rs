@@ -20,11 +20,13 @@ use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
 use parquet::file::metadata::{
     FileMetaData, KeyValue, PageIndexPolicy, ParquetMetaData, ParquetMetaDataBuilder, ParquetMetaDataReader,
 };
-use stevedore_compute::error::{from_iceberg, to_datafusion};
+use stevedore_compute::error::{from_datafusion, from_iceberg, to_datafusion};
 use stevedore_compute::execution::progress::{ScanCursor, ScanProgress};
 use stevedore_files::unlisted_columns;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
+
+use super::small_files::SmallFiles;
 
 /// The number of bytes read from the end of a file, which usually gets the footer in one request.
 pub(crate) const FOOTER_BYTES: usize = 64 << 10;
@@ -38,6 +40,7 @@ const GAP_BYTES: u64 = 1 << 20;
 pub struct ParquetFiles {
     pub(crate) file_io: FileIO,
     pub(crate) io: Handle,
+    pub(crate) small: Arc<SmallFiles>,
 }
 
 impl ParquetFiles {
@@ -46,11 +49,22 @@ impl ParquetFiles {
         Ok(TableFileReader {
             input: Arc::new(input),
             reader: None,
+            content: self.small.take(location),
             size,
             io: self.io.clone(),
             file_index: None,
             cursor: None,
         })
+    }
+
+    /// Reads the footer of a file whose rows may be read next.
+    pub(super) async fn footer(&self, location: &str, size: u64) -> Result<Arc<ParquetMetaData>> {
+        let mut reader = self.open(location, size)?;
+        let footer = reader.get_metadata(None).await.map_err(|e| from_datafusion(&e.into()))?;
+        if let Some(content) = &reader.content {
+            self.small.keep(location, content);
+        }
+        Ok(footer)
     }
 
     /// Runs a read on the I/O runtime.
@@ -69,6 +83,8 @@ impl ParquetFiles {
 pub struct TableFileReader {
     input: Arc<iceberg::io::InputFile>,
     reader: Option<Arc<dyn FileRead>>,
+    /// The whole file, if the request for its footer would cover it anyway.
+    content: Option<Bytes>,
     size: u64,
     io: Handle,
     /// The file's index in its scan, if it should be recorded in the metadata.
@@ -78,8 +94,22 @@ pub struct TableFileReader {
 
 impl TableFileReader {
     async fn read(&mut self, ranges: Vec<Range<u64>>) -> parquet::errors::Result<Vec<Bytes>> {
+        if self.size <= FOOTER_BYTES as u64 && self.content.is_none() && self.reader.is_none() {
+            let input = Arc::clone(&self.input);
+            let content = self.on_io(async move { input.read().await }).await?;
+            self.content = Some(content).filter(|content| content.len() as u64 == self.size);
+        }
+        // Ranged reads report a file that is shorter than its manifest or footer states.
+        if let Some(content) = &self.content
+            && ranges.iter().all(|range| range.start <= range.end && range.end <= content.len() as u64)
+        {
+            return Ok(ranges
+                .iter()
+                .map(|range| content.slice(range.start as usize..range.end as usize))
+                .collect());
+        }
         let (input, reader) = (Arc::clone(&self.input), self.reader.clone());
-        let task = self.io.spawn(async move {
+        let task = self.on_io(async move {
             let reader = match reader {
                 Some(reader) => reader,
                 None => Arc::from(input.reader().await?),
@@ -91,12 +121,18 @@ impl TableFileReader {
             let bytes = futures::future::try_join_all(reads).await?;
             Ok::<_, iceberg::Error>((reader, bytes))
         });
-        let (reader, bytes) =
-            task.await
-                .map_err(|e| parquet::errors::ParquetError::External(Box::new(e)))?
-                .map_err(|e| parquet::errors::ParquetError::External(Box::new(read_error(&self.input, e))))?;
+        let (reader, bytes) = task.await?;
         self.reader = Some(reader);
         Ok(bytes)
+    }
+
+    async fn on_io<T: Send + 'static>(
+        &self,
+        read: impl Future<Output = iceberg::Result<T>> + Send + 'static,
+    ) -> parquet::errors::Result<T> {
+        let result =
+            self.io.spawn(read).await.map_err(|e| parquet::errors::ParquetError::External(Box::new(e)))?;
+        result.map_err(|e| parquet::errors::ParquetError::External(Box::new(read_error(&self.input, e))))
     }
 }
 

@@ -158,7 +158,7 @@ impl IcebergTable {
             Err(error) => Names::Damaged(error),
         };
         Ok(Self {
-            files: ParquetFiles { file_io, io },
+            files: ParquetFiles { file_io, io, small: Arc::default() },
             metadata,
             contents: snapshot.map_or(Contents::Nothing, Contents::Snapshot),
             columns,
@@ -218,6 +218,10 @@ impl IcebergTable {
     /// The index of the source column, for `scan_each`.
     pub(crate) fn source_column(&self) -> usize {
         self.stored.fields().len() - 1
+    }
+
+    pub(super) fn read_through(&mut self, files: ParquetFiles) {
+        self.files = files;
     }
 
     #[doc(hidden)]

@@ -67,6 +67,10 @@ impl SourceTranslator {
         Self { store, files, translations, numbers: HashMap::new(), registry, memory }
     }
 
+    pub(super) fn store(&self) -> ParquetFiles {
+        self.store.clone()
+    }
+
     /// Reads the footers of the files with these indexes, unless it already has.
     pub(super) async fn read_footers(&mut self, indexes: &[u32]) -> Result<()> {
         let is_unread = |index: &usize| matches!(self.translations.get(*index), Some(None));
