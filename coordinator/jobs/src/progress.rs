@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use stevedore_cluster::peers::Progress;
@@ -23,16 +23,22 @@ const MEASURED_LOADS: usize = 20;
 const LONG_MS: i64 = 5_000;
 const ROUNDS_PER_PAGE: u32 = 600;
 
+/// An attempt is removed after this time without progress. Those of cancelled jobs and lost workers end without a report.
+const MAX_SILENCE: Duration = Duration::from_secs(3_600);
+
 /// Progress by attempt.
 #[derive(Debug, Default)]
 pub struct ProgressBoard {
-    attempts: Mutex<HashMap<AttemptKey, Progress>>,
+    attempts: Mutex<HashMap<AttemptKey, (Progress, Instant)>>,
 }
 
 impl ProgressBoard {
     /// Records the progress that an attempt reports.
     pub fn note(&self, attempt: AttemptKey, progress: Progress) {
-        self.attempts.lock().insert(attempt, progress);
+        let (mut attempts, now) = (self.attempts.lock(), Instant::now());
+        if attempts.insert(attempt, (progress, now)).is_none() {
+            attempts.retain(|_, (_, noted)| now - *noted < MAX_SILENCE);
+        }
     }
 
     /// Removes an attempt that has ended. Its results are now in the state.
@@ -45,7 +51,7 @@ impl ProgressBoard {
         let attempts = self.attempts.lock();
         attempts.iter().filter(|(attempt, _)| attempt.slice.job == job).fold(
             Progress::default(),
-            |sum, (_, one)| Progress {
+            |sum, (_, (one, _))| Progress {
                 files: sum.files + one.files,
                 rows: sum.rows + one.rows,
                 bytes: sum.bytes + one.bytes,

@@ -175,8 +175,6 @@ impl Driver {
                         }
                     }
                     event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
-                        self.plans.lock().remove(&job);
-                        self.levels.lock().remove(&job);
                         self.stop_slices(job);
                     },
                 }
@@ -227,6 +225,8 @@ impl Driver {
         self.outages.retain(|job| live.contains(job));
         let live_ids: HashSet<&JobId> = live.iter().collect();
         policy.retain(|job| live_ids.contains(job));
+        self.plans.lock().retain(|job, _| live_ids.contains(job));
+        self.levels.lock().retain(|job, _| live_ids.contains(job));
         for id in live {
             // With many writers, most jobs are already being handled, so skip reading their records.
             if driven.contains(&id) || (policy.class(id) == Class::Tiny && self.is_leased(id)) {
