@@ -19,6 +19,11 @@ use crate::{manifest, manifest_list, metadata_size};
 const FILE_BYTES: usize = 4096;
 /// Eviction is normally deferred, but not after an entry of this size.
 const LARGE_BYTES: usize = 1 << 20;
+/// The limit for each kind of file. Each commit adds a tiny manifest that is soon obsolete, and these must not fill the memory
+/// that is meant for large tables.
+const MAX_FILES: u64 = 4096;
+/// A larger manifest is not cached when it is written.
+const MAX_WRITTEN_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub struct MetadataCache {
@@ -26,6 +31,8 @@ pub struct MetadataCache {
     heads: Files<TableMetadata>,
     lists: Files<Vec<ManifestFile>>,
     manifests: Files<Manifest>,
+    /// Manifests that this process has written and not parsed yet.
+    written: Files<Vec<u8>>,
 }
 
 struct Files<T> {
@@ -44,7 +51,8 @@ impl<T: Send + Sync + 'static> Files<T> {
     fn new(limit: u64, size: fn(&T) -> usize) -> Self {
         // A file larger than the limit is cached too; otherwise each statement would parse it several times.
         let weight = move |_: &String, (_, bytes): &(Arc<T>, usize)| {
-            u32::try_from(((FILE_BYTES + bytes) as u64).min(limit / 2)).unwrap_or(u32::MAX)
+            u32::try_from(((FILE_BYTES + bytes) as u64).clamp(limit / MAX_FILES, limit / 2))
+                .unwrap_or(u32::MAX)
         };
         let cache =
             Cache::builder().eviction_policy(EvictionPolicy::lru()).max_capacity(limit).weigher(weight);
@@ -107,6 +115,7 @@ impl MetadataCache {
             heads: Files::new(limit / 16, table_bytes),
             lists: Files::new(limit / 16, |list| metadata_size::of_list(list)),
             manifests: Files::new(limit / 8 * 5, metadata_size::of_manifest),
+            written: Files::new(limit / 32, Vec::len),
         }
     }
 
@@ -156,9 +165,24 @@ impl MetadataCache {
         table: &'a TableMetadata,
         file: &'a ManifestFile,
     ) -> Reading<'a, Manifest> {
-        self.manifests
-            .get_or_read(key(io, &file.manifest_path), || manifest::load_of(io, table, file).boxed())
-            .boxed()
+        let read = move || async move {
+            match self.written.cache.remove(&key(io, &file.manifest_path)).await {
+                Some((bytes, _)) => manifest::parse_of(bytes, table, file).await,
+                None => manifest::load_of(io, table, file).await,
+            }
+        };
+        self.manifests.get_or_read(key(io, &file.manifest_path), move || read().boxed()).boxed()
+    }
+
+    /// Caches the content of a manifest that was just written, if it is small.
+    #[doc(hidden)]
+    pub fn keep_manifest(&self, io: &FileIO, location: &str, bytes: &[u8]) -> BoxFuture<'_, ()> {
+        match bytes.len() {
+            size @ ..=MAX_WRITTEN_BYTES => {
+                self.written.insert(key(io, location), bytes.to_vec(), size).boxed()
+            }
+            _ => std::future::ready(()).boxed(),
+        }
     }
 
     /// Caches a table version that was just written.
@@ -230,6 +254,16 @@ mod tests {
             ["a", "b", "c", "d"].map(|name| files.cache.contains_key(name)),
             [true, false, true, true]
         );
+    }
+
+    #[tokio::test]
+    async fn tiny_files_do_not_fill_a_large_cache() {
+        let files = Files::<()>::new(1 << 30, |()| 0);
+        for number in 0..MAX_FILES + 10 {
+            files.insert(number.to_string(), (), 0).await;
+        }
+        files.cache.run_pending_tasks().await;
+        assert_eq!(files.cache.entry_count(), MAX_FILES);
     }
 
     #[tokio::test]

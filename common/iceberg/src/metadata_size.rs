@@ -46,7 +46,11 @@ pub(crate) fn of_list(list: &[ManifestFile]) -> usize {
             file.partitions.iter().flatten().flat_map(|field| [&field.lower_bound, &field.upper_bound]);
         let bounds: usize =
             bounds.map(|bound| VALUE_BYTES + bound.as_ref().map_or(0, |bytes| bytes.len())).sum();
-        ENTRY_BYTES + file.manifest_path.len() + file.key_metadata.as_ref().map_or(0, Vec::len) + bounds
+        size_of::<ManifestFile>()
+            + VALUE_BYTES
+            + file.manifest_path.len()
+            + file.key_metadata.as_ref().map_or(0, Vec::len)
+            + bounds
     };
     list.iter().map(of_entry).sum()
 }

@@ -15,6 +15,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::{compression, metadata_forms, partitioning};
 
 const GZIP: [u8; 2] = [0x1F, 0x8B];
+/// Commits wait for the compression, and higher levels gain little on random ids.
+const GZIP_LEVEL: flate2::Compression = flate2::Compression::new(2);
 
 /// How much of a table's history a reader needs. Nearly all of a metadata file is history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,10 +120,7 @@ pub fn to_json(metadata: &TableMetadata) -> serde_json::Result<Value> {
 /// Compresses the result of [`encode`].
 #[doc(hidden)]
 pub async fn gzip(bytes: Vec<u8>) -> iceberg::Result<Vec<u8>> {
-    off_the_runtime(move || {
-        compression::read_bounded(GzEncoder::new(&*bytes, Default::default()), usize::MAX)
-    })
-    .await
+    off_the_runtime(move || compression::read_bounded(GzEncoder::new(&*bytes, GZIP_LEVEL), usize::MAX)).await
 }
 
 /// Makes the timestamps in the file's logs non-decreasing. Returns whether any was changed.

@@ -6,6 +6,7 @@ Each engine connects with the lines of its page in docs/how-to.
 import datetime
 import itertools
 import re
+from pathlib import Path
 
 import polars as pl
 import pyarrow as pa
@@ -13,6 +14,7 @@ import pyarrow.parquet as pq
 import pytest
 from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.table import StaticTable
 from pyiceberg.transforms import BucketTransform
 from pyiceberg.types import LongType
 
@@ -113,6 +115,18 @@ class Database:
         if engine:
             assert sorted(engine.rows(f"SELECT * FROM {table}")) == expected
 
+    def compress_metadata(self):
+        """Makes the metadata as large as that of a long history."""
+        self.table().transaction().set_properties(padding="x" * 140_000).commit_transaction()
+        assert self.table().metadata_location.endswith(".gz.metadata.json")
+
+    def directory(self):
+        """The table's local directory, once its version hint is current."""
+        table = self.table()
+        hint = Path(table.location().removeprefix("file://"), "metadata/version-hint.text")
+        wait_until(lambda: hint.exists() and hint.read_text() in table.metadata_location)
+        return table.location()
+
     def rows_at(self, ref):
         return as_lists(self.table().scan().use_ref(ref).to_arrow().to_pylist())
 
@@ -209,6 +223,35 @@ def test_a_sql_engine_signs_in(secured, kind, engine, sign_in):
         run(connection, f"CREATE TABLE {table} AS SELECT 1::BIGINT AS id")
         engine.rows(f"INSERT INTO with_{sign_in}.default.{table} VALUES (2)")
         assert as_lists(run(connection, f"SELECT * FROM {table}")) == [[1], [2]]
+
+
+@sql_engines
+def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, engine):
+    create_table(db, 1)
+    db.compress_metadata()
+    engine.rows(f"INSERT INTO t {values(2)}")
+    db.copy(3)
+    db.check(cities(1, 2, 3), engine)
+    if kind == "duckdb":
+        by_path = f"iceberg_scan('{db.directory()}')"
+    elif kind == "spark":
+        by_path = engine.register(db.table().metadata_location)
+    else:
+        engine.use("iceberg", "s")
+        engine.register(by_path := db.name, db.table().metadata_location)
+    assert sorted(engine.rows(f"SELECT * FROM {by_path}")) == cities(1, 2, 3)
+
+
+def test_python_libraries_read_compressed_metadata_and_a_property_turns_it_off(db):
+    create_table(db, 1)
+    db.compress_metadata()
+    db.copy(2)
+    by_path = StaticTable.from_metadata(db.directory())
+    assert as_lists(by_path.scan().to_arrow().to_pylist()) == cities(1, 2)
+    assert as_lists(pl.scan_iceberg(db.table().metadata_location).collect().to_dicts()) == cities(1, 2)
+    assert by_path.properties.keys() - db.table().properties.keys() == {"stevedore.loads.inline"}
+    db.table().transaction().set_properties({"write.metadata.compression-codec": "none"}).commit_transaction()
+    assert ".gz." not in db.table().metadata_location
 
 
 @sql_engines
@@ -636,6 +679,7 @@ def test_clickhouse_and_pyiceberg_change_a_table_on_s3(on_s3, moto, tmp_path):
         db.check(cities(2, 3, 4, 5, 6))
         assert db.consume("appended") == cities(6)
 
+        db.compress_metadata()
         clickhouse.rows(f"ALTER TABLE {name} UPDATE city = 'theirs' WHERE id = 2")
         clickhouse.rows(f"ALTER TABLE {name} ADD COLUMN size Nullable(Int64)")
         run(connection, "UPDATE t SET size = 30 WHERE id = 3")

@@ -106,6 +106,18 @@ def test_a_name_mapping_finds_no_source_column_in_large_files(db):
     assert db.rows("SELECT count(city), count(_row_source) FROM t WHERE source$row = id + 1") == [[70_000, 0]]
 
 
+def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, moto):
+    db.rows("CREATE TABLE t (id BIGINT, city VARCHAR)")
+    db.copy(1)
+    db.compress_metadata()
+    db.theirs(f"INSERT INTO {{t}} {values(2)}")
+    db.copy(3)
+    db.check_both(cities(1, 2, 3))
+    url = db.table().location().replace("s3:/", moto.meta.endpoint_url)
+    by_path = f"iceberg_scan('{db.directory()}')" if kind == "duckdb" else f"icebergS3('{url}', 'key', 'secret')"
+    assert db.theirs(f"SELECT * FROM {by_path}") == cities(1, 2, 3)
+
+
 def test_writes_between_loads(db, kind):
     db.rows("CREATE TABLE t (id BIGINT, city VARCHAR) AUTO_OPTIMIZE = FALSE")
     db.rows("CREATE STREAM appended ON TABLE t")

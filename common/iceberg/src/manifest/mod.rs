@@ -9,6 +9,8 @@ mod layout;
 mod mutations;
 mod writer;
 
+use std::sync::Arc;
+
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
 use iceberg::io::FileIO;
 use iceberg::spec::{Manifest, ManifestFile, PartitionField, PartitionSpec, TableMetadata};
@@ -43,6 +45,16 @@ pub(crate) async fn load_of(
     file: &ManifestFile,
 ) -> iceberg::Result<Manifest> {
     read(io, file, Layout::of(table, file)).await
+}
+
+/// Like [`load_of`], for a caller that has the file's content.
+pub(crate) async fn parse_of(
+    bytes: Arc<Vec<u8>>,
+    table: &TableMetadata,
+    file: &ManifestFile,
+) -> iceberg::Result<Manifest> {
+    let (layout, file) = (Layout::of(table, file), file.clone());
+    off_the_runtime(move || parse(&bytes, &file, layout)).await
 }
 
 async fn read(io: &FileIO, file: &ManifestFile, layout: Layout) -> iceberg::Result<Manifest> {

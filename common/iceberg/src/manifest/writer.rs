@@ -80,6 +80,13 @@ impl ManifestWriter {
     }
 
     pub async fn write(self) -> Result<ManifestFile> {
+        let (file, output, bytes) = self.encode().await?;
+        output.write(bytes.into()).await?;
+        Ok(file)
+    }
+
+    /// Like [`Self::write`], but leaves it to the caller to write the bytes.
+    pub async fn encode(self) -> Result<(ManifestFile, OutputFile, Vec<u8>)> {
         let Self { output, header, encoder, memory, .. } = self;
         let encode = async move {
             let file = encoder.write_manifest_file().await?;
@@ -88,8 +95,7 @@ impl ManifestWriter {
         let waited = || Error::new(ErrorKind::Unexpected, "writing to memory did not finish");
         let (file, bytes) = off_the_runtime(move || encode.now_or_never().ok_or_else(waited)?).await?;
         let (manifest_path, manifest_length) = (output.location().to_owned(), bytes.len().try_into()?);
-        output.write(bytes.into()).await?;
-        Ok(ManifestFile { manifest_path, manifest_length, ..file })
+        Ok((ManifestFile { manifest_path, manifest_length, ..file }, output, bytes))
     }
 }
 

@@ -71,6 +71,7 @@ impl<'a> RecordReader<'a> {
         }
         let since_ms = self.backup_ms - MAX_CLOCK_SKEW_MS;
         let mut stored = self.read_since(table, metadata, since_ms).await?;
+        stored.extend(load_record::inline(metadata)?.filter(|(name, _)| written_ms(name) >= Some(since_ms)));
         while let Some(name) = next.take() {
             let on_ms = written_ms(&name)
                 .ok_or_else(|| Error::bad_data(format!("'{name}' is not a valid name of a load record")))?;

@@ -98,6 +98,10 @@ impl EncodedMetadata {
 fn encode(metadata: &TableMetadata, last_field_id: i32, only_refs: bool) -> serde_json::Result<Vec<u8>> {
     let mut json = stevedore_iceberg::table_metadata::to_json(metadata)?;
     json["last-column-id"] = last_field_id.into();
+    // It has the locations of source files, which a table's users need not know.
+    if let Some(properties) = json.get_mut("properties").and_then(Value::as_object_mut) {
+        properties.remove(stevedore_tables::committer::INLINE_RECORD);
+    }
     let refs = json.get("refs").and_then(Value::as_object).into_iter().flat_map(|refs| refs.values());
     let named: HashSet<Option<i64>> = refs.map(|reference| reference["snapshot-id"].as_i64()).collect();
     if let Some(snapshots) = json.get_mut("snapshots").and_then(Value::as_array_mut) {

@@ -7,11 +7,12 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use iceberg::spec::{
     DataContentType, DataFile, ManifestContentType, ManifestFile, Schema, SchemaRef, StructType,
     TableMetadata,
 };
+use stevedore_iceberg::manifest::ManifestWriter;
 use stevedore_iceberg::{data_file_json, partitioning, source_bounds};
 use stevedore_types::{Error, Result};
 
@@ -97,36 +98,44 @@ impl AddedFiles {
 }
 
 impl Committer {
-    /// Writes the manifests that add the files.
+    /// Returns the manifests that add the files. The last one is left to the snapshot to write, which saves a round trip.
     pub(super) async fn write_added(
         &self,
         metadata: &TableMetadata,
-        snapshot: &NewSnapshot,
+        snapshot: &mut NewSnapshot,
         files: &AddedFiles,
     ) -> Result<Vec<ManifestFile>> {
-        let (schema, spec_id) = (&files.layout.schema, files.layout.spec_id);
-        let write = |chunk: &[Arc<str>]| {
-            let (chunk, layout) = (chunk.to_vec(), files.layout.clone());
-            async move {
-                let mut writer = self.manifest_writer(
-                    metadata,
-                    Some(snapshot),
-                    schema,
-                    spec_id,
-                    ManifestContentType::Data,
-                )?;
-                let filled = off_the_runtime(move || {
-                    for json in &chunk {
-                        writer.add_new(layout.parse(json)?).map_err(|e| failed("adding a data file", e))?;
-                    }
-                    Ok(writer)
-                });
-                write_manifest(filled.await?).await
-            }
-        };
+        let mut chunks = files.json.chunks(files_per_manifest(&files.layout.schema));
+        let Some(last) = chunks.next_back() else { return Ok(Vec::new()) };
+        let fill = |chunk| self.filled_writer(metadata, snapshot, files.layout.clone(), chunk);
         // Collect the futures first: a stream that creates them lazily is not `Send`.
-        let writes: Vec<_> = files.json.chunks(files_per_manifest(schema)).map(write).collect();
-        stream::iter(writes).buffered(CONCURRENCY).try_collect().await
+        let writes: Vec<_> = chunks.map(|chunk| fill(chunk.to_vec()).and_then(write_manifest)).collect();
+        let writes = stream::iter(writes).buffered(CONCURRENCY).try_collect::<Vec<_>>();
+        let last = fill(last.to_vec());
+        let last = async { last.await?.encode().await.map_err(|e| failed("writing a manifest", e)) };
+        let (mut manifests, (last, _, bytes)) = tokio::try_join!(writes, last)?;
+        snapshot.unwritten.push((last.manifest_path.clone(), bytes.into()));
+        manifests.push(last);
+        Ok(manifests)
+    }
+
+    async fn filled_writer(
+        &self,
+        metadata: &TableMetadata,
+        snapshot: &NewSnapshot,
+        layout: Arc<Layout>,
+        files: Vec<Arc<str>>,
+    ) -> Result<ManifestWriter> {
+        let content = ManifestContentType::Data;
+        let mut writer =
+            self.manifest_writer(metadata, Some(snapshot), &layout.schema, layout.spec_id, content)?;
+        off_the_runtime(move || {
+            for json in &files {
+                writer.add_new(layout.parse(json)?).map_err(|e| failed("adding a data file", e))?;
+            }
+            Ok(writer)
+        })
+        .await
     }
 }
 

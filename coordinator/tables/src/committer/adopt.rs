@@ -72,7 +72,9 @@ impl Committer {
             TableUpdate::AssignUuid { uuid },
             TableUpdate::SetLocation { location: directory.to_owned() },
             TableUpdate::SetProperties { updates: missing_log_properties(existing) },
-            TableUpdate::RemoveProperties { removals: vec![load_record::NEWEST.to_owned()] },
+            TableUpdate::RemoveProperties {
+                removals: vec![load_record::NEWEST.to_owned(), super::INLINE_RECORD.to_owned()],
+            },
         ];
         let metadata = apply_updates(existing, Some(location), &updates)?.metadata;
         let reader = self.importing(warehouse, &format!("{directory}/"));

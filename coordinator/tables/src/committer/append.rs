@@ -60,8 +60,8 @@ impl Committer {
     #[doc(hidden)]
     pub async fn plan_append(&self, metadata: &TableMetadataRef, append: &Append) -> Result<PendingCommit> {
         let (base, files) = self.prepare_base(metadata, append).await?;
-        let snapshot = NewSnapshot::new(&base.metadata, append.now_ms);
-        let added = self.write_added(&base.metadata, &snapshot, &files).await?;
+        let mut snapshot = NewSnapshot::new(&base.metadata, append.now_ms);
+        let added = self.write_added(&base.metadata, &mut snapshot, &files).await?;
         self.finish_append(base, &[append], snapshot, files.change().clone(), added).await
     }
 
@@ -95,11 +95,11 @@ impl Committer {
             }
         }
         let Some(first) = fitting.first() else { return Ok(GroupAppend { pending: None, rejected }) };
-        let snapshot = NewSnapshot::new(metadata, first.now_ms);
+        let mut snapshot = NewSnapshot::new(metadata, first.now_ms);
         let mut added = Vec::new();
         let mut change = Change::default();
         for files in by_schema.values() {
-            added.extend(self.write_added(metadata, &snapshot, files).await?);
+            added.extend(self.write_added(metadata, &mut snapshot, files).await?);
             change.added_too(files.change());
         }
         let base =
@@ -190,21 +190,19 @@ impl Committer {
             properties.extend(one.or(several).map(|jobs| (key.to_owned(), jobs)));
         }
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
-        let record = NewRecord::of(self, &base.metadata, appends, now_ms)?;
-        let recorded = async {
-            match &record {
-                Some(record) => self.write_record(record).await.map(Some),
-                None => Ok(None),
-            }
-        };
-        let (recorded, list) =
-            tokio::try_join!(recorded, self.write_manifest_list(&base.metadata, &snapshot, manifests))?;
+        let record = NewRecord::of(self.level()?, &base.metadata, appends, now_ms)?;
+        // The metadata file must wait for these, because some engines find the newest version by listing the directory.
+        let ((), recorded, list) = tokio::try_join!(
+            self.write_remaining(&base.metadata, &snapshot),
+            self.write_record(&record),
+            self.write_manifest_list(&base.metadata, &snapshot, manifests)
+        )?;
         written.extend(recorded);
         written.push(list.clone());
-        let properties = record.map(|record| record.property).into_iter().collect();
         let mut updates = base.updates;
-        let added = snapshot.updates(&base.metadata, list, summary, properties);
+        let added = snapshot.updates(&base.metadata, list, summary);
         updates.extend(added.map_err(|e| failed("building table metadata", e))?);
+        updates.extend(record.updates);
         Ok(PendingCommit { written, ..PendingCommit::new(&base.current, updates, totals) })
     }
 }

@@ -1,9 +1,11 @@
 //! Checks that the files which a version adds to its table still exist.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use iceberg::spec::ManifestStatus;
+use iceberg::spec::{ManifestStatus, TableMetadata};
 use stevedore_types::Result;
 
+use super::inline_record::InlineRecord;
+use super::load_record::Line;
 use super::{Committer, failed, load_record};
 
 /// Files checked concurrently.
@@ -21,11 +23,9 @@ impl Committer {
         else {
             return Ok(true);
         };
-        let record =
-            load_record::newest(&metadata).filter(|name| Some(*name) != load_record::newest(&parent));
-        let mut files = vec![snapshot.manifest_list().to_owned()];
-        files.extend(record.map(|name| load_record::location(&metadata, name)));
-        if !self.all_exist(files).await? {
+        if !self.exists(snapshot.manifest_list()).await?
+            || !self.has_added_records(&metadata, &parent).await?
+        {
             return Ok(false);
         }
         let mut manifests = self.manifests_of(&metadata, snapshot).await?;
@@ -40,6 +40,19 @@ impl Committer {
             files.extend(added.map(|entry| entry.file_path().to_owned()));
         }
         self.all_exist(files).await
+    }
+
+    async fn has_added_records(&self, metadata: &TableMetadata, parent: &TableMetadata) -> Result<bool> {
+        let name = load_record::newest(metadata).filter(|name| Some(*name) != load_record::newest(parent));
+        let Some(name) = name else { return Ok(true) };
+        let Some(mut lines) = self.read_record(metadata, name).await? else { return Ok(false) };
+        match (lines.next().transpose()?, InlineRecord::of(parent)) {
+            // The commit has moved its parent's inline record to a file.
+            (Some(Line::After(previous)), Some(inline)) if previous != inline.previous => {
+                self.exists(&load_record::location(metadata, &previous)).await
+            }
+            _ => Ok(true),
+        }
     }
 
     pub(crate) async fn exists(&self, location: &str) -> Result<bool> {

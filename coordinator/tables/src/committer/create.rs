@@ -53,6 +53,7 @@ impl Committer {
         let location = MetadataLocation::try_new_with_metadata(&metadata)
             .map_err(|e| failed("naming table metadata", e))?;
         let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
+        self.cache.keep_table(metadata_location.clone(), metadata.clone()).await;
         Ok(Created { metadata, metadata_location, schema })
     }
 }

@@ -405,9 +405,9 @@ impl Committer {
             if has_new_snapshot { new_files().reader } else { self.clone() }.totals(&metadata).await?;
         let mut pending = PendingCommit::new(base, updates, totals);
         if commit.replaces() {
-            let record = NewRecord::forgetting(self, base, now_ms)?;
-            pending.written.push(self.write_record(&record).await?);
-            pending.updates.push(TableUpdate::SetProperties { updates: [record.property].into() });
+            let record = NewRecord::forgetting(self.level()?, base, now_ms)?;
+            pending.written.extend(self.write_record(&record).await?);
+            pending.updates.extend(record.updates);
         }
         Ok(Some(ExternalPlan { pending, metadata, replaces: commit.replaces(), privileges }))
     }

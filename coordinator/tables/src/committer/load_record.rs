@@ -2,12 +2,14 @@
 //!
 //! Each commit that loads files or advances streams writes a record next to the table. A record is compressed JSON lines, and
 //! its name begins with the time. A table property names the newest record, and each record names the previous one. Any
-//! version of the table therefore leads to its whole load history, as far back as records are kept.
+//! version of the table therefore leads to its whole load history, as far back as records are kept. Small commits in quick
+//! succession share a record (`inline_record`).
 
 use std::fmt::Display;
 use std::io::{BufRead, BufReader, BufWriter, Cursor, Read, Write};
 
 use bytes::Bytes;
+use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
 use stevedore_state::external_catalogs::Link;
@@ -21,6 +23,7 @@ use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use super::inline_record::{INLINE_RECORD, InlineRecord};
 use super::{Append, Committer, failed};
 
 /// The table property that names the newest record.
@@ -152,61 +155,95 @@ pub fn written_ms_of_path(path: &str) -> Option<UnixMillis> {
     if folder.ends_with(&format!("/{FOLDER}")) { written_ms(name) } else { None }
 }
 
-/// The record that a commit will write, and the table property that names it.
+/// The record files that a commit will write, and the updates of the table properties that lead to them.
+#[derive(Default)]
 pub(super) struct NewRecord {
-    location: String,
-    bytes: Bytes,
-    pub(super) property: (String, String),
+    pub(super) files: Vec<(String, Bytes)>,
+    pub(super) updates: Vec<TableUpdate>,
 }
 
 impl NewRecord {
-    /// Returns `None` if the commit has nothing to record.
+    /// Empty if the commit has nothing to record. `level` is the cluster's feature level.
     pub(super) fn of(
-        committer: &Committer,
+        level: u32,
         metadata: &TableMetadata,
         appends: &[&Append],
         now_ms: UnixMillis,
-    ) -> Result<Option<Self>> {
-        let is_forgotten = appends.iter().any(|append| matches!(append.loads, Loads::Forgotten));
-        if !is_forgotten && appends.iter().all(|append| matches!(append.loads, Loads::None)) {
-            return Ok(None);
-        }
-        let mut first = LineWriter::new()?;
-        match newest(metadata) {
-            _ if is_forgotten => first.add(&Line::Forgotten)?,
-            Some(before) => first.add(&Line::After(before.to_owned()))?,
-            None => {}
-        }
-        let mut bytes = first.finish()?.to_vec();
+    ) -> Result<Self> {
+        let (mut record, mut loads, mut is_forgotten) = (Self::default(), Vec::new(), false);
         for append in appends {
-            if let Loads::Of(lines) = &append.loads {
-                bytes.extend_from_slice(lines);
+            match &append.loads {
+                Loads::Of(lines) => loads.extend_from_slice(lines),
+                Loads::Forgotten => is_forgotten = true,
+                Loads::None => {}
             }
         }
-        Self::with(committer, metadata, bytes.into(), now_ms).map(Some)
+        let name = new_name(level, now_ms);
+        if is_forgotten {
+            return record.in_file(metadata, name, Some(Line::Forgotten), &loads);
+        }
+        if loads.is_empty() {
+            return Ok(record);
+        }
+        let mut previous = newest(metadata).map(str::to_owned);
+        if let Some(inline) = InlineRecord::of(metadata) {
+            if let Some(extended) = inline.extended(&name, &loads) {
+                return Ok(record.inline(extended));
+            }
+            // Each attempt needs a name of its own, because one that fails deletes its files.
+            let stored = new_name(level, written_ms(&inline.name).unwrap_or(now_ms));
+            record.files.push((location(metadata, &stored), inline.to_file()?));
+            previous = Some(stored);
+        }
+        let inline = previous
+            .as_deref()
+            .filter(|_| level >= 3)
+            .and_then(|previous| InlineRecord::new(&name, previous, &loads));
+        match inline {
+            Some(inline) => Ok(record.inline(inline)),
+            None => record.in_file(metadata, name, previous.map(Line::After), &loads),
+        }
     }
 
     /// The record of a commit that clears the load history and loads nothing.
-    pub(super) fn forgetting(
-        committer: &Committer,
-        metadata: &TableMetadata,
-        now_ms: UnixMillis,
-    ) -> Result<Self> {
-        let mut lines = LineWriter::new()?;
-        lines.add(&Line::Forgotten)?;
-        Self::with(committer, metadata, lines.finish()?, now_ms)
+    pub(super) fn forgetting(level: u32, metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
+        Self::default().in_file(metadata, new_name(level, now_ms), Some(Line::Forgotten), &[])
     }
 
-    fn with(
-        committer: &Committer,
+    fn in_file(
+        mut self,
         metadata: &TableMetadata,
-        bytes: Bytes,
-        now_ms: UnixMillis,
+        name: String,
+        first: Option<Line>,
+        loads: &[u8],
     ) -> Result<Self> {
-        let prefix = if committer.level()? >= 3 { HIDDEN } else { "" };
-        let name = format!("{prefix}{:013}-{}", now_ms.max(0), Uuid::new_v4().simple());
-        Ok(Self { location: location(metadata, &name), bytes, property: (NEWEST.to_owned(), name) })
+        let mut lines = LineWriter::new()?;
+        first.iter().try_for_each(|line| lines.add(line))?;
+        self.files.push((location(metadata, &name), [&lines.finish()?, loads].concat().into()));
+        self.updates.push(TableUpdate::SetProperties { updates: [(NEWEST.to_owned(), name)].into() });
+        if metadata.properties().contains_key(INLINE_RECORD) {
+            self.updates.push(TableUpdate::RemoveProperties { removals: vec![INLINE_RECORD.to_owned()] });
+        }
+        Ok(self)
     }
+
+    fn inline(mut self, record: InlineRecord) -> Self {
+        let updates =
+            [(INLINE_RECORD.to_owned(), record.to_property()), (NEWEST.to_owned(), record.name)].into();
+        self.updates.push(TableUpdate::SetProperties { updates });
+        self
+    }
+}
+
+fn new_name(level: u32, now_ms: UnixMillis) -> String {
+    let prefix = if level >= 3 { HIDDEN } else { "" };
+    format!("{prefix}{:013}-{}", now_ms.max(0), Uuid::new_v4().simple())
+}
+
+/// The name and content of the newest record, if the metadata holds it instead of a file.
+#[doc(hidden)]
+pub fn inline(metadata: &TableMetadata) -> Result<Option<(String, Bytes)>> {
+    InlineRecord::of(metadata).map(|record| Ok((record.name.clone(), record.to_file()?))).transpose()
 }
 
 /// The directory of a table's records.
@@ -233,13 +270,15 @@ pub fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item = Resu
 }
 
 impl Committer {
-    /// Writes a record, and returns its location.
-    pub(super) async fn write_record(&self, record: &NewRecord) -> Result<String> {
-        let table = record.location.rsplit_once(&format!("{FOLDER}/")).map_or("", |(table, _)| table);
-        let write =
-            async { self.files.only(table).new_output(&record.location)?.write(record.bytes.clone()).await };
-        write.await.map_err(|e| failed(&format!("writing {}", record.location), e))?;
-        Ok(record.location.clone())
+    /// Writes the files of a record, and returns their locations.
+    pub(super) async fn write_record(&self, record: &NewRecord) -> Result<Vec<String>> {
+        let write = |(location, bytes): (String, Bytes)| async move {
+            let table = location.rsplit_once(&format!("{FOLDER}/")).map_or("", |(table, _)| table);
+            let write = async { self.files.only(table).new_output(&location)?.write(bytes).await };
+            write.await.map_err(|e| failed(&format!("writing {location}"), e))?;
+            Ok(location)
+        };
+        futures::future::try_join_all(record.files.clone().into_iter().map(write)).await
     }
 
     /// The lines of a record; `None` if it no longer exists.
@@ -252,6 +291,9 @@ impl Committer {
         name: &str,
     ) -> Result<Option<impl Iterator<Item = Result<Line>> + use<>>> {
         let location = location(metadata, name);
+        if let Some((_, bytes)) = inline(metadata)?.filter(|(inline, _)| inline == name) {
+            return lines(location, bytes).map(Some);
+        }
         let io = self.files.table(metadata)?;
         let read = async {
             let input = io.new_input(&location)?;

@@ -122,6 +122,21 @@ impl Committer {
             .map_err(|e| failed("binding the partition spec", e))
     }
 
+    /// Writes the snapshot's remaining manifests, and caches them for the next compaction.
+    pub(super) async fn write_remaining(
+        &self,
+        metadata: &TableMetadata,
+        snapshot: &NewSnapshot,
+    ) -> Result<()> {
+        let io = self.files.table(metadata)?;
+        for (location, bytes) in &snapshot.unwritten {
+            let write = async { io.new_output(location)?.write(bytes.clone()).await };
+            write.await.map_err(|e| failed("writing a manifest", e))?;
+            self.cache.keep_manifest(&io, location, bytes).await;
+        }
+        Ok(())
+    }
+
     pub(super) async fn write_manifest_list(
         &self,
         metadata: &TableMetadata,

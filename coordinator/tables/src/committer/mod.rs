@@ -31,6 +31,7 @@ mod files;
 #[doc(hidden)]
 pub mod gc;
 mod history;
+mod inline_record;
 mod live_files;
 pub mod load_record;
 mod manifests;
@@ -84,6 +85,8 @@ use iceberg::MetadataLocation;
 use iceberg::compression::CompressionCodec;
 use iceberg::io::FileIO;
 use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
+#[doc(hidden)]
+pub use inline_record::INLINE_RECORD;
 pub use live_files::LiveFile;
 pub use load_record::Loads;
 use merges::Merges;
@@ -134,6 +137,9 @@ pub const METADATA_SUFFIX: &str = ".metadata.json";
 const DELETES: usize = 16;
 /// Memory for parsed metadata.
 const CACHE_BYTES: u64 = 128 << 20;
+/// Larger metadata is compressed, unless the table has [`COMPRESSION_CODEC`]. This is about 170 snapshots.
+const MAX_UNCOMPRESSED_BYTES: usize = 128 << 10;
+const COMPRESSION_CODEC: &str = "write.metadata.compression-codec";
 
 /// A version of a table that is written, but not committed yet.
 #[derive(Debug, Clone)]
@@ -307,8 +313,7 @@ impl Committer {
         mut written: Vec<String>,
     ) -> Result<Prepared> {
         let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
-        let (metadata, json_bytes) = self.write_json(metadata, location).await?;
-        let metadata_location = location.to_string();
+        let (metadata, metadata_location, json_bytes) = self.write_json(metadata, location).await?;
         written.push(metadata_location.clone());
         let prepared = Prepared {
             table_uuid: metadata.uuid().to_string(),
@@ -331,21 +336,22 @@ impl Committer {
         Ok(prepared)
     }
 
-    /// Writes metadata. Returns it as readers will see it, and its location.
+    /// Writes metadata. Returns it as readers will see it, and its location, whose suffix changes if it is compressed.
     async fn write_metadata(
         &self,
         metadata: TableMetadata,
         location: &MetadataLocation,
     ) -> Result<(TableMetadata, String)> {
-        Ok((self.write_json(metadata, location).await?.0, location.to_string()))
+        let (metadata, location, _) = self.write_json(metadata, location).await?;
+        Ok((metadata, location))
     }
 
-    /// Like [`Self::write_metadata`], but returns the uncompressed size.
+    /// Like [`Self::write_metadata`], but also returns the uncompressed size.
     async fn write_json(
         &self,
         metadata: TableMetadata,
         location: &MetadataLocation,
-    ) -> Result<(TableMetadata, usize)> {
+    ) -> Result<(TableMetadata, String, usize)> {
         let metadata = match &self.cluster {
             Some(Cluster(replica)) if !replica.clock().skipped().is_zero() => {
                 snapshot::at_clock_time(metadata, replica.now_ms())
@@ -365,20 +371,23 @@ impl Committer {
             ))
             .hint("expire snapshots, or remove large properties"));
         }
+        let mut compresses = location.compression_codec() != CompressionCodec::None;
+        let mut location = location.to_string();
+        if json_bytes > MAX_UNCOMPRESSED_BYTES
+            && !compresses
+            && !metadata.properties().contains_key(COMPRESSION_CODEC)
+            && self.level()? >= 3
+        {
+            // Other engines detect compression by the name.
+            location.insert_str(location.len() - METADATA_SUFFIX.len(), ".gz");
+            compresses = true;
+        }
         let write = async {
-            let bytes = match location.compression_codec() {
-                CompressionCodec::None => bytes,
-                // A table property requests compression.
-                _ => table_metadata::gzip(bytes).await?,
-            };
-            self.files
-                .beside(&location.to_string())
-                .new_output(location.to_string())?
-                .write(bytes.into())
-                .await
+            let bytes = if compresses { table_metadata::gzip(bytes).await? } else { bytes };
+            self.files.beside(&location).new_output(&location)?.write(bytes.into()).await
         };
         write.await.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
-        Ok((metadata, json_bytes))
+        Ok((metadata, location, json_bytes))
     }
 }
 

@@ -23,10 +23,10 @@ impl Committer {
         let (base, files) = self.prepare_base(metadata, append).await?;
         let live = self.live_manifests(&base.metadata).await?;
         // No rows are carried over.
-        let snapshot = NewSnapshot::new(&base.metadata, append.now_ms).keeping_lineage();
+        let mut snapshot = NewSnapshot::new(&base.metadata, append.now_ms).keeping_lineage();
         let mut written = Vec::new();
         let mut change = files.change().clone();
-        let added = self.write_added(&base.metadata, &snapshot, &files).await?;
+        let added = self.write_added(&base.metadata, &mut snapshot, &files).await?;
         written.extend(added.iter().map(|manifest| manifest.manifest_path.clone()));
         let mut removal = Removal::new(self, &base.metadata, &snapshot, &mut change);
         let mut loaded = self.load_manifests(metadata, &live);

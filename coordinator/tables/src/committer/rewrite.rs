@@ -50,11 +50,11 @@ impl Committer {
             None => 0,
             Some(id) => metadata.snapshot_by_id(id).ok_or_else(moved)?.sequence_number(),
         };
-        let snapshot = NewSnapshot::new(metadata, append.now_ms).keeping_lineage();
+        let mut snapshot = NewSnapshot::new(metadata, append.now_ms).keeping_lineage();
         let mut change = files.change().clone();
         let removal = Removal::new(self, metadata, &snapshot, &mut change);
         let (replacing, kept) = self.without(metadata, removed, seen, removal).await?;
-        let mut manifests = self.write_added(metadata, &snapshot, &files).await?;
+        let mut manifests = self.write_added(metadata, &mut snapshot, &files).await?;
         manifests.extend(replacing);
         let written = locations(&manifests);
         manifests.extend(kept);

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use bytes::Bytes;
 use iceberg::TableUpdate;
 use iceberg::spec::{
     DataContentType, DataFile, FormatVersion, ManifestContentType, ManifestFile, Operation, Snapshot, Struct,
@@ -111,6 +112,8 @@ pub(super) struct NewSnapshot {
     pub(super) sequence_number: i64,
     /// In format version 3: the first row id that it assigns, and how many.
     pub(super) row_ids: Option<(u64, u64)>,
+    /// The locations and contents of manifests that are written together with the manifest list.
+    pub(super) unwritten: Vec<(String, Bytes)>,
     timestamp_ms: UnixMillis,
     keeps_lineage: bool,
 }
@@ -132,6 +135,7 @@ impl NewSnapshot {
             // Leaders' clocks differ; the table's history must not run backwards.
             timestamp_ms: now_ms.max(metadata.last_updated_ms()),
             keeps_lineage: false,
+            unwritten: Vec::new(),
         }
     }
 
@@ -194,13 +198,12 @@ impl NewSnapshot {
         Summary { operation, additional_properties: properties }
     }
 
-    /// The updates that make this snapshot the current one, and set these properties.
+    /// The updates that make this snapshot the current one.
     pub(super) fn updates(
         self,
         metadata: &TableMetadata,
         manifest_list: String,
         summary: Summary,
-        properties: HashMap<String, String>,
     ) -> iceberg::Result<Vec<TableUpdate>> {
         let snapshot = Snapshot::builder()
             .with_snapshot_id(self.id)
@@ -214,11 +217,7 @@ impl NewSnapshot {
             Some((first, count)) => snapshot.with_row_range(first, count).build(),
             None => snapshot.build(),
         };
-        let mut updates = table_updates::for_snapshot(metadata, snapshot)?;
-        if !properties.is_empty() {
-            updates.push(TableUpdate::SetProperties { updates: properties });
-        }
-        Ok(updates)
+        table_updates::for_snapshot(metadata, snapshot)
     }
 }
 

@@ -10,14 +10,15 @@ use iceberg::spec::{
     SnapshotReference, SnapshotRetention, Struct, TableMetadata, Transform, serialize_data_file_to_json,
 };
 use iceberg::table::Table;
+use stevedore_state::streams::StreamMove;
 use stevedore_types::ErrorKind;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::file_identity::FileVersion;
-use stevedore_types::ids::FileIndex;
+use stevedore_types::ids::{FileIndex, StreamId};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
-use super::load_record::{Line, LineWriter, LoadedFile};
+use super::load_record::{Line, LineWriter, LoadedFile, NewRecord};
 use super::merges::SMALL_MANIFESTS_MAX;
 use super::*;
 
@@ -156,6 +157,71 @@ fn record(paths: &[&str]) -> Loads {
     Loads::Of(lines.finish().unwrap())
 }
 
+/// The loads of each record, newest record first.
+async fn load_history(committer: &Committer, metadata: &TableMetadata) -> Vec<Vec<String>> {
+    let (mut records, mut next) = (Vec::new(), load_record::newest(metadata).map(str::to_owned));
+    while let Some(name) = next.take() {
+        let mut loads = Vec::new();
+        for line in committer.read_record(metadata, &name).await.unwrap().unwrap() {
+            match line.unwrap() {
+                Line::After(before) => next = Some(before),
+                Line::File(file) => loads.push(file.path),
+                line => loads.push(format!("{line:?}")),
+            }
+        }
+        records.push(loads);
+    }
+    records
+}
+
+#[tokio::test]
+async fn inline_records_keep_the_same_history_in_fewer_files() {
+    let warehouse = Warehouse::new();
+    let committer = &warehouse.committer;
+    let created = warehouse.create(vec![]).await.metadata;
+    let mut consumes = LineWriter::new().unwrap();
+    consumes.add(&Line::Stream(StreamMove { stream: StreamId(1), from: None, to: Some(1) })).unwrap();
+    let half = "x".repeat(9_000);
+    // The minute, the loads of a group commit, and the files that it writes at level 3.
+    let commits = [
+        (0, vec![record(&["first"])], 1),
+        (1, vec![record(&["a"]), record(&["b"])], 0),
+        (1, vec![Loads::None], 0),
+        (2, vec![record(&[&half])], 0),
+        (2, vec![record(&[&half])], 1),
+        (3, vec![record(&[&half, &half])], 2),
+        (9, vec![record(&["line\nbreak"])], 0),
+        (10, vec![record(&["next period"])], 1),
+        (11, vec![Loads::Of(consumes.finish().unwrap())], 2),
+        (12, vec![record(&["c"])], 0),
+        (60, vec![record(&["much later"])], 2),
+        (61, vec![record(&["d"])], 0),
+        (62, vec![Loads::Forgotten], 1),
+        (63, vec![record(&["e"])], 0),
+    ];
+    let mut tables = [(2, created.clone()), (3, created.clone())];
+    for (minute, loads, files) in commits {
+        let appends =
+            Vec::from_iter(loads.into_iter().map(|loads| Append { loads, ..append(&created, "j", vec![]) }));
+        let mut histories = Vec::new();
+        for (level, metadata) in &mut tables {
+            let attempt =
+                || NewRecord::of(*level, metadata, &Vec::from_iter(&appends), minute * 60_000).unwrap();
+            let (won, lost) = (attempt(), attempt());
+            let written = committer.write_record(&won).await.unwrap();
+            committer.discard_files(&committer.write_record(&lost).await.unwrap()).await;
+            *metadata = pending::apply_updates(metadata, None, &won.updates).unwrap().metadata;
+            match level {
+                2 => assert!(!metadata.properties().contains_key(INLINE_RECORD)),
+                _ => assert_eq!(written.len(), files, "minute {minute}"),
+            }
+            histories
+                .push(Vec::from_iter(load_history(committer, metadata).await.into_iter().rev().flatten()));
+        }
+        assert_eq!(histories[0], histories[1], "minute {minute}");
+    }
+}
+
 #[tokio::test]
 async fn each_version_links_to_its_full_load_history() {
     let warehouse = Warehouse::new();
@@ -172,18 +238,7 @@ async fn each_version_links_to_its_full_load_history() {
     let last = committer.append(&rebased, &append(metadata, "e", vec![])).await.unwrap().metadata_location;
 
     let recorded = async |location: &str| {
-        let metadata = committer.load(location).await.unwrap();
-        let (mut recorded, mut next) = (Vec::new(), load_record::newest(&metadata).map(str::to_owned));
-        while let Some(name) = next.take() {
-            for line in committer.read_record(&metadata, &name).await.unwrap().unwrap() {
-                match line.unwrap() {
-                    Line::After(before) => next = Some(before),
-                    Line::File(file) => recorded.push(file.path),
-                    line => recorded.push(format!("{line:?}")),
-                }
-            }
-        }
-        recorded
+        load_history(committer, &committer.load(location).await.unwrap()).await.concat()
     };
     assert_eq!(recorded(&last).await, ["a.csv", "b.csv", "d.csv"]);
     assert_eq!(recorded(&won).await, ["b.csv", "d.csv"]);
