@@ -5,6 +5,7 @@
 //! indexes of a lost cluster and of its restored successor cannot be compared.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -25,6 +26,8 @@ use uuid::Uuid;
 
 /// How far another coordinator's clock may be ahead of the leader's clock, which timestamps table versions.
 pub(crate) const CLOCK_SKEW_MS: i64 = 5_000;
+/// For this long after a checkpoint, only version hints may confirm the commits to the tables of pipes.
+pub(crate) const MAX_DEFERRAL: Duration = Duration::from_secs(60);
 const SUFFIX: &str = ".json.zst";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +51,9 @@ pub(crate) struct TableState {
     pub(crate) id: TableId,
     pub(crate) description: Description,
     pub(crate) metadata_location: String,
+    /// From feature level 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_pipe: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +95,8 @@ impl Checkpoint {
     /// Reads every table, stream and pipe. Blocks.
     pub(crate) fn of(view: &dyn ReadView, taken_on_ms: UnixMillis) -> Result<Self> {
         let (mut tables, mut streams) = (Vec::new(), Vec::new());
+        let pipes = (feature_level(view)? >= 3).then(|| pipes::pipes(view)).transpose()?;
+        let with_pipes: BTreeSet<Uuid> = pipes.iter().flatten().map(|pipe| pipe.scope.ledger.0).collect();
         for database in catalog::databases(view)? {
             for table in catalog::tables(view, database.id)? {
                 let description = Description::of(&table, &database.name);
@@ -96,6 +104,7 @@ impl Checkpoint {
                     id: table.id,
                     description,
                     metadata_location: table.metadata_location,
+                    has_pipe: with_pipes.contains(&table.uuid),
                 });
             }
             for stream in streams::streams_of(view, database.id)? {
@@ -109,10 +118,23 @@ impl Checkpoint {
             live_jobs: jobs::live_jobs(view)?.into_iter().collect(),
             tables,
             streams,
-            pipes: (feature_level(view)? >= 3)
-                .then(|| pipes::pipes(view)?.iter().map(PipeState::of).collect::<Result<_>>())
-                .transpose()?,
+            pipes: pipes.map(|pipes| pipes.iter().map(PipeState::of).collect::<Result<_>>()).transpose()?,
         })
+    }
+
+    /// Whether nothing but the versions of the tables of pipes differs from an older checkpoint.
+    pub(crate) fn has_only_pipe_commits_since(&self, old: &Self) -> bool {
+        let is_alike = |(new, old): (&TableState, &TableState)| {
+            new == old || (new.has_pipe && old.has_pipe && new.description == old.description)
+        };
+        (self.tables.len(), &self.streams, &self.pipes) == (old.tables.len(), &old.streams, &old.pipes)
+            && self.tables.iter().zip(&old.tables).all(is_alike)
+    }
+
+    /// Whether the checkpoint can be current although it lacks a table's commit at this time.
+    pub(crate) fn may_lack(&self, table: Uuid, committed_ms: UnixMillis) -> bool {
+        committed_ms <= self.taken_on_ms + MAX_DEFERRAL.as_millis() as i64 + 2 * CLOCK_SKEW_MS
+            && self.tables.iter().any(|state| state.has_pipe && state.description.uuid == table)
     }
 
     pub(crate) fn encode(&self) -> Result<Bytes> {

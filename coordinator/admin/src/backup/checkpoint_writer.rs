@@ -2,6 +2,8 @@
 //!
 //! The leader writes one after each change. Any coordinator writes one on request, before it acknowledges a statement whose
 //! effect a restore could not detect otherwise ([`Replica::checkpoint_requests`]).
+//!
+//! Busy pipes are the exception. Version hints confirm their commits, so one checkpoint per [`MAX_DEFERRAL`] is enough.
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint};
+use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint, MAX_DEFERRAL};
 
 /// From this feature level on every possible leader writes checkpoints, so a restore can rely on the newest.
 const LEVEL: u32 = 2;
@@ -25,6 +27,8 @@ const LEVEL: u32 = 2;
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The unused intervals that can be saved up for a burst of commits.
 const BURST: Duration = Duration::from_secs(8);
+/// The commits of pipes that each get a checkpoint after a quiet time.
+const PIPE_BURST: u32 = 10;
 /// The pause after reading the catalog, as a multiple of the time that took.
 const PAUSE_FACTOR: u32 = 20;
 /// A checkpoint without changes still proves that older uncommitted versions have failed.
@@ -43,6 +47,8 @@ pub async fn keep(replica: Replica, warehouse: Store, shutdown: CancellationToke
         wrote_for,
         next_write: Instant::now().checked_sub(BURST).unwrap_or_else(Instant::now),
         is_failing: false,
+        pipe_budget_full_at: None,
+        deferred_until: None,
     };
     shutdown.run_until_cancelled(async { tokio::join!(writer.run(), clean_up(&warehouse, founders)) }).await;
 }
@@ -67,6 +73,10 @@ struct Writer {
     wrote_for: watch::Sender<String>,
     next_write: Instant,
     is_failing: bool,
+    /// When pipes can have a whole burst of checkpoints again. Like the next field, it follows the cluster's clock.
+    pipe_budget_full_at: Option<Instant>,
+    /// Set while the last checkpoint lacks commits.
+    deferred_until: Option<Instant>,
 }
 
 impl Writer {
@@ -88,8 +98,9 @@ impl Writer {
                 }
                 () = ticks.tick() => {
                     let now = timer.now();
+                    is_due |= self.deferred_until.take_if(|until| *until <= now).is_some();
                     if !leads {
-                        refresh_at = now;
+                        (refresh_at, self.written) = (now, None);
                     } else if refresh_at <= now {
                         (is_due, self.written, self.founder) = (true, None, None);
                         refresh_at = now + REFRESH_INTERVAL;
@@ -98,7 +109,7 @@ impl Writer {
                 }
             }
             waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-            is_due = !self.try_write().await;
+            is_due = !self.try_write(waiting.is_empty() && !self.is_failing).await;
             if is_due {
                 retry_at = Instant::now() + RETRY_INTERVAL;
             }
@@ -122,10 +133,10 @@ impl Writer {
         }
     }
 
-    /// Returns whether the warehouse's checkpoint is current afterwards.
-    async fn try_write(&mut self) -> bool {
+    /// Returns whether the warehouse's checkpoint is current enough afterwards.
+    async fn try_write(&mut self, may_defer: bool) -> bool {
         pause_point("checkpoint").await;
-        let result = self.write().await;
+        let result = self.write(may_defer).await;
         if let Err(error) = &result
             && !self.is_failing
         {
@@ -135,7 +146,19 @@ impl Writer {
         result.unwrap_or(false)
     }
 
-    async fn write(&mut self) -> Result<bool> {
+    /// Returns whether pipes may have another checkpoint now. Otherwise schedules it.
+    fn take_pipe_budget(&mut self) -> bool {
+        let now = self.replica.timer().now();
+        let full_at = self.pipe_budget_full_at.map_or(now, |at| at.max(now));
+        let wait = (full_at - now).saturating_sub(MAX_DEFERRAL * (PIPE_BURST - 1));
+        match wait.is_zero() {
+            true => self.pipe_budget_full_at = Some(full_at + MAX_DEFERRAL),
+            false => self.deferred_until = Some(now + wait),
+        }
+        wait.is_zero()
+    }
+
+    async fn write(&mut self, may_defer: bool) -> Result<bool> {
         if self.replica.level()? < LEVEL {
             return Ok(false);
         }
@@ -162,8 +185,13 @@ impl Writer {
         }) {
             return Ok(true);
         }
+        let is_optional =
+            may_defer && self.written.as_ref().is_some_and(|old| new.has_only_pipe_commits_since(old));
+        if is_optional && !self.take_pipe_budget() {
+            return Ok(true);
+        }
         self.warehouse.put(&checkpoint::path(&founder, applied), bytes).await?;
-        self.written = Some(new);
+        (self.written, self.deferred_until) = (Some(new), None);
         self.wrote_for.send_replace(founder);
         Ok(true)
     }

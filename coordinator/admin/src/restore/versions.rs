@@ -89,7 +89,7 @@ pub(super) fn jobs_of(metadata: &TableMetadata) -> Vec<JobId> {
 pub(super) struct FoundVersion {
     pub(super) location: String,
     pub(super) metadata: Arc<TableMetadata>,
-    /// The version hint is ahead of the checkpoint, which may then lack other changes too.
+    /// The version hint is unexpectedly ahead of the checkpoint, which may then lack other changes too.
     pub(super) is_hint_ahead: bool,
     /// Describes an unconfirmed commit, whether it was kept or not.
     pub(super) unconfirmed: Option<String>,
@@ -149,9 +149,11 @@ impl Versions<'_> {
             unconfirmed = Some(format!("{}; the restore {choice} its changes", version.describe()));
             break;
         }
+        let confirmed = self.committer.load(&first).await?;
         Ok(Some(FoundVersion {
             metadata: self.committer.load(newest).await?,
-            is_hint_ahead: known.is_none_or(|known| number_of(known) < first_number),
+            is_hint_ahead: known.is_none_or(|known| number_of(known) < first_number)
+                && !self.checkpoint.may_lack(confirmed.uuid(), confirmed.last_updated_ms()),
             is_behind: known.is_some_and(|known| number_of(known) > number_of(file_name(newest))),
             location: newest.to_owned(),
             unconfirmed,

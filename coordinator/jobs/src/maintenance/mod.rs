@@ -7,6 +7,7 @@
 
 pub mod compaction;
 pub mod descriptions;
+mod hints;
 pub mod history;
 mod imports;
 
@@ -34,6 +35,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::compaction::Outcome;
 use self::descriptions::Description;
+#[doc(hidden)]
+pub use self::hints::write_last_hints;
 
 /// How often changed tables are checked.
 const EVERY: Duration = Duration::from_secs(1);
@@ -93,8 +96,6 @@ pub(crate) struct TableMaintenance {
 /// What the last check of a table found.
 #[derive(Debug, Default)]
 struct Seen {
-    /// The version that the hint points to.
-    hinted: String,
     /// The table's description in the warehouse.
     described: Option<Description>,
     /// The number of data and delete files when there was last nothing to compact.
@@ -119,6 +120,10 @@ impl TableMaintenance {
 
     /// Runs until the term ends.
     pub(crate) async fn run(self, term: CancellationToken) {
+        tokio::join!(term.run_until_cancelled(hints::keep_current(&self.context)), self.check_tables(&term));
+    }
+
+    async fn check_tables(&self, term: &CancellationToken) {
         let _imports = AbortOnDropHandle::new(tokio::spawn(imports::record_all(self.context.clone())));
         let _staged = AbortOnDropHandle::new(tokio::spawn(remove_staged_tables(self.context.clone())));
         let mut events = self.context.replica.events();
@@ -209,10 +214,6 @@ impl TableMaintenance {
         }
         if table.dropped_on_ms.is_some() {
             return Ok(false);
-        }
-        if seen.hinted != table.metadata_location {
-            self.context.committer.write_hint(&table.metadata_location).await?;
-            seen.hinted.clone_from(&table.metadata_location);
         }
         let mut is_pending = false;
         if options::is_automatic(&table.options) {
@@ -325,16 +326,4 @@ fn all_tables(context: &Context) -> Result<Vec<Table>> {
         tables.extend(catalog::tables(&*view, database.id)?);
     }
     Ok(tables)
-}
-
-/// Writes the version hints that maintenance may not have reached. For a leader that stops without a successor, after its
-/// maintenance has ended.
-#[doc(hidden)]
-pub async fn write_last_hints(context: &Context) -> Result<()> {
-    const RECENT_MS: i64 = 60_000;
-    let since_ms = context.replica.now_ms() - RECENT_MS;
-    for table in all_tables(context)?.iter().filter(|table| table.updated_on_ms >= since_ms) {
-        context.committer.write_hint(&table.metadata_location).await?;
-    }
-    Ok(())
 }
