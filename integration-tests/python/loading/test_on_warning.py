@@ -193,6 +193,20 @@ def test_a_copy_is_skipped_while_its_original_is_loaded(loads, store):
         assert loaded("FORCE = TRUE") == {"a": 1, "b": 1, "c": 1}
 
 
+def test_a_purged_file_that_is_sent_again_is_a_copy(loads):
+    for _ in range(2):
+        loads.write({"a": GOOD})
+        assert loads.copied(CSV, "ON_WARNING = SKIP_FILE PURGE = TRUE") == [(1, "a")]
+
+
+def test_a_copy_waits_until_its_original_is_replaced(loads):
+    options = "ON_WARNING = SKIP_FILE ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE"
+    steps = [({"a": GOOD}, [1]), ({"a": "id,v\nbad,a\n", "b": GOOD}, [1]), ({"a": "id,v\n22,a\n"}, [22]), ({}, [1, 22])]
+    for files, ids in steps:
+        loads.write(files)
+        assert [row[0] for row in loads.copied(CSV, options)] == ids
+
+
 def test_a_pipe_reports_empty_files_and_copies(loads, connection):
     pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
     pipe.write("a", 1)

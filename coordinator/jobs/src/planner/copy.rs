@@ -107,6 +107,11 @@ async fn check_contents(
     let members = jobs::deliveries::members(&*replica.local(), job)?;
     let mut duplicates =
         Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_deliveries(&members);
+    // Otherwise the copy would keep the replacement from loading too.
+    if on_warning.skips_files() && on_warning.applies_to(&Code::DUPLICATE_CONTENT) && !rules.skips_deliveries
+    {
+        duplicates.store_if_waiting = Some(record_of(&*replica.local(), job)?.store);
+    }
     let (mut copies, mut findings, mut after) = (FileTally::default(), Findings::default(), None);
     loop {
         let page = jobs::job_files(&*replica.local(), job, after, PAGE)?;

@@ -1,4 +1,4 @@
-//! Finds the files of a load that have the content of a loaded file, or of an earlier file of the same load, under another name.
+//! Finds the files of a load that have the content of a loaded file, or of an earlier file of the same load.
 //!
 //! A file whose listing shows no hash is read, but only if another file has its size.
 
@@ -6,8 +6,8 @@ use std::collections::HashMap;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_state::jobs::deliveries::Members;
-use stevedore_state::ledger::TableLedger;
 use stevedore_state::ledger::contents::{Content, Original};
+use stevedore_state::ledger::{LoadOutcome, TableLedger};
 use stevedore_storage::FileTally;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
@@ -35,6 +35,8 @@ pub(super) struct Duplicates<'a> {
     /// `None` if it has no indexed file.
     ledger: Option<TableLedger>,
     replaces: bool,
+    /// The number of the load's store, if a new copy of a file must wait until that is replaced, which may fail.
+    pub(super) store_if_waiting: Option<u32>,
     read_budget: u64,
     /// The paths of this load by content and partition.
     seen: HashMap<(Content, String), (FileIndex, String)>,
@@ -67,6 +69,7 @@ impl<'a> Duplicates<'a> {
                 false if is_local => READ_BUDGET,
                 false => 0,
             },
+            store_if_waiting: None,
             seen: HashMap::new(),
             sizes: HashMap::new(),
             deliveries: HashMap::new(),
@@ -126,10 +129,22 @@ impl<'a> Duplicates<'a> {
 
     fn loaded_original(&self, file: &FileEntry, content: Content) -> Result<Option<Original>> {
         let Some(ledger) = self.ledger else { return Ok(None) };
-        ledger.original(&*self.replica.local(), content, &|original| {
-            let is_being_replaced = self.replaces && original.is_claimed;
+        let view = &*self.replica.local();
+        // A file that replaces rows itself does not wait, or two files could never swap their contents.
+        let waits = match self.store_if_waiting.filter(|_| self.replaces) {
+            Some(store) => ledger
+                .history(view, store, &file.path)?
+                .loads
+                .iter()
+                .all(|(_, outcome)| *outcome != LoadOutcome::Loaded),
+            None => false,
+        };
+        ledger.original(view, content, &|original| {
+            let is_same_path = original.path == file.path;
+            let is_being_replaced = self.replaces && (is_same_path || original.is_claimed && !waits);
+            // A URL that was signed again has its own warning.
             !is_being_replaced
-                && address(&original.path) != address(&file.path)
+                && (is_same_path || address(&original.path) != address(&file.path))
                 && Self::partition(&original.path) == Self::partition(&file.path)
         })
     }
