@@ -261,3 +261,16 @@ def test_load_stops_for_a_changed_upload(loads, tmp_path):
     assert "possible_duplicate" in loads.failed("--on-warning", "abort")
     assert "skipped, although changed" in loads.loaded("--on-warning", "skip_file")
     assert len(loads.rows()) == 1
+
+
+def test_a_file_with_fewer_rows_than_its_footer_states_destroys_nothing(loads):
+    footer, options = f"{CSV} SKIP_FOOTER = 1", "ON_CHANGE = REPLACE PURGE = TRUE"
+    loads.write({"a": GOOD + "2,a\nTRAILER,2\n"})
+    loads.copied(footer)
+    loads.write({"a": GOOD + "TRAILER,5\n"})
+    assert "replaces nothing" in loads.copy_error(footer, options)
+    assert len(loads.copied(footer, f"{options} ON_WARNING = SKIP_FILE")) == 2
+    loads.sql("REVERT FILE 'a' IN t")
+    assert len(loads.copied(footer, options)) == 1
+    assert (loads.folder / "a").exists()
+    assert "incomplete" in str(loads.sql(f"VERIFY t FROM {loads.location}"))

@@ -23,6 +23,7 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
 
+use super::unread_files::lacks_rows;
 use super::{columns, worker_requests};
 use crate::loads::removal_plan::{RemovalPlan, Targets};
 use crate::loads::selection::Selection;
@@ -153,6 +154,15 @@ pub async fn check_reports(
     };
     let incomplete = with_rows_to_replace(replica, job, indexes(|report| report.is_incomplete)).await?;
     let empty = with_rows_to_replace(replica, job, indexes(is_empty)).await?;
+    if let Some(name) = with_rows_to_replace(replica, job, indexes(lacks_rows)).await?.first() {
+        let error =
+            Error::bad_data("the new version has fewer rows than its footer states, so it replaces nothing")
+                .diagnosed(Code::INCOMPLETE_FILE)
+                .hint(
+                    "ON_WARNING = SKIP_FILE loads the other files; to accept this one, run REVERT FILE first",
+                );
+        return Ok(Some(error.in_file(name)));
+    }
     let shown = |name: &str| display_name(name).to_owned();
     if let Some(note) = empty.noted(Code::NOW_EMPTY, NOW_EMPTY, shown)
         && let Some(report) = reports.iter_mut().find(|report| is_empty(report))

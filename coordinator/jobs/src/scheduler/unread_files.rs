@@ -6,16 +6,25 @@ use stevedore_state::command::Command;
 use stevedore_state::jobs::{FileStatus, Job};
 use stevedore_state::ledger::{LoadId, LoadStep, TableLedger, Unread};
 use stevedore_state::view::ReadView;
+use stevedore_status::diagnostic_of;
 use stevedore_storage::FileTally;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::uploaded_file::split_upload_path;
 
+/// Whether a file was loaded although its footer counts more rows than it has lines. The count is the value of its warning.
+pub(super) fn lacks_rows(report: &FileReport) -> bool {
+    let mut warnings = report.warnings.iter().filter_map(|note| note.diagnostic.as_ref()).map(diagnostic_of);
+    report.outcome() == FileOutcome::Loaded
+        && warnings.any(|found| found.code == Code::INCOMPLETE_FILE && found.value.is_some())
+}
+
 fn unread(report: &FileReport) -> Option<Unread> {
     match report.outcome() {
         FileOutcome::Loaded if report.is_incomplete => Some(Unread::Rest),
         FileOutcome::Loaded if report.has_unread_parts => Some(Unread::Parts),
+        _ if lacks_rows(report) => Some(Unread::MissingRows),
         FileOutcome::Empty if report.is_pruned || report.has_unread_parts => Some(Unread::All),
         _ => None,
     }
@@ -46,7 +55,8 @@ pub(super) fn split_off_unread(
     for file in files {
         let load = LoadId { job: job.id, file: file.file };
         let unread = TableLedger::of_job(job).map(|ledger| ledger.unread(view, load)).transpose()?.flatten();
-        let is_kept = unread == Some(Unread::Parts) && split_upload_path(&file.path).is_none();
+        let is_kept = matches!(unread, Some(Unread::Parts | Unread::MissingRows))
+            && split_upload_path(&file.path).is_none();
         if is_kept { &mut kept } else { &mut read }.push(file);
     }
     Ok((read, kept))
@@ -55,6 +65,6 @@ pub(super) fn split_off_unread(
 pub(super) fn purge_note(kept: &[FileStatus]) -> Option<Note> {
     let mut files = FileTally::default();
     kept.iter().for_each(|file| files.add(&file.name));
-    let what = "not purged because some members or sheets were not loaded (REMOVE deletes files)";
+    let what = "not purged because some members or sheets were not loaded, or rows are missing (REMOVE deletes files)";
     files.noted(Code::UNSELECTED_PARTS, what, str::to_owned)
 }

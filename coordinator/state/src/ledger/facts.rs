@@ -24,6 +24,8 @@ pub enum Unread {
     Rest,
     /// Archive members or sheets that the statement did not select.
     Parts,
+    /// Rows that its footer counts, but that it does not have.
+    MissingRows,
     /// All of it, so it is not known to be empty. The ledger keeps no trace of such an attempt.
     All,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
 use super::TextBlock;
 use crate::csv::dialect::Dialect;
@@ -30,7 +30,13 @@ pub(super) fn mismatch(
     let unit = if fewest == most { "rows" } else { "lines" };
     let text =
         format!("the count in the footer '{}' differs from the number of {unit}, {most}", cut(stating));
-    Some(Note::new(Code::INCOMPLETE_FILE, text))
+    // Only a count above all lines shows that rows are missing, however the producer counts.
+    let value = lines()
+        .flat_map(stated_counts)
+        .min()
+        .filter(|count| *count > all_lines)
+        .map(|count| count.to_string());
+    Some(Note::new(Diagnostic { value, ..Code::INCOMPLETE_FILE.into() }, text))
 }
 
 fn rows(dialect: &Dialect, block: &TextBlock) -> u64 {
