@@ -115,6 +115,17 @@ def test_a_selection_does_not_cut_a_delivery_silently(feed):
     assert warned_files(feed, "unselected_files") == {"mon/b.csv", "wed/b.csv"}
 
 
+def test_a_file_with_a_temporary_name_holds_its_delivery(feed):
+    deliver(feed, "mon", a=1)
+    feed.write("mon/b.csv.part", 2)
+    assert "'mon/b.csv.part'" in copy(feed, MARKED)["mon/a.csv"]
+    feed.create(POLLING, f"PATTERN = '.*[.]csv' {MARKED}")
+    feed.wait_for_files({"mon/a.csv": "waiting"})
+    (feed.folder / "mon/b.csv.part").rename(feed.folder / "mon/b.csv")
+    feed.expect(1, 2)
+    assert jobs(feed) == 1
+
+
 def test_a_new_pipe_loads_all_of_the_delivery_that_is_arriving(feed):
     for name, row in {"mon/a.csv": 1, "mon/_SUCCESS": "", "tue/a.csv": 2}.items():
         feed.write(name, row, modified=YEAR_2001)

@@ -23,11 +23,16 @@ impl Oracle {
         self.deliveries.iter().filter(|other| !other.is_withdrawn && are_siblings(&other.name, &file.name))
     }
 
+    pub(super) fn has_unfinished_sibling(&self, loader: &Loader, file: &Delivery) -> bool {
+        skips_deliveries(&loader.options) && self.siblings(file).any(|other| other.name.ends_with(".part"))
+    }
+
     pub(super) fn may_withhold(&self, loader: &Loader, file: &Delivery) -> bool {
-        skips_deliveries(&loader.options)
-            && self.siblings(file).any(|other| {
-                loader.lists(other) && (self.may_fail(loader, other) || self.may_skip(loader, other))
-            })
+        self.has_unfinished_sibling(loader, file)
+            || skips_deliveries(&loader.options)
+                && self.siblings(file).any(|other| {
+                    loader.lists(other) && (self.may_fail(loader, other) || self.may_skip(loader, other))
+                })
     }
 
     /// `loaded` has the files whose rows have just appeared. Outside calm steps, a sibling may be late or hidden.

@@ -43,7 +43,11 @@ impl Oracle {
             };
             let state = report["state"].as_str();
             let has_cause = match state {
-                "waiting" => self.must_wait(pipe, file) || waits_for_sibling(pipe, file, files),
+                "waiting" => {
+                    self.must_wait(pipe, file)
+                        || waits_for_sibling(pipe, file, files)
+                        || self.has_unfinished_sibling(pipe, file)
+                }
                 "skipped" => self.may_skip(pipe, file),
                 "failed" => self.may_fail(pipe, file) || file.may_stay_failed,
                 _ => false,

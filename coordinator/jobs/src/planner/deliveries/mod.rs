@@ -146,6 +146,9 @@ impl<'a> Deliveries<'a> {
 
     /// Withholds the files of the deliveries that have failed already, and records the others.
     pub(super) async fn record(mut self, job: JobId, on_warning: &OnWarning) -> Result<()> {
+        for (delivery, path) in std::mem::take(&mut self.survey.unfinished) {
+            self.fail(Some(delivery), &path, "its name is temporary, so its upload may not have finished");
+        }
         if on_warning.applies_to(&Code::UNSELECTED_FILES) {
             for (delivery, path) in std::mem::take(&mut self.survey.partial) {
                 self.fail(Some(delivery), &path, UNSELECTED);

@@ -13,7 +13,8 @@ use stevedore_storage::{DataFiles, FileTally, ListOptions, MarkerFiles};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
-use stevedore_types::file_selector::FileSelector;
+use stevedore_types::file_selector::{FileSelector, StagePattern};
+use stevedore_types::location::is_temporary;
 
 use crate::planner::readiness::settled_until_ms;
 use crate::planner::source_ledger::SourceLedger;
@@ -41,6 +42,8 @@ pub(super) struct Survey<'a> {
     pub(super) unselected: FileTally,
     /// The deliveries that have such files, each with the first.
     pub(super) partial: HashMap<u32, String>,
+    /// Likewise for files that still have a temporary name.
+    pub(super) unfinished: HashMap<u32, String>,
 }
 
 impl<'a> Survey<'a> {
@@ -67,6 +70,7 @@ impl<'a> Survey<'a> {
             found: Vec::new(),
             unselected: FileTally::default(),
             partial: HashMap::new(),
+            unfinished: HashMap::new(),
         })
     }
 
@@ -106,7 +110,7 @@ impl<'a> Survey<'a> {
         self.find_unselected(None).await
     }
 
-    /// Lists the marked directories of which the path, PATTERN or a pipe's `batch` may select only a part.
+    /// Lists the ready directories for files that the statement, or a pipe's `batch`, leaves out.
     async fn find_unselected(&mut self, batch: Option<HashSet<String>>) -> Result<()> {
         let ResolvedSource { store, prefix, .. } = self.source;
         let storage_type = store.root().storage_type();
@@ -116,16 +120,25 @@ impl<'a> Survey<'a> {
         let selector = FileSelector::new(storage_type, prefix, self.source.list_options()?.pattern);
         let is_selected =
             |path: &str| batch.as_ref().map_or_else(|| selector.selects(path), |batch| batch.contains(path));
+        // With a pattern, temporary names are selected.
+        let any = StagePattern::new(".*")?;
         for (directory, number) in &self.numbers {
-            let is_whole = batch.is_none() && !selector.has_pattern() && directory.starts_with(prefix);
-            if is_whole || self.found[*number].0 != Standing::Ready {
+            if self.found[*number].0 != Standing::Ready {
                 continue;
             }
-            let data = FileSelector::new(storage_type, directory, None).continuous();
+            let data = FileSelector::new(storage_type, directory, Some(any.clone()));
             let mut files = store.list(directory, ListOptions::default());
             while let Some(FileEntry { path, version }) = files.try_next().await? {
-                let is_data = version.size > 0 && data.selects(&path) && !self.is_marker(&path);
-                if is_data && !is_selected(&path) && self.is_unread(&path, &version)? {
+                if is_selected(&path)
+                    || !data.selects(&path)
+                    || self.is_marker(&path)
+                    || !self.is_unread(&path, &version)?
+                {
+                    continue;
+                }
+                if final_name(&path).is_some_and(|name| selector.selects(name)) {
+                    self.unfinished.entry(*number as u32).or_insert(path);
+                } else if version.size > 0 {
                     self.unselected.add(&path);
                     self.partial.entry(*number as u32).or_insert(path);
                 }
@@ -192,4 +205,9 @@ impl<'a> Survey<'a> {
         };
         number.map(|number| (*number as u32, self.found[*number].0))
     }
+}
+
+/// The path without its temporary ending, if it has one.
+fn final_name(path: &str) -> Option<&str> {
+    path.strip_suffix('~').or_else(|| Some(path.rsplit_once('.')?.0)).filter(|_| is_temporary(path))
 }
