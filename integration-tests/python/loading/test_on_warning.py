@@ -274,3 +274,11 @@ def test_a_file_with_fewer_rows_than_its_footer_states_destroys_nothing(loads):
     assert len(loads.copied(footer, options)) == 1
     assert (loads.folder / "a").exists()
     assert "incomplete" in str(loads.sql(f"VERIFY t FROM {loads.location}"))
+
+
+def test_a_file_may_have_only_null_records_but_not_only_empty_ones(loads):
+    file_format = f"{NDJSON} SKIP_NULL_RECORDS = TRUE"
+    loads.write({"a": "null\nnull\n", "b": '{"id": 1}\n'})
+    assert loads.copied(file_format, "ON_WARNING = ABORT") == [(1, None)]
+    loads.write({"c": "{}\n"})
+    assert "missing_columns" in loads.copy_error(file_format, "ON_WARNING = ABORT")

@@ -70,7 +70,7 @@ impl Finding {
                 "quotes joined lines that each look like a row (QUOTE = NONE separates them)",
             ),
             Self::ExtraFields => {
-                (Code::EXTRA_FIELDS, "some lines have more fields than the table; they were loaded up to")
+                (Code::EXTRA_FIELDS, "some lines have more fields than the table; the last that fits is")
             }
             Self::Metadata => (Code::SKIPPED_METADATA, "values outside the records were not read"),
         }
@@ -108,10 +108,12 @@ impl Found {
         }
     }
 
-    /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, or if the format
-    /// does not expect missing fields.
+    /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, if the format
+    /// does not expect missing fields, or if they lack all fields.
     fn conclude_absent(&mut self, spec: &DecodeSpec) {
+        let named = spec.columns.iter().filter(|column| matches!(column.source, ColumnSource::Name(_)));
         let counts = spec.expects_all_fields()
+            || self.absent.as_ref().is_some_and(|absent| absent.len() == named.count())
             || self.has_rescued_fields
             || self.names.contains_key(&Finding::UnmatchedField);
         for column in self.absent.take().filter(|_| counts).unwrap_or_default() {

@@ -129,6 +129,10 @@ impl FormatAdvisor {
     async fn missed(&self, task: &FileTask) -> Option<Error> {
         let found = self.detect_format(task).await.filter(|found| found.look.records > 0)?;
         let look = &found.look;
+        // Detection takes lines of `null` for CSV.
+        if self.format.skip_null_records && !look.format.kind.is_json() {
+            return None;
+        }
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
         if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
             return None;
