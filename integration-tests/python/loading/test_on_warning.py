@@ -282,3 +282,10 @@ def test_a_file_may_have_only_null_records_but_not_only_empty_ones(loads):
     assert loads.copied(file_format, "ON_WARNING = ABORT") == [(1, None)]
     loads.write({"c": "{}\n"})
     assert "missing_columns" in loads.copy_error(file_format, "ON_WARNING = ABORT")
+
+
+def test_load_stops_for_another_date_order(loads):
+    loads.create("id INT, day DATE")
+    loads.write({"a.csv": "id,day\n1,31/01/2025\n", "b.csv": "id,day\n2,01/31/2025\n"})
+    loads.loaded(path="a.csv")
+    assert "files_differ" in loads.failed("--on-warning", "abort", path="b.csv")

@@ -6,6 +6,7 @@
 
 use stevedore_parser::Statement;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
 use crate::compare::require_agreement;
 use crate::format::FormatOptions;
@@ -83,9 +84,9 @@ pub(crate) fn apply(
                 require_agreement(messages, files, option, earlier, |file| {
                     file.field_count > 0 && file.required(option) != Some(value)
                 })?;
-                messages.note(&format!(
+                messages.warn(Note::new(Diagnostic::from(Code::FILES_DIFFER).with_file(&file.name), format!(
                     "'{}' is read with {option} {value}, as its values require; earlier loads used {earlier}",
-                    file.base_name()
+                    file.base_name())
                 ));
             }
             format = format.without(option).or(option, value);

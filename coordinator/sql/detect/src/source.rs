@@ -1,5 +1,6 @@
 //! What format detection needs from its caller.
 
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
@@ -9,6 +10,11 @@ use crate::report::FileReport;
 /// Talks to the user, in the terms of their interface.
 pub trait Messages {
     fn note(&self, text: &str);
+
+    #[doc(hidden)]
+    fn warn(&self, note: Note) {
+        self.note(&note.text);
+    }
 
     /// Rewrites the SQL format options in `text` as the user would enter them.
     fn with_options(&self, text: &str) -> String;

@@ -92,6 +92,10 @@ impl Messages for Planner<'_> {
         self.findings().notes.push(Note::new(Code::LOAD_PLAN, text));
     }
 
+    fn warn(&self, note: Note) {
+        self.findings().notes.push(note);
+    }
+
     fn with_options(&self, text: &str) -> String {
         text.to_owned()
     }
