@@ -99,7 +99,13 @@ impl Message {
             Kind::SkippedFiles => format!("skipped {}", counted(count, "file")),
             Kind::SchemaChanges => "changed a table's schema".to_owned(),
             Kind::Warnings => format!("has {}", counted(count, "warning")),
-            Kind::Recoveries => "has recovered".to_owned(),
+            Kind::Recoveries => match self.details.as_slice() {
+                // Other problems may remain.
+                [Detail::Recovered { from, .. }] => {
+                    format!("has recovered from {}", type_name(*from, &self.sender))
+                }
+                _ => format!("has recovered from {}", counted(count, "problem")),
+            },
         };
         one_line(&match &self.sender {
             Sender::Pipe(name) => format!("Pipe '{name}' {what}"),
