@@ -1,5 +1,7 @@
 //! Dispatches a statement to the method that runs it. There is no default: a new statement does not compile without one.
 
+use std::pin::Pin;
+
 use stevedore_parser::ast::Statement;
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
@@ -13,30 +15,39 @@ use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::TableEdit;
 
+/// For large futures. Without optimization, each arm of `dispatch` would reserve stack for its own, over 1 MiB in all.
+fn on_heap<F: Future>(start: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(start())
+}
+
 impl Engine {
     pub(crate) async fn dispatch(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
         match statement {
             // Queries, and statements that change rows.
-            Statement::Query(query) => self.run_query(handle, &query, None).await,
+            Statement::Query(query) => on_heap(|| self.run_query(handle, &query, None)).await,
             Statement::Explain { query, analyze, verbose } => {
-                self.run_query(handle, &query, Some((analyze, verbose))).await
+                on_heap(|| self.run_query(handle, &query, Some((analyze, verbose)))).await
             }
             Statement::ExplainMutation { mutation, verbose } => {
-                self.explain_changes(handle, &mutation, verbose).await
+                on_heap(|| self.explain_changes(handle, &mutation, verbose)).await
             }
-            Statement::CopyIntoTable(copy) if copy.validation.is_some() => self.validate(handle, &copy).await,
-            Statement::ExplainCopy { copy, problems } => self.explain_copy(handle, &copy, problems).await,
-            Statement::CopyIntoTable(copy) => self.copy_into_table(handle, &copy).await,
-            Statement::Unload(unload) => self.copy_into_location(handle, &unload).await,
-            Statement::Insert(insert) => self.insert(handle, &insert).await,
-            Statement::Replace(replace) => self.replace(handle, &replace).await,
-            Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
-            Statement::Revert(revert) => self.revert(handle, &revert, None).await,
+            Statement::CopyIntoTable(copy) if copy.validation.is_some() => {
+                on_heap(|| self.validate(handle, &copy)).await
+            }
+            Statement::ExplainCopy { copy, problems } => {
+                on_heap(|| self.explain_copy(handle, &copy, problems)).await
+            }
+            Statement::CopyIntoTable(copy) => on_heap(|| self.copy_into_table(handle, &copy)).await,
+            Statement::Unload(unload) => on_heap(|| self.copy_into_location(handle, &unload)).await,
+            Statement::Insert(insert) => on_heap(|| self.insert(handle, &insert)).await,
+            Statement::Replace(replace) => on_heap(|| self.replace(handle, &replace)).await,
+            Statement::Mutation(mutation) => on_heap(|| self.mutate(handle, &mutation)).await,
+            Statement::Revert(revert) => on_heap(|| self.revert(handle, &revert, None)).await,
             Statement::RevertDeliveries(revert, deliveries) => {
-                self.revert(handle, &revert, Some(deliveries)).await
+                on_heap(|| self.revert(handle, &revert, Some(deliveries))).await
             }
-            Statement::Verify { table, files } => self.verify(handle, &table, &files).await,
-            Statement::Transaction(control) => self.control_transaction(handle, control).await,
+            Statement::Verify { table, files } => on_heap(|| self.verify(handle, &table, &files)).await,
+            Statement::Transaction(control) => on_heap(|| self.control_transaction(handle, control)).await,
 
             // Running work.
             Statement::ShowJobs { like } => self.listings.show_jobs(handle, like.as_deref()).await,
@@ -54,7 +65,9 @@ impl Engine {
                     .await
             }
             Statement::ShowSettings { like } => self.listings.show_settings(handle, like.as_deref()).await,
-            Statement::SetVariables { names, query } => self.set_variables(handle, &names, &query).await,
+            Statement::SetVariables { names, query } => {
+                on_heap(|| self.set_variables(handle, &names, &query)).await
+            }
             Statement::UnsetVariables { names } => {
                 let unset = names.into_iter().map(|name| (name, None)).collect();
                 Ok(Execution::changing(SessionChange::Variables(unset)))
@@ -68,9 +81,9 @@ impl Engine {
             }
             Statement::ShowDatabases { like } => self.listings.show_databases(handle, like.as_deref()).await,
             Statement::CreateTable(create) if create.as_query.is_some() => {
-                self.create_table_as(handle, &create).await
+                on_heap(|| self.create_table_as(handle, &create)).await
             }
-            Statement::CreateTable(create) => self.create_table(handle, &create).await,
+            Statement::CreateTable(create) => on_heap(|| self.create_table(handle, &create)).await,
             Statement::DropTable { table, if_exists } => {
                 let (database, name) = qualified(handle, &table);
                 self.proposer.command(handle, Command::DropTable { database, name, if_exists }).await
@@ -107,14 +120,14 @@ impl Engine {
                 self.alter_columns(handle, &table, if_exists, edit).await
             }
             Statement::AlterTableModifyColumns { table, if_exists, changes } => {
-                self.modify_columns(handle, &table, if_exists, changes).await
+                on_heap(|| self.modify_columns(handle, &table, if_exists, changes)).await
             }
             Statement::AlterTableSetOptions { table, if_exists, options } => {
                 self.set_table_options(handle, &table, if_exists, options).await
             }
             Statement::RewriteTable { table, dry_run } => self.rewrite_table(handle, &table, dry_run).await,
             Statement::OptimizeTable { table, what, dry_run } => {
-                self.optimize(handle, &table, what, dry_run).await
+                on_heap(|| self.optimize(handle, &table, what, dry_run)).await
             }
             Statement::ShowTables { database, like } => {
                 self.listings.show_tables(handle, database.as_deref(), like.as_deref()).await
@@ -128,7 +141,7 @@ impl Engine {
             Statement::Catalog(statement) => self.run_catalog_statement(handle, *statement).await,
 
             // Views.
-            Statement::CreateView(create) => self.create_view(handle, &create).await,
+            Statement::CreateView(create) => on_heap(|| self.create_view(handle, &create)).await,
             Statement::DropView { view, if_exists } => {
                 self.change_view(handle, &view, ViewChange::Drop { if_exists }).await
             }
@@ -199,8 +212,8 @@ impl Engine {
             Statement::ShowTasks { like } => self.listings.show_tasks(handle, like.as_deref()).await,
             Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
             Statement::DescTask { name } => self.listings.desc_task(&name).await,
-            Statement::AdoptFiles(adopt) => self.adopt_files(handle, &adopt).await,
-            Statement::Pipe(statement) => self.run_pipe_statement(handle, statement).await,
+            Statement::AdoptFiles(adopt) => on_heap(|| self.adopt_files(handle, &adopt)).await,
+            Statement::Pipe(statement) => on_heap(|| self.run_pipe_statement(handle, statement)).await,
             Statement::CreateNotification { options, mode } => {
                 self.create_notification(handle, &options, &[], mode).await
             }
