@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use stevedore::commands::Cli;
 use stevedore_types::printable::printable;
 use stevedore_worker::query::QueryAllocator;
@@ -10,7 +11,14 @@ use stevedore_worker::query::QueryAllocator;
 #[global_allocator]
 static ALLOCATOR: QueryAllocator = QueryAllocator;
 
+/// The usual soft limit of 1,024 is too low for hundreds of connections to each store. If it cannot be raised, it stays.
+fn raise_open_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+}
+
 fn main() -> ExitCode {
+    raise_open_file_limit();
     let cli = Cli::from_arguments();
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
