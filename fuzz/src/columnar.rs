@@ -284,7 +284,11 @@ fn avro_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &[u8], piece: 
     let columns = avro::file_schema(&header, &format)?;
     let Ok(spec) = spec(u, format, &columns) else { return Ok(()) };
     let file = Arc::new(AvroFile::open(&header, &spec)?);
-    let mut cutter = BlockSplitter::new(&header, &spec);
+    // Also starts at a later marker, as the reader of a part does.
+    let later =
+        bytes.get(piece..).and_then(|rest| header.after_marker(rest)).filter(|_| piece.is_multiple_of(3));
+    let mut cutter =
+        BlockSplitter::new(&header, &spec).starting_after(later.map_or(header.length, |at| piece + at));
     let mut groups = Vec::new();
     let mut result = Ok(());
     for bytes in bytes.chunks(piece) {

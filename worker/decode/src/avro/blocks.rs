@@ -32,7 +32,7 @@ pub struct BlockSplitter {
     group_rows: u64,
     max_block_bytes: usize,
     buffer: BytesMut,
-    /// The number of header bytes still to skip.
+    /// The number of bytes still to skip before the first block.
     skip: usize,
     /// Blocks found so far.
     blocks: u64,
@@ -51,6 +51,14 @@ impl BlockSplitter {
             blocks: 0,
             group: BlockGroup::default(),
         }
+    }
+
+    /// For bytes from the middle of a file, whose first block follows after `skip` of them. Blocks and records are numbered from
+    /// there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_after(self, skip: usize) -> Self {
+        Self { skip, ..self }
     }
 
     /// Consumes the next bytes and appends the completed groups, including blocks found before an error.

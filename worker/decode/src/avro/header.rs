@@ -24,6 +24,14 @@ pub struct AvroHeader {
     pub length: usize,
 }
 
+impl AvroHeader {
+    /// The offset after the first sync marker in `bytes`. A block starts there, unless a record happens to contain the marker.
+    #[doc(hidden)]
+    pub fn after_marker(&self, bytes: &[u8]) -> Option<usize> {
+        memchr::memmem::find(bytes, &self.sync).map(|at| at + self.sync.len())
+    }
+}
+
 /// Reads the header from the first bytes of a file. Returns `None` if more bytes are needed. `is_all` means that `bytes` is the
 /// whole file.
 ///

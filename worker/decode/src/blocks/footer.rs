@@ -15,7 +15,8 @@ use super::{TextBlock, last_line, row_count};
 use crate::csv::dialect::{Dialect, Ending};
 use crate::findings::{Finding, Findings};
 
-const MAX_FOOTER_BYTES: usize = 256 << 10;
+#[doc(hidden)]
+pub const MAX_FOOTER_BYTES: usize = 256 << 10;
 
 /// The blocks of a file that may contain its footer.
 #[derive(Debug)]
@@ -24,8 +25,8 @@ pub(super) struct Footer {
     pattern: String,
     held: VecDeque<TextBlock>,
     held_bytes: usize,
-    /// The line on which the first block starts.
-    first_line: Option<u64>,
+    /// The line on which the file's first record starts.
+    pub(super) first_line: Option<u64>,
     pub(super) findings: Option<Arc<Findings>>,
 }
 
@@ -40,7 +41,7 @@ struct Line {
 impl Footer {
     /// Returns `None` if the format has no footer.
     pub(super) fn of(format: &FileFormat) -> Option<Self> {
-        (format.skip_footer > 0 || !format.footer_pattern.is_empty()).then(|| Self {
+        format.has_footer().then(|| Self {
             lines: format.skip_footer,
             pattern: format.footer_pattern.clone(),
             held: VecDeque::new(),

@@ -25,6 +25,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use footer::Footer;
+#[doc(hidden)]
+pub use footer::MAX_FOOTER_BYTES;
 pub(crate) use footer::footer_regex;
 use head::Head;
 pub use parts::{FileHead, ParsedHead, guess_record_start, has_quoted_line_breaks};
@@ -195,6 +197,23 @@ impl BlockSplitter {
         let buffer_at = if found_start { start } else { start.saturating_sub(look_back) };
         let part = Part { buffer_at, start, end, found_start, found_end: start >= end || range.is_empty() };
         Self { head: Head::passed(head.header.clone()), line: 1 + lines_before, part: Some(part), ..whole }
+    }
+
+    /// For a part that ends before the file's footer can begin.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_footer(self) -> Self {
+        Self { footer: None, ..self }
+    }
+
+    /// For a file's last part, whose footer may state the row count of the whole file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting_footer(mut self, head: &FileHead, findings: Option<Arc<Findings>>) -> Self {
+        if let Some(footer) = &mut self.footer {
+            (footer.first_line, footer.findings) = (Some(head.lines + 1), findings);
+        }
+        self
     }
 
     /// The offset in the file of the first byte to push. After [`BlockSplitter::finish`], the offset at which the part ended.

@@ -433,7 +433,7 @@ pub struct ReadOptions {
     /// The layout of the target table. If set, some rows may arrive as [`FileEvent::Stored`]. Those rows have passed `filter`,
     /// which must be the consumer's only condition on them.
     pub stored: Option<PassthroughTarget>,
-    /// If set, small files may arrive as [`FileEvent::Joined`], and the consumer must not skip files.
+    /// If set, small files may arrive as [`FileEvent::Joined`] if all their rows are valid.
     pub joining: Option<Arc<Joining>>,
     /// Values for columns that a file lacks, if they differ per file.
     pub defaults: Option<FileDefaults>,

@@ -451,7 +451,7 @@ pub struct ReadSettings {
     /// The approximate size of a text block.
     pub block_bytes: usize,
     /// The decoded bytes of a file that may be buffered until the file is known to be valid (ON_ERROR = skip_file). A larger
-    /// file is read twice.
+    /// file is written before that.
     pub held_bytes: u64,
 }
 

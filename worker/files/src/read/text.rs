@@ -100,7 +100,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         if format.compression.resolve(&task.path) != Compression::None {
             return Err(Error::internal(format!("'{}' is compressed and was split", task.name)));
         }
-        match PartSplitter::open(&file, task, &format, limits_of(job), &job.resources).await? {
+        match PartSplitter::open(&file, job, &format, limits_of(job)).await? {
             Some(part) if !part.is_done() => {
                 let first = part.offset().min(task.size);
                 range = first..(end.max(first) + WINDOW_BYTES).min(task.size);

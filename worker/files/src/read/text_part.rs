@@ -20,7 +20,7 @@ use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::open::version_of;
-use super::{FileEvent, WorkerResources, read_files};
+use super::{FileEvent, FileJob, WorkerResources, read_files};
 
 /// The size of the first request for a head, for the bytes on each side of a guess, and for a part's last record.
 pub(super) const WINDOW_BYTES: u64 = 32 << 10;
@@ -41,22 +41,29 @@ impl PartSplitter {
     /// Returns `None` if the file must be read as a whole.
     pub(super) async fn open(
         file: &PinnedFile,
-        task: &FileTask,
+        job: &FileJob,
         format: &Arc<FileFormat>,
         limits: TextLimits,
-        resources: &WorkerResources,
     ) -> Result<Option<Self>> {
+        let FileJob { task, resources, spec, .. } = job;
+        let has_footer = format.has_footer() && task.range_end >= task.size;
         let range = task.range_start..task.range_end;
         // Such a part counts only if it starts where the previous one ended, so the first part has checked the head.
-        let head = if range.start > 0 && has_quoted_line_breaks(format) && !format.parse_header {
+        let head = if range.start > 0 && has_quoted_line_breaks(format) && !format.parse_header && !has_footer
+        {
             Some(FileHead::default())
         } else {
             read_head(file, format, resources).await?
         };
-        Ok(head.map(|head| Self {
+        let Some(head) = head else { return Ok(None) };
+        let splitter = BlockSplitter::for_part(format, limits, &head, range.clone(), task.lines_before);
+        Ok(Some(Self {
             uncounted: range.end.min(task.size).saturating_sub(range.start),
             next_start: (!has_quoted_line_breaks(format)).then_some(range.end.min(task.size)),
-            splitter: BlockSplitter::for_part(format, limits, &head, range, task.lines_before),
+            splitter: match has_footer {
+                true => splitter.reporting_footer(&head, spec.findings.clone()),
+                false => splitter.without_footer(),
+            },
         }))
     }
 
