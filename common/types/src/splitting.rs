@@ -25,7 +25,7 @@ pub fn work_factor(format: &FileFormat, path: &str) -> u64 {
 #[derive(Debug, Clone, Copy)]
 pub struct SplitRule<'a> {
     pub format: &'a FileFormat,
-    /// ON_ERROR or ON_WARNING skips whole files.
+    /// ON_ERROR or ON_WARNING skips whole files, so the parts of a file must be in one slice.
     pub skips_files: bool,
     /// The SELECT of the COPY, or empty.
     pub transform: &'a str,
@@ -36,30 +36,41 @@ impl SplitRule<'_> {
     pub fn obstacle(&self, path: &str, version: &FileVersion) -> Option<&'static str> {
         let format = self.format;
         let is_text = format.kind.is_text();
-        if format.kind.traits().parts == Parts::None && format.kind != FormatKind::Csv {
+        if format.kind.traits().parts == Parts::None
+            && !matches!(format.kind, FormatKind::Csv | FormatKind::Avro)
+        {
             Some("files of this format are not split")
-        } else if self.skips_files {
-            Some("files are not split under ON_WARNING or ON_ERROR = SKIP_FILE")
         } else if is_text && format.compression.resolve(path) != Compression::None {
             Some("compressed files are not split")
         } else if is_text
             && path.rsplit('.').next().is_some_and(|extension| extension.eq_ignore_ascii_case("tar"))
         {
             Some("archives are not split")
-        } else if format.needs_whole_file() {
+        } else if format.needs_earlier_lines() {
             Some("an option of the file format needs the whole file")
         } else if is_text && !is_plain_utf8(format) {
             Some("files that need transcoding are not split")
-        } else if is_text && self.transform.to_ascii_lowercase().contains("metadata$file_row_number") {
-            Some("text files are not split if the SELECT uses metadata$file_row_number")
-        } else if is_text && self.transform.contains("__flatten(") && self.transform.contains("\"seq\"") {
-            Some("text files are not split if the SELECT uses the seq column of FLATTEN")
+        } else if counts_from_part(format)
+            && self.transform.to_ascii_lowercase().contains("metadata$file_row_number")
+        {
+            Some("text and Avro files are not split if the SELECT uses metadata$file_row_number")
+        } else if counts_from_part(format)
+            && self.transform.contains("__flatten(")
+            && self.transform.contains("\"seq\"")
+        {
+            Some("text and Avro files are not split if the SELECT uses the seq column of FLATTEN")
         } else if !version.has_validator() {
             Some("files without an ETag or version are not split")
         } else {
             None
         }
     }
+}
+
+/// Whether the reader of a part numbers records from the start of the part, because the format has no index.
+#[doc(hidden)]
+pub fn counts_from_part(format: &FileFormat) -> bool {
+    format.kind.traits().parts != Parts::Indexed
 }
 
 /// Whether text of this format is read without conversion, unless it has a UTF-16 byte order mark.
@@ -84,12 +95,15 @@ mod tests {
         assert!(is_split(&csv, "a.csv", "SELECT $1 FROM s"));
         assert!(!is_split(&csv, "a.csv.gz", ""));
         assert!(!is_split(&csv, "a.tar", ""));
-        assert!(!is_split(&FileFormat { skip_footer: 1, ..csv.clone() }, "a.csv", ""));
+        assert!(is_split(&FileFormat { skip_footer: 1, ..csv.clone() }, "a.csv", ""));
+        assert!(!is_split(&FileFormat { skip_repeated_headers: true, ..csv.clone() }, "a.csv", ""));
         assert!(!is_split(&FileFormat { encoding: "GBK".into(), ..csv.clone() }, "a.csv", ""));
         let replacing = FileFormat { encoding_error_mode: EncodingErrorMode::Replace, ..csv.clone() };
         assert!(!is_split(&replacing, "a.csv", ""));
         let numbered = "SELECT METADATA$FILE_ROW_NUMBER FROM s";
         assert!(!is_split(&csv, "a.csv", numbered));
+        let avro = FileFormat::defaults(FormatKind::Avro);
+        assert!(is_split(&avro, "a.avro", "") && !is_split(&avro, "a.avro", numbered));
         // A row group knows its first row number.
         assert!(is_split(&FileFormat::defaults(FormatKind::Parquet), "a.parquet", numbered));
         assert!(!is_split(&FileFormat::defaults(FormatKind::Json), "a.json", ""));

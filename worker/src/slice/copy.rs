@@ -2,8 +2,7 @@
 //!
 //! Files are prefetched and decoded on the CPU pool. Several batches are transformed concurrently but kept in order, so the
 //! first error reported is the first in the file. A transform that depends on column types is recompiled for files with
-//! different types. If a bad row causes its whole file to be skipped, [`whole_files`] buffers the rows until the file is known
-//! to be valid.
+//! different types. [`whole_files`] takes over if a bad row can cause its whole file to be skipped.
 
 mod aliased_fields;
 mod epoch_sample;
@@ -24,7 +23,8 @@ use parking_lot::Mutex;
 use stevedore_decode::spec::ExpectedColumns;
 use stevedore_files::infer::first_record_fields;
 use stevedore_files::read::{
-    Checksums, FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, read_files_for,
+    Checksums, FileEvent, FileRead, JoinedFiles, Joining, ReadOptions, WorkerResources, file_columns,
+    read_files_for,
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
@@ -36,6 +36,7 @@ use stevedore_storage::Store;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::splitting::work_factor;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, load_rules};
 
@@ -218,6 +219,25 @@ impl Input {
             files.map(|(file, wanted)| FileTask { size: size(file, wanted), ..file.clone() }).collect();
     }
 
+    /// The size of a file in bytes of uncompressed text, as estimated.
+    pub(super) fn work_of(&self, file: usize) -> u64 {
+        let format = &self.transform.spec().format;
+        self.files.get(file).map_or(0, |task| task.size.saturating_mul(work_factor(format, &task.path)))
+    }
+
+    /// Requests valid rows as encoded row groups or joined files, where the transform and the sink allow that.
+    pub(super) fn fast_paths(&self, sink: &LoadSink<'_>) -> ReadOptions {
+        let stored =
+            sink.stored_layout().and_then(|layout| Transform::stored_target(&self.transform, layout));
+        let defaults =
+            stored.as_ref().and_then(|_| Transform::defaults_of_files(&self.transform, &self.names));
+        // A warning can skip a file whose rows are all valid.
+        let joins = self.transform.takes_decoded() && !self.on_warning.skips_files();
+        let transform = Arc::clone(&self.transform);
+        let joining = joins.then(|| Joining::new(move |rows| Some(transform.as_checked(rows)?.batch)));
+        ReadOptions { stored, joining, defaults, ..ReadOptions::default() }
+    }
+
     /// Reads all files, in order.
     pub(super) fn read_all(&self, consumer: ReadOptions) -> BoxStream<'static, (usize, Result<Ready>)> {
         self.read(0..self.files.len(), consumer)
@@ -231,7 +251,7 @@ impl Input {
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
         let format = self.transform.spec().format.clone();
         let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), format, self.resources.clone()));
-        let tasks = Arc::clone(&self.files);
+        let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
         epoch_units::read(self, files, consumer)
@@ -243,7 +263,13 @@ impl Input {
                 let (adviser, tasks) = (Arc::clone(&adviser), Arc::clone(&tasks));
                 async move {
                     match (event, tasks.get(index)) {
-                        (Ok(event), Some(task)) => (index, Ok(adviser.advise(task, event).await)),
+                        (Ok(mut event), Some(task)) => {
+                            // Only text readers continue the numbers of earlier parts themselves.
+                            if let (Ready::Rows(rows), false) = (&mut event, has_lines) {
+                                rows.errors.iter_mut().for_each(|error| error.line += task.lines_before);
+                            }
+                            (index, Ok(adviser.advise(task, event).await))
+                        }
                         (Err(error), Some(task)) if error.kind() == ErrorKind::ResourceExhausted => {
                             (index, Err(error.with_file(&task.name)))
                         }
@@ -459,9 +485,7 @@ impl SliceRunner {
                 return Ok(end_of(&states, &scan.files));
             }
         };
-        match SkipRule::of(source.on_error.as_ref())
-            .or(input.on_warning.skips_files().then_some(SkipRule::Never))
-        {
+        match SkipRule::of_load(source.on_error.as_ref(), &input.on_warning) {
             Some(rule) => whole_files::load(&input, rule, &mut policy, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
@@ -646,12 +670,7 @@ async fn load_rows(
     sink: &mut LoadSink<'_>,
     counters: &SliceCounters,
 ) -> Result<(), SliceFailure> {
-    let stored = sink.stored_layout().and_then(|layout| Transform::stored_target(&input.transform, layout));
-    let defaults = stored.as_ref().and_then(|_| Transform::defaults_of_files(&input.transform, &input.names));
-    let transform = Some(Arc::clone(&input.transform)).filter(|transform| transform.takes_decoded());
-    let joining =
-        transform.map(|transform| Joining::new(move |rows| Some(transform.as_checked(rows)?.batch)));
-    let mut ready = input.read_all(ReadOptions { stored, joining, defaults, ..ReadOptions::default() });
+    let mut ready = input.read_all(input.fast_paths(sink));
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
         match event? {
@@ -676,15 +695,7 @@ async fn load_rows(
                 SliceCounters::add(&counters.rows, rows);
             }
             Ready::Other(FileEvent::Joined(files)) => {
-                sink.write_joined(index, files.batches, &files.totals).await?;
-                for (index, totals) in (index..).zip(files.totals) {
-                    SliceCounters::add(&counters.bytes, totals.bytes);
-                    SliceCounters::add(&counters.rows, totals.rows);
-                    SliceCounters::add(&counters.files_done, 1);
-                    let file = state_of(states, index)?;
-                    file.rows += totals.rows;
-                    file.finished(totals);
-                }
+                load_joined(index, files, states, sink, counters).await?
             }
             Ready::Other(FileEvent::Finished(totals)) => {
                 file.finished(totals);
@@ -700,6 +711,25 @@ async fn load_rows(
             }
             Ready::Other(FileEvent::Started | FileEvent::Batch(_)) => {}
         }
+    }
+    Ok(())
+}
+
+pub(super) async fn load_joined(
+    first: usize,
+    files: JoinedFiles,
+    states: &mut [FileState],
+    sink: &mut LoadSink<'_>,
+    counters: &SliceCounters,
+) -> Result<()> {
+    sink.write_joined(first, files.batches, &files.totals).await?;
+    for (index, totals) in (first..).zip(files.totals) {
+        SliceCounters::add(&counters.bytes, totals.bytes);
+        SliceCounters::add(&counters.rows, totals.rows);
+        SliceCounters::add(&counters.files_done, 1);
+        let file = state_of(states, index)?;
+        file.rows += totals.rows;
+        file.finished(totals);
     }
     Ok(())
 }

@@ -152,24 +152,43 @@ impl SkipRule {
         }
     }
 
-    /// Whether the errors so far suffice to skip the file, regardless of its remaining content.
-    pub(super) fn is_out_already(self, file: &FileState) -> bool {
+    /// Like [`Self::of`], considering ON_WARNING too.
+    pub(super) fn of_load(on_error: Option<&OnError>, on_warning: &OnWarning) -> Option<Self> {
+        Self::of(on_error).or(on_warning.skips_files().then_some(Self::Never))
+    }
+
+    /// The number of errors that skips a file, regardless of its other content.
+    fn error_limit(self) -> Option<u64> {
         match self {
-            Self::Never => false,
-            _ if file.has_swallowed_rows => true,
-            Self::Errors(limit) => file.errors >= limit,
-            Self::Percent(0) => file.errors > 0,
-            Self::Percent(_) => false,
+            Self::Errors(limit) => Some(limit),
+            Self::Percent(0) => Some(1),
+            Self::Percent(_) | Self::Never => None,
         }
     }
 
-    /// Whether a completely read file is skipped.
+    /// The number of errors at which reading stops. With REJECTS, it continues in a skipped file until their limit is exceeded.
+    pub(super) fn stops_at(self, rejects_limit: Option<u64>) -> Option<u64> {
+        Some(self.error_limit()?.max(rejects_limit.map_or(0, |limit| limit.saturating_add(1))))
+    }
+
+    /// Whether the errors so far suffice to skip the file, regardless of its remaining content.
+    pub(super) fn is_out_already(self, file: &FileState) -> bool {
+        (self != Self::Never && file.has_swallowed_rows)
+            || self.error_limit().is_some_and(|limit| file.errors >= limit)
+    }
+
+    /// Whether a file or part that was read to its end is skipped. A percentage applies only to a whole file.
     pub(super) fn is_out(self, file: &FileState) -> bool {
+        self.is_out_already(file) || (!file.is_part && self.skips(file.rows, file.errors))
+    }
+
+    /// Whether a file with these totals is skipped.
+    pub(super) fn skips(self, rows: u64, errors: u64) -> bool {
         match self {
-            _ if self.is_out_already(file) => true,
-            Self::Errors(_) | Self::Never => false,
+            Self::Errors(limit) => errors >= limit,
+            Self::Never => false,
             Self::Percent(percent) => {
-                let (rows, errors) = (u128::from(file.rows), u128::from(file.errors));
+                let (rows, errors) = (u128::from(rows), u128::from(errors));
                 errors > 0 && errors * 100 >= u128::from(percent) * (rows + errors)
             }
         }
@@ -191,12 +210,14 @@ pub(super) struct FileState {
     pub(super) whole: bool,
     /// The file is skipped: none of its rows is loaded.
     left_out: bool,
+    /// Some rows were written before the file was accepted.
+    pub(super) has_early_rows: bool,
     pub(super) errors: u64,
     first_error: Option<FileError>,
     /// A rejected record has absorbed an unknown number of rows.
     has_swallowed_rows: bool,
     /// Only a byte range is read.
-    is_part: bool,
+    pub(super) is_part: bool,
     /// If so, they may have loaded some of its rows.
     is_in_other_slices: bool,
     /// Why the file could not be read completely.
@@ -217,6 +238,7 @@ impl FileState {
             records: 0,
             whole: false,
             left_out: false,
+            has_early_rows: false,
             errors: 0,
             first_error: None,
             has_swallowed_rows: false,
@@ -226,16 +248,6 @@ impl FileState {
             is_skipped_for_warning: false,
             checksum: None,
         }
-    }
-
-    /// A fresh state for the same file task.
-    pub(super) fn fresh_state(&self) -> Self {
-        Self::new(&FileTask {
-            file: self.number,
-            part: self.part,
-            name: self.name.clone(),
-            ..FileTask::default()
-        })
     }
 
     /// The user-facing file name.
@@ -275,7 +287,6 @@ impl FileState {
         self.first_error.get_or_insert_with(error);
     }
 
-    /// Marks the file as skipped. None of its rows may have been sent to the writer.
     pub(super) fn mark_skipped(&mut self) {
         (self.left_out, self.rows) = (true, 0);
     }
@@ -296,12 +307,6 @@ impl FileState {
     pub(super) fn incomplete_note(&self) -> Option<Note> {
         (self.read_error.is_some() || self.has_swallowed_rows)
             .then(|| incomplete_note(self.read_error.as_deref()))
-    }
-
-    /// Counts the error that ended the reading.
-    pub(super) fn broke_off(&mut self, error: &Error) {
-        self.count(|| FileError::of_file(error));
-        self.read_error = Some(error.message().to_owned());
     }
 
     pub(super) fn is_skipped(&self) -> bool {
@@ -332,6 +337,7 @@ impl FileState {
             part: self.part,
             checksum: self.checksum,
             is_skipped_for_warning: self.is_skipped_for_warning,
+            is_withdrawn: self.left_out && self.has_early_rows,
             ..FileReport::default()
         };
         // The other parts of the file may have rows.
@@ -486,7 +492,5 @@ mod tests {
         let report = state.report();
         assert_eq!((report.outcome(), report.rows, report.errors), (FileOutcome::LeftOut, 0, 1));
         assert_eq!((report.first_error.as_str(), report.first_error_line), ("bad 5", 5));
-        let anew = state.fresh_state().report();
-        assert_eq!((anew.file, anew.errors, anew.rows), (report.file, 0, 0));
     }
 }

@@ -43,6 +43,7 @@ pub(super) struct LoadSink<'a> {
     quota: Option<FileQuota>,
     rejected: Vec<RejectedRow>,
     rejected_bytes: usize,
+    discards_rows: bool,
 }
 
 impl<'a> LoadSink<'a> {
@@ -59,7 +60,13 @@ impl<'a> LoadSink<'a> {
             quota,
             rejected: Vec::new(),
             rejected_bytes: 0,
+            discards_rows: false,
         }
+    }
+
+    /// Drops all further valid rows, because the data files will not be used. Rejected rows are still kept.
+    pub(super) fn discard_rows(&mut self) {
+        self.discards_rows = true;
     }
 
     pub(super) fn has_sources(&self) -> bool {
@@ -88,7 +95,7 @@ impl<'a> LoadSink<'a> {
     }
 
     pub(super) async fn write(&mut self, batch: RecordBatch) -> Result<()> {
-        self.output.write(batch).await
+        if self.discards_rows { Ok(()) } else { self.output.write(batch).await }
     }
 
     /// Writes a row group that holds these rows of a file.
@@ -102,7 +109,7 @@ impl<'a> LoadSink<'a> {
             Some(segment) => rows.iter().map(|rows| run_of(segment, rows.clone())).collect::<Result<_>>()?,
             None => Vec::new(),
         };
-        self.output.write_group(group, sources).await
+        if self.discards_rows { Ok(()) } else { self.output.write_group(group, sources).await }
     }
 
     /// Writes batches that hold all records of consecutive files.

@@ -211,7 +211,7 @@ impl SliceRunner {
                         Vec::new()
                     }
                     Some(Source::Copy(source)) => {
-                        self.load_lane(&spec, source, target, &parsed.table, &mut writers, counters).await?
+                        self.load_lane(&spec, source, target, &parsed, &mut writers, counters).await?
                     }
                     Some(Source::Query(query)) => {
                         let mut query = query.clone();
@@ -228,7 +228,9 @@ impl SliceRunner {
                     }
                     Some(Source::Unload(_)) | None => return Err(missing("its source").into()),
                 };
-                Ok::<_, SliceFailure>((files, writers.finish().await?, mutated))
+                let written = writers.finish().await?;
+                check_row_count(&files, written.target_rows)?;
+                Ok::<_, SliceFailure>((files, written, mutated))
             };
             tokio::select! {
                 biased;
@@ -337,6 +339,15 @@ impl SliceExecutor for SliceRunner {
     fn oldest_read(&self) -> Duration {
         self.engine.oldest_read()
     }
+}
+
+/// The last guard against committing rows of a skipped file.
+fn check_row_count(files: &[FileReport], written: u64) -> Result<()> {
+    let loaded: u64 = files.iter().map(|file| file.rows).sum();
+    if files.is_empty() || loaded == written {
+        return Ok(());
+    }
+    Err(Error::internal(format!("a slice loaded {loaded} rows, but its data files have {written}")))
 }
 
 /// Adapts the report of a slice that changed rows, so that it counts the changes.

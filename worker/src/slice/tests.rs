@@ -4,6 +4,7 @@
 mod epoch_units;
 mod file_outcomes;
 mod lane_calls;
+mod parts;
 mod rejects;
 mod skip_file;
 mod source_queries;

@@ -291,19 +291,21 @@ impl FileFormat {
         options.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
     }
 
-    /// Whether an option makes the meaning of a line depend on distant lines, so that a file cannot be read in parts.
+    /// Whether an option makes the meaning of a line depend on distant lines.
     pub fn needs_whole_file(&self) -> bool {
-        self.skip_footer > 0
-            || self.skip_repeated_headers
-            || [
-                &self.header_prefix,
-                &self.header_pattern,
-                &self.footer_pattern,
-                &self.record_path,
-                &self.member_pattern,
-            ]
-            .iter()
-            .any(|text| !text.is_empty())
+        self.has_footer() || self.needs_earlier_lines()
+    }
+
+    #[doc(hidden)]
+    pub fn has_footer(&self) -> bool {
+        self.skip_footer > 0 || !self.footer_pattern.is_empty()
+    }
+
+    pub(crate) fn needs_earlier_lines(&self) -> bool {
+        self.skip_repeated_headers
+            || [&self.header_prefix, &self.header_pattern, &self.record_path, &self.member_pattern]
+                .iter()
+                .any(|text| !text.is_empty())
     }
 
     /// Whether the option with this canonical name was set, even if to its default.

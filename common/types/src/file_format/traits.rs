@@ -23,7 +23,7 @@ pub enum Parts {
     Indexed,
     /// At line breaks, if the file is plain UTF-8 and its first lines need no special handling.
     Lines,
-    /// Not splittable: a part can be found only by reading everything before it.
+    /// Not independently: only everything before a part proves where it starts.
     None,
 }
 

@@ -22,11 +22,11 @@ pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
 
 #[doc(hidden)]
 pub fn can_split_under(rule: SplitRule<'_>, file: &FileEntry) -> bool {
-    may_be_split(rule.format) && rule.obstacle(&file.path, &file.version).is_none()
+    !rule.skips_files && may_be_split(rule.format) && rule.obstacle(&file.path, &file.version).is_none()
 }
 
-/// Whether any file of this format can span several slices, because each part knows the number of its first record. Text is
-/// split only within a slice, by its holder, who checks and numbers each part from the one before it.
+/// Whether any file of this format can span several slices, because each part knows the number of its first record. Text and
+/// Avro are split only within a slice, by its holder, who checks and numbers each part from the one before it.
 fn may_be_split(format: &FileFormat) -> bool {
     format.kind.traits().parts == Parts::Indexed
 }
@@ -55,7 +55,7 @@ mod tests {
             assert!(can_split(&parquet, mode, &pinned));
             assert!(!can_split(&parquet, mode, &file("a.parquet", None)));
         }
-        // One part cannot determine whether the whole file is valid.
+        // One slice of several cannot determine whether the whole file is valid.
         for mode in [ErrorMode::SkipFile, ErrorMode::SkipFileN, ErrorMode::SkipFilePercent] {
             assert!(!can_split(&parquet, mode, &pinned));
         }

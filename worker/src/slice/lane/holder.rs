@@ -1,5 +1,6 @@
 //! The holder's side of a lane: accepts the outputs of tasks in order, and does itself what no helper can do.
 
+use std::collections::HashSet;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
@@ -15,25 +16,27 @@ use stevedore_proto::v1::{
     SliceSpec, StageScan, TableTarget, TaskEnd, lane_task,
 };
 use stevedore_status::error_of;
-use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
-use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, work_factor};
+use stevedore_types::schema::evolution::EvolutionScope;
+use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, counts_from_part, work_factor};
 use stevedore_types::{Error, Result};
 
 use super::output::TaskOutput;
+use super::passes::{Pass, Rework};
 use super::portions::{LaneFile, Portion, Portions, Split, range_of};
 use super::queue::{Step, Work, WorkQueue};
 use super::readers::tasks_at_a_time;
 use super::reports::{Reports, part_task};
 use super::rounds::{Merge, Place, RetainedPortion, Round};
 use super::segments::SegmentNumbers;
-use crate::slice::errors::SkipRule;
+use super::task::WITHDRAWAL_LEVEL;
+use super::verdict::{FileRules, Verdict};
 use crate::slice::load_sink::{LoadOutput, LoadSink};
 use crate::slice::rejects::Offsets;
 use crate::slice::sources::segment_of;
-use crate::slice::unreadable::{discard_attempt, for_load};
+use crate::slice::unreadable::{discard_attempt, for_load, is_reported_unreadable};
 use crate::slice::writers::Writers;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing, warnings};
 
@@ -62,21 +65,20 @@ pub(super) struct Lane<'a> {
 }
 
 impl SliceRunner {
-    /// Loads the files of a slice, together with its helpers if it has any. Returns a report for each file, in order.
-    pub(in crate::slice) async fn load_lane(
+    /// Reads files once, together with the lane's helpers if it has any. Returns a report for each file, in order.
+    pub(super) async fn run_pass(
         &self,
-        spec: &SliceSpec,
-        source: &CopySource,
-        target: &TableTarget,
-        table: &TableSchema,
+        pass: Pass<'_>,
         writers: &mut Writers,
-        counters: &SliceCounters,
+        rework: &mut Rework,
     ) -> Result<Vec<FileReport>, SliceFailure> {
+        let Pass { spec, source, target, table, counters } = pass;
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (_, format) = self.source_of(scan)?;
         let portion_bytes = spec.portion_bytes.max(1);
-        let portions =
-            Portions::new(self.lane_files(spec, source, scan).await?, portion_bytes / PORTION_FILES);
+        let rules = FileRules::new(source, &format, LoadRules::from_settings(&spec.settings)?.on_warning);
+        let files = self.lane_files(pass, scan, rules.skips_files(), &rework.unsplit).await?;
+        let portions = Portions::new(files, portion_bytes / PORTION_FILES);
         let is_shared = spec.lane.is_some()
             && portions.count(portion_bytes, 3) > 1
             && portions.work_left() >= 2 * portion_bytes;
@@ -106,13 +108,12 @@ impl SliceRunner {
                 ..*source
             },
             has_sources: writers.target.sources().is_some(),
-            segments: SegmentNumbers::new(scan.files.len(), format.kind.is_text()),
+            segments: SegmentNumbers::new(scan.files.len(), counts_from_part(&format)),
             format,
             buckets: OnceLock::new(),
         };
         let reports = Reports::new(lane.tasks, &lane.format);
-        let on_warning = LoadRules::from_settings(&spec.settings)?.on_warning;
-        let holder = Holder { lane: &lane, on_warning, writers, reports, round: Round::default() };
+        let holder = Holder { lane: &lane, rules, rework, writers, reports, round: Round::default() };
         if !is_shared {
             *counters.lane.wanted.lock() = Some(0);
             return holder.load_all().await;
@@ -126,15 +127,25 @@ impl SliceRunner {
 
     async fn lane_files(
         &self,
-        spec: &SliceSpec,
-        source: &CopySource,
+        Pass { spec, source, target, .. }: Pass<'_>,
         scan: &StageScan,
+        skips_files: bool,
+        unsplit: &HashSet<u32>,
     ) -> Result<Vec<LaneFile>> {
         let (store, format) = self.source_of(scan)?;
-        let skips_files = SkipRule::of(source.on_error.as_ref()).is_some()
-            || LoadRules::from_settings(&spec.settings)?.on_warning.skips_files();
         let rule = SplitRule { format: &format, skips_files, transform: &source.transform };
-        let split = if format.kind.is_text() { Split::Text } else { Split::Indexed };
+        let split = match counts_from_part(&format) {
+            true if format.has_footer() => Split::AboveFooter,
+            true => Split::Anywhere,
+            false => Split::Indexed,
+        };
+        // A value in such a column fails the load unless its file is skipped, which a part cannot know.
+        let has_unwritten =
+            EvolutionScope::of(&target.properties)?.is_some_and(|scope| !scope.unwritten.is_empty());
+        let splits = spec.lane.is_some() && !(skips_files && has_unwritten);
+        let may_split = |task: &FileTask| {
+            splits && !unsplit.contains(&task.file) && !source.listing_notes.contains_key(&task.file)
+        };
         let file = |task: &FileTask| LaneFile {
             range: range_of(task),
             factor: work_factor(&format, &task.path),
@@ -142,7 +153,7 @@ impl SliceRunner {
         };
         let mut files: Vec<LaneFile> = scan.files.iter().map(file).collect();
         let (store, mut probes) = (&for_load(&store, source), Vec::new());
-        for (file, task) in files.iter_mut().zip(&scan.files).filter(|_| spec.lane.is_some()) {
+        for (file, task) in files.iter_mut().zip(&scan.files).filter(|(_, task)| may_split(task)) {
             let is_large = (file.range.end - file.range.start) * file.factor > spec.portion_bytes;
             if let Some(version) = is_large.then(|| version_of(task))
                 && rule.obstacle(&task.path, &version).is_none()
@@ -160,11 +171,11 @@ impl SliceRunner {
 }
 
 impl Lane<'_> {
-    /// The slice's source for some of its files, after `errors` errors in earlier ones.
+    /// The slice's source for some of its files, after `errors` errors that count towards the limit of ON_ERROR.
     fn source(&self, files: Vec<FileTask>, errors: u64) -> CopySource {
         let mut source = self.source.clone();
         source.scan.iter_mut().zip([files]).for_each(|(scan, files)| scan.files = files);
-        if let Some(on_error) = source.on_error.as_mut().filter(|on| on.mode() == ErrorMode::AbortN) {
+        if let Some(on_error) = source.on_error.as_mut().filter(|on| counts_errors(on)) {
             on_error.limit = on_error.limit.saturating_sub(errors);
         }
         source
@@ -218,10 +229,15 @@ impl Lane<'_> {
             lease_ms: spec.lease_ms,
             compatible_encodings: spec.compatible_encodings,
             recompress: spec.recompress,
+            feature_level: WITHDRAWAL_LEVEL,
             ..SliceSpec::default()
         };
         LaneTask { slice: Some(slice), work: Some(work), has_sources: self.has_sources }
     }
+}
+
+fn counts_errors(on_error: &OnError) -> bool {
+    matches!(on_error.mode(), ErrorMode::AbortN | ErrorMode::SkipFileN)
 }
 
 struct Holder<'a> {
@@ -229,7 +245,8 @@ struct Holder<'a> {
     writers: &'a mut Writers,
     reports: Reports<'a>,
     round: Round,
-    on_warning: OnWarning,
+    rules: FileRules,
+    rework: &'a mut Rework,
 }
 
 impl Holder<'_> {
@@ -249,12 +266,15 @@ impl Holder<'_> {
             match step {
                 Step::Accept(Work::Read(portion), output) => self.read(portion, Some(*output)).await?,
                 Step::Run(Work::Read(portion)) => self.read(portion, None).await?,
+                Step::Accept(Work::Merge(_), _) | Step::Run(Work::Merge(_)) if self.rework.is_withdrawn => {}
                 Step::Accept(Work::Merge(merge), output) => self.merge(merge, Some(*output)).await?,
                 Step::Run(Work::Merge(merge)) => self.merge(merge, None).await?,
                 Step::Drained if self.round.is_empty() => return Ok(self.finish().await?),
                 Step::Drained => {}
             }
-            if is_drained || self.round.is_full() {
+            if self.rework.is_withdrawn {
+                self.round = Round::default();
+            } else if is_drained || self.round.is_full() {
                 queue.push(self.round.merges(self.lane.buckets(), queue.readers()));
             }
         }
@@ -272,9 +292,6 @@ impl Holder<'_> {
                 let store = for_load(&runner.source_of(scan)?.0, source);
                 report.checksum = file_checksum(task, &store, &runner.resources).boxed().await.ok();
             }
-        }
-        if let Some(rejects) = &self.writers.rejects {
-            rejects.note_limit(&mut files);
         }
         Ok(files)
     }
@@ -294,6 +311,10 @@ impl Holder<'_> {
 
     /// Accepts a portion's output if a sequential read would give the same. Otherwise reads the portion directly.
     async fn read(&mut self, portion: Portion, output: Option<TaskOutput>) -> Result<(), SliceFailure> {
+        if portion.first_file() < self.reports.files_done() {
+            // An earlier part has ended its file.
+            return Ok(());
+        }
         let exact = self.reports.exact_tasks(&portion);
         self.define_segments(&portion, &exact)?;
         let lines_before = exact.first().map_or(0, |task| task.lines_before);
@@ -310,19 +331,51 @@ impl Holder<'_> {
             None if exact.is_empty() => TaskEnd::default(),
             None => self.read_directly(&portion, exact).await?,
         };
-        if let Some(report) = self.reports.interrupted(&end) {
-            let name = &self.lane.tasks[portion.first_file()].name;
-            return Err(discard_attempt(name, report.clone(), self.lane.source.skips_unreadable));
-        }
-        self.reports.add(&portion, end);
-        if let Some(whole) = self.reports.take_back_empty(&portion) {
-            let end = self.read_directly(&whole, self.reports.exact_tasks(&whole)).await?;
-            self.reports.add(&whole, end);
+        match &portion {
+            Portion::Files(_) => self.reports.add(&portion, end),
+            Portion::Part { file, range } => {
+                self.add_part(&portion, range.end >= range_of(&self.lane.tasks[*file]).end, end).await?;
+            }
         }
         self.lane.counters.files_done.store(self.reports.files_done() as u64, Ordering::Relaxed);
         let mut done = self.reports.done_since(portion.first_file());
-        done.find_map(|(task, report)| warnings::abort_for(&self.on_warning, &task.name, report))
+        done.find_map(|(task, report)| warnings::abort_for(&self.rules.on_warning, &task.name, report))
             .map_or(Ok(()), Err)
+    }
+
+    /// Adds the result of a part, and ends its file once the outcome is known.
+    async fn add_part(&mut self, portion: &Portion, is_last: bool, end: TaskEnd) -> Result<(), SliceFailure> {
+        let task = &self.lane.tasks[portion.first_file()];
+        let unreadable = end.files.first().filter(|report| is_reported_unreadable(report));
+        if let Some(report) = unreadable.filter(|_| self.rules.keeps_output(self.reports.open())) {
+            return Err(discard_attempt(&task.name, report.clone(), self.lane.source.skips_unreadable));
+        }
+        let has_warning = end.files.iter().any(|report| self.rules.may_skip_for_warning(report));
+        let part = end.part.clone().unwrap_or_default();
+        self.reports.add(portion, end);
+        let stopped_at = match self.rules.verdict(self.reports.open(), &part, is_last) {
+            Verdict::Load if !has_warning => return if is_last { self.close_file().await } else { Ok(()) },
+            Verdict::Skip { stopped_at } => stopped_at,
+            Verdict::Load | Verdict::ReadWhole => {
+                self.rework.unsplit.insert(task.file);
+                self.rework.is_withdrawn = true;
+                None
+            }
+        };
+        self.rework.is_withdrawn |= self.reports.open().rows > 0;
+        self.reports.skip(stopped_at, is_last);
+        self.lane.queue.skip_rest(portion.first_file());
+        Ok(())
+    }
+
+    async fn close_file(&mut self) -> Result<(), SliceFailure> {
+        self.reports.close();
+        if let Some(whole) = self.reports.take_back_empty() {
+            let exact = self.reports.exact_tasks(&whole);
+            let end = self.read_directly(&whole, exact).await?;
+            self.reports.add(&whole, end);
+        }
+        Ok(())
     }
 
     fn reaches_error_limit(&self, end: &TaskEnd) -> bool {
@@ -352,7 +405,12 @@ impl Holder<'_> {
         mut output: TaskOutput,
     ) -> Result<TaskEnd> {
         let (counters, mut end) = (self.lane.counters, std::mem::take(&mut output.end));
-        if let Some(rows) = end.retained.take() {
+        let is_withdrawn = take_withdrawal(&mut end);
+        // Dropping the output is enough, unless it has rows of accepted files too.
+        self.rework.is_withdrawn |= is_withdrawn && end.files.iter().any(|file| file.rows > 0);
+        if is_withdrawn || self.rework.is_withdrawn {
+            output = TaskOutput::default();
+        } else if let Some(rows) = end.retained.take() {
             let place = Place { worker: output.worker.take(), rows, _retention: output.retention.take() };
             let first_segment = self.lane.segments.first_of(portion);
             self.round.add(RetainedPortion { files, first_segment, place: Mutex::new(place) });
@@ -378,11 +436,19 @@ impl Holder<'_> {
 
     async fn copy(&mut self, portion: &Portion, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
         let Lane { runner, target, table, spec, counters, .. } = self.lane;
-        let source = self.lane.source(files, self.reports.errors());
+        let is_per_file = self.lane.source.on_error.is_some_and(|on| on.mode() == ErrorMode::SkipFileN);
+        let errors = if is_per_file { self.reports.open().errors } else { self.reports.errors() };
+        let source = self.lane.source(files, errors);
         let first_segment = self.lane.has_sources.then(|| self.lane.segments.first_of(portion));
         let mut output = self.writers.at(self.offsets(portion, 0));
         let mut sink = LoadSink::new(&mut output, &source, first_segment);
-        runner.copy(&source, target, table, &spec.settings, &mut sink, counters).boxed().await
+        if self.rework.is_withdrawn {
+            sink.discard_rows();
+        }
+        let mut end =
+            runner.copy(&source, target, table, &spec.settings, &mut sink, counters).boxed().await?;
+        self.rework.is_withdrawn |= take_withdrawal(&mut end);
+        Ok(end)
     }
 
     /// Reads files straight into the writer.
@@ -401,7 +467,10 @@ impl Holder<'_> {
             failure = self.with_lines_of_file(portion, part).await.unwrap_or(failure);
         }
         if let Some(file) = &mut failure.file {
-            file.errors += self.reports.errors_of_file();
+            file.errors += self.reports.open().errors;
+            if matches!(portion, Portion::Part { .. }) && self.rules.doubts_failure(file) {
+                self.rework.unsplit.insert(file.file);
+            }
         }
         Err(failure)
     }
@@ -451,13 +520,21 @@ impl Holder<'_> {
     async fn read_again(&self, portion: &RetainedPortion) -> Result<()> {
         let task = self.lane.read_task(portion.files.clone(), portion.first_segment, false, true);
         let output = self.lane.runner.run_here(task).await?;
+        let is_valid = !output.end.files.iter().any(|file| file.is_withdrawn);
         let mut place = portion.place.lock();
         let rows =
-            output.end.retained.filter(|rows| rows.checksum == place.rows.checksum).ok_or_else(|| {
-                Error::unavailable("a helper was lost, and reading its files again gave other rows")
-                    .retryable(true)
-            })?;
+            output.end.retained.filter(|rows| is_valid && rows.checksum == place.rows.checksum).ok_or_else(
+                || {
+                    Error::unavailable("a helper was lost, and reading its files again gave other rows")
+                        .retryable(true)
+                },
+            )?;
         *place = Place { worker: None, rows, _retention: output.retention };
         Ok(())
     }
+}
+
+/// Whether the output has rows of a skipped file. Clears the marks, which are not for the coordinator.
+fn take_withdrawal(end: &mut TaskEnd) -> bool {
+    end.files.iter_mut().fold(false, |any, file| any | std::mem::take(&mut file.is_withdrawn))
 }

@@ -8,12 +8,13 @@
 //! Exactly once: a task's output is held back until it is complete, and the [`holder`] accepts one output per portion, in file
 //! order. Only the holder writes to the warehouse, under its own attempt, so lanes add nothing to the replicated state. A
 //! helper's failure never fails the slice. Whenever an output is in doubt, the holder reads that portion itself, so errors are
-//! those of a sequential read.
+//! those of a sequential read. Data files with rows of a skipped file are discarded and written again ([`passes`]).
 
 mod flight_data;
 mod holder;
 mod older_workers;
 mod output;
+mod passes;
 pub(super) mod peers;
 mod portion_sink;
 mod portions;
@@ -26,6 +27,7 @@ mod segments;
 mod service;
 mod shuffle;
 mod task;
+mod verdict;
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -4,11 +4,14 @@
 
 use std::ops::Range;
 
+use stevedore_decode::blocks::MAX_FOOTER_BYTES;
 use stevedore_proto::v1::FileTask;
 
 /// A columnar file is cut into at most this many parts. Each part reads the footer, and finds nothing to do unless a row group
 /// starts in it.
 const INDEXED_PARTS: u64 = 32;
+/// Enough for the largest footer and some records above it.
+const FOOTER_PART_BYTES: u64 = 2 * MAX_FOOTER_BYTES as u64;
 
 /// A file task of the slice.
 #[derive(Debug, Clone)]
@@ -22,7 +25,9 @@ pub(super) struct LaneFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Split {
     Never,
-    Text,
+    Anywhere,
+    /// Anywhere before the last [`FOOTER_PART_BYTES`], which are a part of their own.
+    AboveFooter,
     Indexed,
 }
 
@@ -89,6 +94,14 @@ impl Portions {
         total.div_ceil(work)
     }
 
+    /// Drops what is left of a file whose first parts were taken.
+    pub(super) fn skip_rest(&mut self, file: usize) {
+        if self.next == file {
+            self.work_left -= self.work_of(&self.files[file], self.taken);
+            (self.next, self.taken) = (file + 1, 0);
+        }
+    }
+
     /// Takes the next portion of about this much work. Returns it with its actual work.
     pub(super) fn take(&mut self, work: u64) -> Option<(Portion, u64)> {
         let file = self.files.get(self.next)?.clone();
@@ -99,7 +112,13 @@ impl Portions {
         }
         let start = file.range.start + self.taken;
         // A remainder of less than half a portion stays with the last part.
-        let is_cut = file.split != Split::Never && file.range.end - start > bytes.saturating_add(bytes / 2);
+        let mut is_cut =
+            file.split != Split::Never && file.range.end - start > bytes.saturating_add(bytes / 2);
+        if file.split == Split::AboveFooter && (is_cut || self.taken > 0) {
+            let above = (file.range.end - start).saturating_sub(FOOTER_PART_BYTES);
+            bytes = if is_cut { bytes.min(above) } else { above };
+            is_cut = bytes > 0;
+        }
         let taken = if is_cut {
             self.taken += bytes;
             (Portion::Part { file: first, range: start..start + bytes }, bytes * file.factor)
@@ -134,7 +153,7 @@ mod tests {
 
     #[test]
     fn small_files_are_grouped_and_large_ones_cut() {
-        let mut portions = Portions::new(files(&[4, 4, 4, 26, 1], Split::Text), 0);
+        let mut portions = Portions::new(files(&[4, 4, 4, 26, 1], Split::Anywhere), 0);
         assert_eq!(portions.count(8, 100), 5);
         let all: Vec<Portion> = std::iter::from_fn(|| Some(portions.take(8)?.0)).collect();
         let part = |range| Portion::Part { file: 3, range };
@@ -148,7 +167,7 @@ mod tests {
         fn every_byte_is_in_one_portion_in_order(
             sizes in proptest::collection::vec(0u64..500, 0..30),
             works in proptest::collection::vec(1u64..300, 1..10),
-            split in proptest::sample::select(vec![Split::Never, Split::Text, Split::Indexed]),
+            split in proptest::sample::select(vec![Split::Never, Split::Anywhere, Split::Indexed]),
         ) {
             let mut portions = Portions::new(files(&sizes, split), 3);
             let (mut next, mut offset) = (0, 0);

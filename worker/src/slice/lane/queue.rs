@@ -168,6 +168,19 @@ impl WorkQueue {
         });
     }
 
+    /// Cancels the remaining parts of a file. Those in the queue get an empty output.
+    pub(super) fn skip_rest(&self, file: usize) {
+        self.change(|inner| {
+            inner.portions.skip_rest(file);
+            for item in &mut inner.items {
+                if matches!(&item.work, Work::Read(portion) if portion.first_file() == file) {
+                    item.state = State::Done(Box::default());
+                    item.is_settled.cancel();
+                }
+            }
+        });
+    }
+
     /// Adds merges, each with its size.
     pub(super) fn push(&self, merges: impl Iterator<Item = (Merge, u64)>) {
         self.change(|inner| {

@@ -7,15 +7,17 @@ use stevedore_decode::blocks::has_quoted_line_breaks;
 use stevedore_proto::v1::{FileOutcome, FileReport, FileTask, TaskEnd};
 use stevedore_types::checksum::Checksum;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::splitting::counts_from_part;
 
-use super::portions::{Portion, range_of};
+use super::portions::Portion;
 use crate::slice::errors::mark_incomplete;
 use crate::slice::unreadable::is_reported_unreadable;
 use crate::slice::warnings;
 
 pub(super) struct Reports<'a> {
     tasks: &'a [FileTask],
-    is_text: bool,
+    counts_from_part: bool,
+    has_footer: bool,
     /// Whether a part must start exactly where the previous one ended.
     is_chained: bool,
     done: Vec<FileReport>,
@@ -40,11 +42,11 @@ pub(super) fn part_task(task: &FileTask, range: &Range<u64>) -> FileTask {
 
 impl<'a> Reports<'a> {
     pub(super) fn new(tasks: &'a [FileTask], format: &FileFormat) -> Self {
-        let is_text = format.kind.is_text();
         Self {
             tasks,
-            is_text,
-            is_chained: is_text && has_quoted_line_breaks(format),
+            counts_from_part: counts_from_part(format),
+            has_footer: format.has_footer(),
+            is_chained: format.kind.is_text() && has_quoted_line_breaks(format),
             done: Vec::with_capacity(tasks.len()),
             open: FileReport::default(),
             end: 0,
@@ -70,14 +72,9 @@ impl<'a> Reports<'a> {
         self.errors
     }
 
-    /// The errors in the accepted parts of the current file.
-    pub(super) fn errors_of_file(&self) -> u64 {
-        self.open.errors
-    }
-
-    /// What to add to the record numbers of the next portion. Parts of binary files count from the file's start already.
+    /// What to add to the record numbers of the next portion. Parts of indexed files count from the file's start already.
     pub(super) fn records_before(&self) -> u64 {
-        if self.is_text { self.records } else { 0 }
+        if self.counts_from_part { self.records } else { 0 }
     }
 
     /// The tasks that read the next portion as a sequential read would. Empty if earlier parts have left nothing of it.
@@ -89,7 +86,7 @@ impl<'a> Reports<'a> {
                 if !self.read_error.is_empty() || start >= range.end {
                     return Vec::new();
                 }
-                let lines_before = if self.is_text { self.open.lines } else { 0 };
+                let lines_before = if self.counts_from_part { self.open.lines } else { 0 };
                 vec![FileTask { lines_before, ..part_task(&self.tasks[*file], &(start..range.end)) }]
             }
         }
@@ -104,7 +101,10 @@ impl<'a> Reports<'a> {
             return None;
         }
         let (task, part, report) = (exact.first()?, end.part.as_ref()?, end.files.first_mut()?);
-        if part.start != task.range_start {
+        // A row count in the footer is compared with the lines of the whole file.
+        if part.start != task.range_start
+            || (self.has_footer && task.range_start > 0 && task.range_end >= task.size)
+        {
             return None;
         }
         if task.lines_before > 0 {
@@ -119,18 +119,16 @@ impl<'a> Reports<'a> {
         Some(end)
     }
 
-    /// The report of the next portion, if it is an unreadable part of a file whose earlier parts were written.
-    pub(super) fn interrupted<'e>(&self, end: &'e TaskEnd) -> Option<&'e FileReport> {
-        end.files
-            .first()
-            .filter(|report| self.open.rows + self.open.errors > 0 && is_reported_unreadable(report))
+    /// The sum of the accepted parts of the current file.
+    pub(super) fn open(&self) -> &FileReport {
+        &self.open
     }
 
-    /// Adds the result of a portion's [exact tasks](Self::exact_tasks).
+    /// Adds the result of a portion's [exact tasks](Self::exact_tasks). A file in parts ends with [`Self::close`].
     pub(super) fn add(&mut self, portion: &Portion, end: TaskEnd) {
         self.errors += warnings::counted_errors(&end.files);
-        let Portion::Part { file, range } = portion else { return self.done.extend(end.files) };
-        let (task, open) = (&self.tasks[*file], &mut self.open);
+        let Portion::Part { .. } = portion else { return self.done.extend(end.files) };
+        let open = &mut self.open;
         if let (Some(part), Some(report)) = (end.part, end.files.into_iter().next()) {
             (self.end, self.read_error) = (part.end, part.read_error);
             self.records += part.records;
@@ -151,14 +149,29 @@ impl<'a> Reports<'a> {
             open.is_incomplete |= report.is_incomplete;
             open.is_pruned |= report.is_pruned;
             open.has_unread_parts |= report.has_unread_parts;
-            if open.first_error.is_empty() {
+            if open.first_error.is_empty() || is_reported_unreadable(&report) {
                 open.error_diagnostic = report.error_diagnostic;
                 (open.first_error, open.first_error_line) = (report.first_error, report.first_error_line);
             }
         }
-        if range.end < range_of(task).end {
-            return;
+    }
+
+    /// Ends the current file without rows. `stopped_at` is the error count at which a sequential read would have stopped.
+    pub(super) fn skip(&mut self, stopped_at: Option<u64>, is_last: bool) {
+        self.open.rows = 0;
+        if let Some(errors) = stopped_at {
+            (self.open.errors, self.open.lines, self.checksum_end) = (errors, 0, 0);
+            // Readers report their notes when they reach the end of a file.
+            if !is_last || is_reported_unreadable(&self.open) {
+                self.open.warnings.clear();
+            }
         }
+        self.close();
+    }
+
+    /// Ends the current file.
+    pub(super) fn close(&mut self) {
+        let (task, open) = (&self.tasks[self.done.len()], &mut self.open);
         let mut report = FileReport { file: task.file, part: task.part, ..std::mem::take(open) };
         let read_error = std::mem::take(&mut self.read_error);
         report.set_outcome(match report.outcome() {
@@ -175,12 +188,11 @@ impl<'a> Reports<'a> {
         self.done.push(report);
     }
 
-    /// If the portion ended a file whose parts had no records, takes back its report and returns the file as one portion. Only
-    /// a read of the whole file can tell whether the format options are wrong.
-    pub(super) fn take_back_empty(&mut self, portion: &Portion) -> Option<Portion> {
-        let Portion::Part { file, .. } = *portion else { return None };
-        self.done.get(file).filter(|report| report.outcome() == FileOutcome::Empty)?;
-        self.done.pop().map(|_| Portion::Files(file..file + 1))
+    /// If the parts of the file that was just closed had no records, takes back its report and returns the file as one portion.
+    /// Only a read of the whole file can tell whether the format options are wrong.
+    pub(super) fn take_back_empty(&mut self) -> Option<Portion> {
+        self.done.pop_if(|report| report.outcome() == FileOutcome::Empty)?;
+        Some(Portion::Files(self.done.len()..self.done.len() + 1))
     }
 
     pub(super) fn finish(mut self) -> Vec<FileReport> {
@@ -188,7 +200,7 @@ impl<'a> Reports<'a> {
             report.checksum = None;
             // The coordinator adds the lines of earlier parts to an error's line, but row numbers already count from the file's
             // start.
-            if !self.is_text {
+            if !self.counts_from_part {
                 report.lines = 0;
             }
         }

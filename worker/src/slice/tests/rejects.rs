@@ -5,7 +5,12 @@ use stevedore_types::rejects::COLUMNS;
 
 use super::*;
 
-fn spec(fixture: &Fixture, files: Vec<FileTask>, (mode, errors): (ErrorMode, u64), limit: u64) -> SliceSpec {
+pub(super) fn spec(
+    fixture: &Fixture,
+    files: Vec<FileTask>,
+    (mode, errors): (ErrorMode, u64),
+    limit: u64,
+) -> SliceSpec {
     std::fs::create_dir_all(fixture.path().join("table/rejects")).unwrap();
     let mut columns = COLUMNS.map(|(name, ty)| Column { ty, ..column(name, "INT", None) }).to_vec();
     columns.insert(0, column("status", "VARCHAR", Some("'new'")));
@@ -35,7 +40,7 @@ async fn rejected_rows_and_files_are_kept_whether_or_not_their_file_is_loaded() 
         [((ErrorMode::Continue, 0), 2), ((ErrorMode::SkipFile, 0), 0), ((ErrorMode::SkipFileN, 3), 2)]
     {
         let mut fixture = Fixture::new();
-        // A file that passes is read twice.
+        // Rows are written early, and files are read again.
         fixture.runner.resources.settings.held_bytes = 0;
         let files = vec![
             fixture.file(4, "a.csv", "1,\"two\nlines\"\nx,bad\n3,c\n\\N,d\n"),

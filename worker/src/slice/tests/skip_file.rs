@@ -1,14 +1,6 @@
-//! ON_ERROR = skip_file and its variants produce the same tables and reports whether files are buffered or read twice.
+//! ON_ERROR = skip_file and its variants produce the same tables and reports whether files are buffered or written early.
 
-use stevedore_files::storage_access::storage_spec;
-use stevedore_storage::Store;
-
-use super::super::copy::Input;
-use super::super::errors::{FileState, SkipRule};
-use super::super::load_sink::LoadSink;
-use super::super::whole_files::load_again;
 use super::*;
-use crate::transform::{HivePartitions, Transform, TransformRequest};
 
 const MANY: usize = 30_000;
 
@@ -248,66 +240,4 @@ async fn a_slice_whose_files_are_all_left_out_writes_nothing() {
         assert_eq!((report.data_files.len(), report.totals.rows, report.totals.errors), (0, 0, 2));
         assert!(fixture.data_files().is_empty());
     }
-}
-
-fn input(fixture: &Fixture, spec: &SliceSpec, transform: Transform) -> Input {
-    let Some(Source::Copy(copy)) = &spec.source else { panic!("{spec:?}") };
-    let scan = copy.scan.as_ref().unwrap();
-    let store: Store =
-        fixture.runner.stores.get(&storage_spec(scan.storage.as_ref().unwrap()).unwrap()).unwrap();
-    fixture.runner.input(scan, store, Arc::new(transform))
-}
-
-#[tokio::test]
-async fn a_file_that_is_judged_otherwise_when_it_is_loaded_ends_the_attempt_for_another_one() {
-    let fixture = Fixture::new();
-    let files = vec![
-        fixture.file(0, "good.csv", "1,good\n"),
-        fixture.file(1, "turned.csv", "1,turned\nx,bad\n"),
-        fixture.file(2, "gone.csv", "1,gone\n"),
-    ];
-    std::fs::remove_file(fixture.path().join("in/gone.csv")).unwrap();
-    let spec = spec(&fixture, files.clone(), "", ErrorMode::SkipFile, 0);
-    let target = spec.target.as_ref().unwrap();
-    let parsed = parse_target(target).unwrap();
-    let format = FileFormat::defaults(FormatKind::Csv);
-    let request = TransformRequest {
-        format: &format,
-        case_sensitive: false,
-        sql: "",
-        relation: "s1",
-        source_columns: &[],
-        table: &parsed.table,
-        field_ids: &target.field_ids,
-        settings: &HashMap::new(),
-        disable_variant_check: false,
-        lossless: false,
-        evolves: false,
-        folders: &HivePartitions::default(),
-    };
-    let transform = Transform::compile(&fixture.runner.engine, request).await.unwrap();
-    let input = input(&fixture, &spec, transform);
-    let mut writers = fixture.runner.writers(&spec, target, &parsed).unwrap();
-    let mut output = writers.at(Default::default());
-    let mut sink = LoadSink::new(&mut output, &CopySource::default(), None);
-    let counters = SliceCounters::default();
-    let rules = [SkipRule::Errors(1), SkipRule::Percent(50)];
-    for rule in rules {
-        let mut again = async |index: usize| {
-            load_again(&input, index, rule, &FileState::new(&files[index]), &mut sink, &counters).await
-        };
-        let report = again(0).await.unwrap().report();
-        assert_eq!((report.outcome(), report.rows), (FileOutcome::Loaded, 1));
-        let turned = again(1).await.unwrap_err();
-        assert!(!turned.permanent);
-        assert!(
-            turned.error.to_string().starts_with("file 'turned.csv': the file passed validation"),
-            "{}",
-            turned.error
-        );
-        let gone = again(2).await.unwrap_err();
-        assert!(!gone.permanent && gone.error.to_string().contains("gone.csv"), "{}", gone.error);
-    }
-    drop(output);
-    writers.abort().await;
 }

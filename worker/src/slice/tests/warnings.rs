@@ -1,4 +1,4 @@
-//! Warnings and ON_WARNING for files that are read in parts or twice.
+//! Warnings and ON_WARNING for files that are read in parts or written early.
 
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::MissingFieldAs;
@@ -7,7 +7,7 @@ use stevedore_types::load_rules::{LoadRules, OnWarning, WarningAction};
 use super::*;
 use crate::slice::warnings::code_of;
 
-fn with_rule(mut spec: SliceSpec, action: WarningAction, codes: &[&str]) -> SliceSpec {
+pub(super) fn with_rule(mut spec: SliceSpec, action: WarningAction, codes: &[&str]) -> SliceSpec {
     let rules = LoadRules { on_warning: OnWarning::new(action, codes).unwrap(), ..LoadRules::default() };
     spec.settings.extend(rules.added_to(Default::default()));
     spec
