@@ -194,6 +194,30 @@ async fn a_bad_row_that_a_helper_reads_is_an_error_of_its_file() {
     Oracle::new(cluster.url(0)).assert_exactly_once("t", FILES, ROWS).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_row_of_a_skipped_file_remains_whichever_worker_is_killed() {
+    for kills_writer in [false, true] {
+        let (mut cluster, s3) = cluster_with_files(TABLE).await;
+        // It is split, and its last row is bad.
+        files::write(&s3.folder("bucket/in/0050x.csv"), files::numbered_csv(FILES, 20_000) + "x,0,bad\n");
+        s3.hold(Operation::Read, "/bucket/in/0050x", 6);
+        let client = cluster.client(0).await;
+        let load =
+            tokio::spawn(async move { run(&client, "COPY INTO t FROM @s/in/ ON_ERROR = SKIP_FILE").await });
+        let writer = cluster.busy_worker().await;
+        s3.wait_until_held(2).await;
+        cluster.kill_worker(if kills_writer { writer } else { 1 - writer });
+        s3.release();
+        let report = load.await.unwrap();
+        let skipped: Vec<_> =
+            report.iter().filter(|row| row[1] == "0").map(|row| [&row[0], &row[4]]).collect();
+        assert_eq!(skipped, [["in/0050x.csv", "20001"]]);
+        Oracle::new(cluster.url(0)).assert_exactly_once("t", FILES, ROWS).await;
+        assert_eq!(run(&cluster.client(0).await, EXACT_SOURCES).await, [[(FILES * ROWS).to_string()]]);
+    }
+}
+
 /// Measures a load of the intended size: `STEVEDORE_LANE_FILES` (10,000) files of 50 KB.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes half a gigabyte"]

@@ -23,6 +23,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import fastavro
+import pyarrow.parquet
+
 from benchmarks.scaling_benchmark import CORES, Load, connect, link, start_cluster
 from load_benchmark import CACHE, create_table, peak_memory
 from stevedore_server import run
@@ -45,16 +48,43 @@ class Input:
     files: int
     copies: int = 1
     partition: str | None = None
+    options: str = ""
 
 
+FORMATS = {
+    "csv": "CSV SKIP_HEADER = 1",
+    "gzip": "CSV SKIP_HEADER = 1",
+    "footer": "CSV SKIP_HEADER = 1 SKIP_FOOTER = 1",
+    "parquet": "PARQUET",
+    "avro": "AVRO",
+}
+AVRO_TYPES = {
+    "BIGINT": "long",
+    "INT": "int",
+    "DECIMAL(15, 2)": {"type": "bytes", "logicalType": "decimal", "precision": 15, "scale": 2},
+    "VARCHAR": "string",
+    "DATE": {"type": "int", "logicalType": "date"},
+}
 INPUTS = {
     "one-file": Input("csv", 1),
+    "skip-file": Input("csv", 1, options="ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE"),
+    "footer": Input("footer", 1),
+    "avro": Input("avro", 1),
     "files": Input("csv", 64),
     "gzip": Input("gzip", 64),
     "parquet": Input("parquet", 8),
     "partitioned": Input("csv", 64, partition="month(l_shipdate)"),
     "tenfold": Input("csv", 64, copies=10),
 }
+
+
+def write_avro(parquet: Path, target: Path) -> None:
+    fields = [{"name": name, "type": AVRO_TYPES[sql]} for name, sql in LINEITEM.items()]
+    files = map(pyarrow.parquet.ParquetFile, sorted(parquet.iterdir()))
+    rows = (row for file in files for batch in file.iter_batches() for row in batch.to_pylist())
+    with target.open("wb") as out:
+        schema = {"type": "record", "name": "lineitem", "fields": fields}
+        fastavro.writer(out, schema, rows, codec="deflate", codec_compression_level=1, sync_interval=64_000)
 
 
 def generated(kind: str, files: int) -> Path:
@@ -66,6 +96,12 @@ def generated(kind: str, files: int) -> Path:
             if kind == "gzip":
                 for path in generated("csv", files).iterdir():
                     (done / f"{path.name}.gz").write_bytes(gzip.compress(path.read_bytes(), 1))
+            elif kind == "footer":
+                (path,) = generated("csv", files).iterdir()
+                with open(shutil.copy(path, done), "a") as out:
+                    out.write(f"TRAILER,{ROWS}\n")
+            elif kind == "avro":
+                write_avro(generated("parquet", 8), done / "lineitem.avro")
             else:
                 options = ["--scale-factor=1", "--tables=lineitem", f"--parts={files}", f"--output-dir={work}/raw"]
                 subprocess.run(["tpchgen-cli", kind, *options], check=True, capture_output=True)
@@ -116,11 +152,11 @@ def measure(load: Input, workers: int, folder: Path) -> tuple[float, str]:
         address, pids = start_cluster(stack, home, Load(workers=workers, cores_each=1))
         connection = stack.enter_context(connect(address))
         run(connection, create_table("t", LINEITEM, load.partition))
-        options = "TYPE = PARQUET" if load.kind == "parquet" else "TYPE = CSV SKIP_HEADER = 1"
+        options = f"FILE_FORMAT = (TYPE = {FORMATS[load.kind]}) {load.options}"
         cpu = cpu_seconds(pids)
         with throttled(pids):
             started = time.monotonic()
-            report = run(connection, f"COPY INTO t FROM 'fs://{folder}/in/' FILE_FORMAT = ({options})")
+            report = run(connection, f"COPY INTO t FROM 'fs://{folder}/in/' {options}")
             seconds = time.monotonic() - started
         cpu, peak = cpu_seconds(pids) - cpu, max(map(peak_memory, pids))
         if sum(row["Rows_loaded"] for row in report) != ROWS * load.copies:

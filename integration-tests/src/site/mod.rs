@@ -38,6 +38,7 @@ pub struct Site {
     pub clock: TestClock,
     server: Mutex<Option<Server>>,
     data: PathBuf,
+    lane_bytes: u64,
     alerts: Arc<Mutex<Vec<String>>>,
     webhook: JoinHandle<()>,
     root: TempDir,
@@ -52,6 +53,11 @@ pub fn connection(endpoint: &str) -> String {
 
 impl Site {
     pub async fn start() -> Self {
+        Self::with_lane_bytes(0).await
+    }
+
+    /// The worker reads files in parts of eight times `lane_bytes`. 0 means the default.
+    pub async fn with_lane_bytes(lane_bytes: u64) -> Self {
         stevedore_server::telemetry::install_crypto_provider();
         // Writes to the Raft log are much faster in memory.
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -61,7 +67,8 @@ impl Site {
         let received = alerts.clone();
         let receive = move |body: String| async move { received.lock().unwrap().push(body) };
         let (address, webhook) = listen(Router::new().fallback(receive)).await;
-        let site = Self { s3, store, clock, server: Mutex::default(), data, alerts, webhook, root };
+        let site =
+            Self { s3, store, clock, server: Mutex::default(), data, lane_bytes, alerts, webhook, root };
         site.start_server().await;
         let integration = "CREATE NOTIFICATION INTEGRATION";
         for sql in [
@@ -173,7 +180,7 @@ impl Site {
     }
 
     async fn start_server(&self) {
-        let server = Box::pin(Server::start(&self.data, &self.s3, &self.clock)).await;
+        let server = Box::pin(Server::start(&self.data, &self.s3, &self.clock, self.lane_bytes)).await;
         *self.server.lock().unwrap() = Some(server);
     }
 }

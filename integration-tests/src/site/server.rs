@@ -117,7 +117,9 @@ async fn launch(config: CoordinatorConfig, clock: TestClock) -> Result<Coordinat
 }
 
 impl Server {
-    pub(super) async fn start(data: &Path, s3: &S3Server, clock: &TestClock) -> Self {
+    pub(super) async fn start(data: &Path, s3: &S3Server, clock: &TestClock, lane_bytes: u64) -> Self {
+        let mut config = config(data, s3);
+        config.scheduling.lane_bytes = lane_bytes;
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .thread_stack_size(8 << 20)
@@ -126,7 +128,7 @@ impl Server {
             .unwrap();
         let tasks = runtime.handle().clone();
         let mut threads = Threads { runtime: Some(runtime), stop_raft: None };
-        let coordinator = tasks.spawn(launch(config(data, s3), clock.clone())).await.unwrap().unwrap();
+        let coordinator = tasks.spawn(launch(config, clock.clone())).await.unwrap().unwrap();
         let raft = coordinator.engine.replica().handle().clone();
         threads.stop_raft = Some(async move { raft.shutdown(false).await }.boxed());
         let (url, http_address) =

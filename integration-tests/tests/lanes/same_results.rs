@@ -154,6 +154,24 @@ async fn errors() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn skipped_files_and_footers() {
+    let loads = Loads::start().await;
+    let bad = text(|n| if n % 50_000 == 49_000 { "x,bad\n".to_owned() } else { format!("{n},some text\n") })
+        + "END\n";
+    let partitioned = format!("{COLUMNS} PARTITION BY (bucket(8, id))");
+    for (table, on_error, rows, errors) in [
+        (COLUMNS, "SKIP_FILE", 0, 1),
+        (&partitioned, "SKIP_FILE_2 REJECTS = {rejects}", 0, 3),
+        (COLUMNS, "'SKIP_FILE_1%'", LINES - 3, 3),
+    ] {
+        let options = format!("FILE_FORMAT = (TYPE = CSV SKIP_FOOTER = 1) ON_ERROR = {on_error}");
+        let report = loads.compare("bad.csv", &bad, table, &options).await;
+        assert!(report.contains(&format!("\"{rows}\", \"{errors}\"")), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rejected_rows() {
     let loads = Loads::start().await;
     let options = "FILE_FORMAT = (TYPE = CSV) ON_ERROR = CONTINUE REJECTS = {rejects}";
@@ -246,10 +264,11 @@ async fn explain_shows_what_limits_parallelism() {
     files::write(&loads.cluster.files().join("a.csv"), "1,abcde\n".repeat(1 << 19));
     run(&loads.client, &format!("CREATE TABLE t {COLUMNS}")).await;
     for (options, workers, cause) in [
-        ("", "8", "the size of the load"),
-        ("ON_ERROR = SKIP_FILE", "1", "file 'a.csv': files are not split"),
+        ("SKIP_FOOTER = 1", "8", "the size of the load"),
+        ("ENCODING = 'GBK'", "1", "file 'a.csv': files that need transcoding"),
     ] {
-        let explain = format!("EXPLAIN COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV) {options}");
+        let explain =
+            format!("EXPLAIN COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV {options}) ON_ERROR = SKIP_FILE");
         let plan = run(&loads.client, &explain).await;
         let row = plan.iter().find(|row| row[1] == "parallelism").expect("a row for parallelism");
         assert!(row[3] == workers && row[4].contains(cause), "{row:?}");

@@ -65,7 +65,12 @@ pub fn script(seed: u64) -> Script {
         names: Vec::new(),
         random,
     };
-    Script(seed.is_multiple_of(3).then_some(Op::AddNoise).into_iter().chain(generator.history()).collect())
+    let setting = match seed % 3 {
+        0 => Some(Op::AddNoise),
+        1 if !generator.contents.contains(&Archive) => Some(Op::SplitFiles),
+        _ => None,
+    };
+    Script(setting.into_iter().chain(generator.history()).collect())
 }
 
 impl Generator {

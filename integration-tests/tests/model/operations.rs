@@ -22,6 +22,8 @@ pub enum Op {
     EnableVersioning,
     /// Applies to the whole history: staged files have titles for HEADER_PATTERN, and local ones are NDJSON with `null` records.
     AddNoise,
+    /// Applies to the whole history, which must have no archives: files are read in parts of about two rows.
+    SplitFiles,
     /// Validates a copy of every staged delivery, which must be a duplicate exactly if the delivery is loaded.
     SendCopies,
 
@@ -89,6 +91,7 @@ impl Op {
                 | Self::LoseEvents
                 | Self::EnableVersioning
                 | Self::AddNoise
+                | Self::SplitFiles
         )
     }
 }

@@ -10,8 +10,7 @@ use super::oracle::Intent;
 const COLUMNS: &str = "(id INT CHECK (id >= 0), v VARCHAR, n INT CHECK (n::INT = 0), p TUPLE(a INT), \
                        rest VARIANT, token VARCHAR DEFAULT uuid())";
 
-const FORMAT: &str =
-    "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT MEMBER_PATTERN = 'selected.csv'";
+const FORMAT: &str = "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT";
 
 /// No delivery is a duplicate or empty, so those codes must never stop one.
 const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, empty_file)";
@@ -126,10 +125,11 @@ pub fn create_table() -> String {
     format!("CREATE OR REPLACE TABLE t {COLUMNS}")
 }
 
-pub fn create_formats(has_titles: bool) -> [String; 2] {
+pub fn create_formats(has_titles: bool, splits: bool) -> [String; 2] {
+    let members = if splits { "" } else { "MEMBER_PATTERN = 'selected.csv'" };
     let header = if has_titles { "HEADER_PATTERN = '^id,v'" } else { "" };
     [("feed", ""), ("two_fields", "FIELD_COUNT = 2")]
-        .map(|(name, count)| format!("CREATE FILE FORMAT {name} {FORMAT} {header} {count}"))
+        .map(|(name, count)| format!("CREATE FILE FORMAT {name} {FORMAT} {members} {header} {count}"))
 }
 
 pub fn validate_copies(directory: &str) -> String {

@@ -35,7 +35,7 @@ impl Driver {
             Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),
             Op::LoseEvents => self.events.borrow_mut().clear(),
             Op::EnableVersioning => site.store.enable_versioning(),
-            Op::AddNoise => {}
+            Op::AddNoise | Op::SplitFiles => {}
             Op::Poll => {
                 self.send_events().await;
                 site.list_and_load().await;

@@ -39,9 +39,10 @@ struct Driver {
 }
 
 pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
-    let site = Site::start().await;
+    let splits = script.0.contains(&Op::SplitFiles);
+    let site = Site::with_lane_bytes(if splits { 2 } else { 0 }).await;
     let has_noise = script.0.contains(&Op::AddNoise);
-    let [feed, two_fields] = statements::create_formats(has_noise);
+    let [feed, two_fields] = statements::create_formats(has_noise, splits);
     for sql in [&feed, &two_fields, "DROP TABLE t", &statements::create_table(), &statements::create_stage()]
     {
         site.run(sql).await;
