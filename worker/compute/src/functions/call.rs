@@ -117,6 +117,11 @@ impl Call<'_> {
         self.arguments.len()
     }
 
+    /// Whether an argument is the same in every row, or omitted.
+    pub(super) fn is_constant(&self, index: usize) -> bool {
+        self.arguments.get(index).is_none_or(|argument| argument.constant)
+    }
+
     /// Returns an argument's array, its field and whether it is a constant. A constant's array has one value.
     pub(super) fn raw(&self, index: usize) -> Result<(&ArrayRef, &FieldRef, bool)> {
         let argument = self.argument(index)?;

@@ -1,5 +1,6 @@
 //! Functions that test, extract and replace the matches of regular expressions.
 
+mod matcher;
 mod patterns;
 mod replace;
 mod similar;
@@ -7,8 +8,8 @@ mod similar;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, ListBuilder, StringBuilder};
+use matcher::Matcher;
 use patterns::{Compiler, Patterns, compile};
-use regex::{Captures, Regex};
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
@@ -36,16 +37,15 @@ pub(super) fn definitions() -> Vec<Definition> {
 }
 
 /// The requested group. 0 is the whole match.
-fn group_of(call: &Call<'_>, regex: &Regex, group: Option<i64>) -> Result<usize> {
-    let group = group.unwrap_or(0);
-    let known = regex.captures_len() - 1;
-    usize::try_from(group).ok().filter(|group| *group <= known).ok_or_else(|| {
-        call.wrong(regex.as_str(), format_args!("there is no group {group}, the pattern has {known}"))
-    })
-}
-
-fn text_of<'t>(captures: &Captures<'t>, group: usize) -> &'t str {
-    captures.get(group).map_or("", |found| found.as_str())
+fn group_of(call: &Call<'_>, row: usize, regex: &Matcher, group: Option<i64>) -> Result<usize> {
+    let (group, known) = (group.unwrap_or(0), regex.groups() - 1);
+    match usize::try_from(group) {
+        Ok(group) if group <= known => Ok(group),
+        _ => Err(call.wrong(
+            call.text(1)?.at(row),
+            format_args!("there is no group {group}, the pattern has {known}"),
+        )),
+    }
 }
 
 /// Returns an empty string if nothing matches.
@@ -54,10 +54,8 @@ fn regexp_extract(call: &Call<'_>) -> Result<ArrayRef> {
     let mut regexes = Patterns::new(call, 3, compile)?;
     call.texts(|row, out| {
         let regex = regexes.at(row)?;
-        let group = group_of(call, regex, groups.as_ref().map(|groups| groups.at(row)))?;
-        if let Some(captures) = regex.captures(source.at(row)) {
-            out.push_str(text_of(&captures, group));
-        }
+        let group = group_of(call, row, regex, groups.as_ref().map(|groups| groups.at(row)))?;
+        out.extend(regex.extract(source.at(row), group).next());
         Ok(true)
     })
 }
@@ -78,10 +76,8 @@ fn regexp_extract_all(call: &Call<'_>) -> Result<ArrayRef> {
             continue;
         };
         let regex = regexes.at(row)?;
-        let group = group_of(call, regex, group)?;
-        for captures in regex.captures_iter(text) {
-            builder.values().append_value(text_of(&captures, group));
-        }
+        let group = group_of(call, row, regex, group)?;
+        regex.extract(text, group).for_each(|found| builder.values().append_value(found));
         builder.append(true);
     }
     Ok(Arc::new(builder.finish()))
@@ -96,8 +92,8 @@ fn regexp_substr(call: &Call<'_>) -> Result<ArrayRef> {
             positive(call, text, what, column.as_ref().map_or(1, |column| column.at(row)))
         };
         let start = byte_of(text, count(&from, "position")?);
-        let found = patterns.at(row)?.find_iter(&text[start..]).nth(count(&occurrence, "occurrence")? - 1);
-        out.extend(found.map(|found| found.as_str()));
+        let found = patterns.at(row)?.extract(&text[start..], 0).nth(count(&occurrence, "occurrence")? - 1);
+        out.extend(found);
         Ok(found.is_some())
     })
 }

@@ -4,10 +4,11 @@
 //! `(s, pattern, new, position[, occurrence[, flags]])` replaces all matches, unless an occurrence other than 0 is given.
 
 use arrow::array::ArrayRef;
-use regex::Regex;
+use regex_automata::util::iter::Searcher;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
+use super::matcher::Matcher;
 use super::patterns::{Patterns, compile};
 use super::positive;
 use crate::functions::bounded::check_size;
@@ -83,21 +84,23 @@ impl<'a> Replacer<'a> {
     /// Appends the text with one occurrence replaced, or all of them.
     fn replace(
         &mut self,
-        regex: &Regex,
+        regex: &mut Matcher,
         text: &str,
         occurrence: Option<usize>,
         out: &mut String,
     ) -> Result<()> {
         let (skipped, count) = occurrence.map_or((0, usize::MAX), |number| (number - 1, 1));
-        let mut end = 0;
-        for found in regex.find_iter(text).skip(skipped).take(count) {
+        let (mut searcher, mut end) = (Searcher::new(text.into()), 0);
+        std::iter::from_fn(|| regex.advance(&mut searcher, false)).take(skipped).for_each(drop);
+        for _ in 0..count {
+            let Some(found) = regex.advance(&mut searcher, self.references > 0) else { break };
             self.added += self.template.len() + self.references * found.len();
             check_size(self.call.name, self.added, self.call.rows())?;
             out.push_str(&text[end..found.start()]);
             if self.references == 0 {
                 out.push_str(&self.template);
-            } else if let Some(groups) = regex.captures_at(text, found.start()) {
-                groups.expand(&self.template, out);
+            } else {
+                regex.expand(text, &self.template, out);
             }
             end = found.end();
         }

@@ -1,19 +1,21 @@
 //! The patterns of SIMILAR TO: `%` and `_` as in LIKE, with the alternatives, repetitions and classes of regular expressions.
 
-use regex::Regex;
+use regex_automata::util::syntax;
 use stevedore_types::{Error, Result};
 
+use super::matcher::Matcher;
 use super::patterns::invalid;
 use crate::functions::call::Call;
 
 /// Returns a regular expression for the whole string.
-pub(super) fn compile(_: &Call<'_>, pattern: &str, escape: &str) -> Result<Regex> {
+pub(super) fn compile(_: &Call<'_>, pattern: &str, escape: &str) -> Result<Matcher> {
     let body = translate(pattern, escape).ok_or_else(|| {
         Error::invalid(format!(
             "the pattern '{pattern:.100}' has an unmatched ')' or ends with its escape character"
         ))
     })?;
-    Regex::new(&format!("(?s)^(?:{body})$")).map_err(|error| invalid(pattern, &error))
+    Matcher::new(&format!("(?s)^(?:{body})$"), &syntax::Config::new())
+        .map_err(|error| invalid(pattern, &error))
 }
 
 fn translate(pattern: &str, escape: &str) -> Option<String> {
