@@ -1,13 +1,15 @@
 //! Hashes of strings and BINARY, and their hexadecimal and base64 encodings. Values of other types are hashed in their string
 //! form.
 
+mod md5_lanes;
+
 use std::fmt::Write as _;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::UInt64Type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use md5::Md5;
+use md5_lanes::LANES;
 use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
 use siphasher::sip::SipHasher13;
 use stevedore_types::sql_type::SqlType;
@@ -36,11 +38,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         })
     });
     vec![
-        Definition::new("md5", &[Kind::Bytes], text, |call| {
-            digests(call, |bytes, out| {
-                push_hex(&Md5::digest(bytes), out);
-            })
-        }),
+        Definition::new("md5", &[Kind::Bytes], text, md5_of),
         Definition::new("sha", &[Kind::Bytes], text, |call| {
             digests(call, |bytes, out| {
                 push_hex(&<sha1::Sha1 as sha1::Digest>::digest(bytes), out);
@@ -101,12 +99,35 @@ fn numbers(call: &Call<'_>, hash: impl Fn(&[u8]) -> u64) -> Result<ArrayRef> {
     call.values::<UInt64Type>(|row| Ok(Some(hash(source.at(row)))))
 }
 
+#[inline]
 fn push_hex(bytes: &[u8], out: &mut String) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for byte in bytes {
-        out.push(DIGITS[usize::from(byte >> 4)].into());
-        out.push(DIGITS[usize::from(byte & 15)].into());
+    // Unlike a table, arithmetic is vectorized.
+    let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
+    let (blocks, rest) = bytes.as_chunks::<16>();
+    for block in blocks {
+        let mut digits = [[0; 2]; 16];
+        for (pair, byte) in digits.iter_mut().zip(block) {
+            *pair = [digit(byte >> 4), digit(byte & 15)];
+        }
+        out.extend(str::from_utf8(digits.as_flattened()));
     }
+    for byte in rest {
+        out.extend([char::from(digit(byte >> 4)), char::from(digit(byte & 15))]);
+    }
+}
+
+fn md5_of(call: &Call<'_>) -> Result<ArrayRef> {
+    let source = call.bytes(0)?;
+    let value = |row| if row < call.rows() { source.at(row) } else { &[] };
+    let (mut hashed, mut digests) = (0..0, [[0; 16]; LANES]);
+    call.texts(|row, out| {
+        if !hashed.contains(&row) {
+            hashed = row..row + LANES;
+            digests = md5_lanes::digests(std::array::from_fn(|lane| value(row + lane)));
+        }
+        push_hex(&digests[row - hashed.start], out);
+        Ok(true)
+    })
 }
 
 fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
