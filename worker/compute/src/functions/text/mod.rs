@@ -1,16 +1,16 @@
 //! String functions. Positions and lengths count characters, and positions start at 1.
 
 mod length;
+mod search;
 
 use std::fmt::Write as _;
 
-use arrow::array::{ArrayRef, ListBuilder, StringBuilder};
+use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Float64Type};
 use glob::Pattern;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::bounded::check_size;
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
 
@@ -23,10 +23,16 @@ pub(super) fn definitions() -> Vec<Definition> {
     let number = |_: &Inputs<'_>| Ok(SqlType::UInt64);
     vec![
         Definition::new("concat", &[Text], text, concat).repeats(),
-        Definition::new("split", &[Text, Text], |_| Ok(SqlType::Array(Box::new(SqlType::String))), split),
+        Definition::new(
+            "split",
+            &[Text, Text],
+            |_| Ok(SqlType::Array(Box::new(SqlType::String))),
+            search::split,
+        ),
+        Definition::new("split_part", &[Text, Text, Int], text, search::split_part),
         Definition::new("length", &[Kind::Any], |_| Ok(SqlType::Int32), length::length),
-        Definition::new("replace", &[Text, Text, Text], text, replace),
-        Definition::new("locate", &[Text, Text, Int], number, locate).optional(1),
+        Definition::new("replace", &[Text, Text, Text], text, search::replace),
+        Definition::new("locate", &[Text, Text, Int], number, search::locate).optional(1),
         Definition::new(
             "strcmp",
             &[Text, Text],
@@ -153,25 +159,6 @@ pub(super) fn with_text<'a>(call: &Call<'a>) -> Result<Call<'a>> {
     Call { arguments, ..*call }.read_as(0, |_| SqlType::String)
 }
 
-/// The empty string occurs nowhere.
-fn replace(call: &Call<'_>) -> Result<ArrayRef> {
-    let (source, parts, replacements) = (call.text(0)?, call.text(1)?, call.text(2)?);
-    let mut added = 0;
-    call.texts(|row, out| {
-        let (text, part, new) = (source.at(row), parts.at(row), replacements.at(row));
-        let mut end = 0;
-        for (start, _) in text.match_indices(part).take_while(|_| !part.is_empty()) {
-            added += new.len();
-            check_size(call.name, added, call.rows())?;
-            out.push_str(&text[end..start]);
-            out.push_str(new);
-            end = start + part.len();
-        }
-        out.push_str(&text[end..]);
-        Ok(true)
-    })
-}
-
 fn concat(call: &Call<'_>) -> Result<ArrayRef> {
     let parts = (0..call.count()).map(|index| call.text(index)).collect::<Result<Vec<_>>>()?;
     call.texts(|row, out| {
@@ -180,43 +167,13 @@ fn concat(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-fn split(call: &Call<'_>) -> Result<ArrayRef> {
-    let (source, separators) = (call.text(0)?, call.text(1)?);
-    let element = SqlType::String.to_field("element", true);
-    let mut builder = ListBuilder::new(StringBuilder::new()).with_field(element);
-    for row in 0..call.rows() {
-        let (Some(text), Some(separator)) = (source.get(row), separators.get(row)) else {
-            builder.append_null();
-            continue;
-        };
-        if separator.is_empty() {
-            builder.values().append_value(text);
-        } else {
-            text.split(separator).for_each(|part| builder.values().append_value(part));
-        }
-        builder.append(true);
-    }
-    Ok(std::sync::Arc::new(builder.finish()))
-}
-
 /// The byte offset of the n-th character (1-based), or the end of the string if there is no such character.
 pub(super) fn byte_of(text: &str, character: usize) -> usize {
-    text.char_indices().nth(character.saturating_sub(1)).map_or(text.len(), |(at, _)| at)
-}
-
-fn locate(call: &Call<'_>) -> Result<ArrayRef> {
-    let (wanted, source, from) = (call.text(0)?, call.text(1)?, call.optional_int(2)?);
-    call.integers(|row| {
-        let (wanted, text) = (wanted.at(row), source.at(row));
-        let from = from.as_ref().map_or(1, |from| from.at(row));
-        let Some(skipped) = usize::try_from(from).ok().filter(|from| *from > 0) else { return Ok(Some(0)) };
-        if skipped > text.chars().count() + 1 {
-            return Ok(Some(0));
-        }
-        let start = byte_of(text, skipped);
-        let found = text[start..].find(wanted);
-        Ok(Some(found.map_or(0, |at| from + text[start..start + at].chars().count() as i64)))
-    })
+    let skipped = character.saturating_sub(1).min(text.len());
+    if text.as_bytes()[..skipped].is_ascii() {
+        return skipped;
+    }
+    text.char_indices().nth(skipped).map_or(text.len(), |(at, _)| at)
 }
 
 fn insert(call: &Call<'_>) -> Result<ArrayRef> {
