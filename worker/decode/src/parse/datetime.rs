@@ -245,12 +245,15 @@ fn loose_date(text: &[u8]) -> Option<(i32, &[u8])> {
     Some((days_from_date(year, month, day)?, rest))
 }
 
+#[inline]
 pub(super) fn digits(text: &[u8], least: usize, most: usize) -> Option<(u32, &[u8])> {
-    let n = text.iter().take(most).take_while(|b| b.is_ascii_digit()).count();
-    if n < least {
-        return None;
+    let (mut value, mut n) = (0, 0);
+    while n < most
+        && let Some(digit @ b'0'..=b'9') = text.get(n)
+    {
+        (value, n) = (value * 10 + u32::from(digit - b'0'), n + 1);
     }
-    Some((text[..n].iter().fold(0, |value, b| value * 10 + u32::from(b - b'0')), &text[n..]))
+    (n >= least).then(|| (value, &text[n..]))
 }
 
 /// Maps a two-digit year to 1970 to 2069.

@@ -84,7 +84,7 @@ impl<'a> Fields<'a> {
 /// Reads one element, for file formats and for functions. Returns its value and the text after it.
 ///
 /// A fraction is in microseconds, a zone is the bits of its offset in seconds, Monday is 1, and PM is 12.
-#[inline]
+#[inline(always)]
 pub fn scan(element: Element, text: &[u8], min_digits: usize) -> Option<(u32, &[u8])> {
     match element {
         Element::Year => digits(text, 4, 4),

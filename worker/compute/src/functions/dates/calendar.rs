@@ -196,5 +196,5 @@ pub(super) fn last_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
 
 /// Whether an instant is within the years 0 to 9999.
 pub(super) fn in_range(micros: i64) -> bool {
-    DateTime::from_timestamp_micros(micros).is_some_and(|time| (0..=9999).contains(&time.year()))
+    (-719_528 * MICROS_PER_DAY..2_932_897 * MICROS_PER_DAY).contains(&micros)
 }

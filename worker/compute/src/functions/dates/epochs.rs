@@ -84,7 +84,7 @@ fn convert(call: &Call<'_>, unit_nanos: i64) -> Result<ArrayRef> {
     }
     if call.count() > 1 {
         return parsed::<Int64Type>(call, PatternReader::of_date, |pattern, text| {
-            pattern.read(text)?.instant(call.zone).map(of_instant)
+            pattern.instant(text, call.zone).map(of_instant)
         });
     }
     let (texts, instants) = (call.text(0)?, TextInstants::new(call, 0, call.options)?);

@@ -5,12 +5,11 @@
 //! TIMESTAMP is formatted as local time in that zone.
 
 use std::any::Any;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Date32Type, FieldRef, TimestampMicrosecondType};
-use chrono::{DateTime, FixedOffset, NaiveTime};
+use chrono::FixedOffset;
 use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
@@ -22,7 +21,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::calendar::{Moments, in_range, instants};
-use super::pattern::{PatternReader, Patterns, check, items_to_write};
+use super::pattern::{PatternReader, PatternWriter, Patterns, check};
 use crate::functions::call::Call;
 use crate::functions::definition::{Definition, Kind};
 
@@ -62,7 +61,7 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
                 Err(Error::not_supported_yet("formatting a number with a format string")
                     .hint("use to_string(n) to convert it, and round(n, d) to round it"))
             }
-            _ => check(inputs, 1, items_to_write).map(|()| SqlType::String),
+            _ => check(inputs, 1, PatternWriter::new).map(|()| SqlType::String),
         },
         format_strings,
     );
@@ -195,12 +194,9 @@ fn parse_dates(call: &Call<'_>) -> Result<ArrayRef> {
 pub const PARSE_TIME: &str = "__parse_time";
 
 pub(super) fn parse_time() -> Definition {
-    let read = |pattern: &PatternReader, text: &str| {
-        (pattern.read(text)?.time()? - NaiveTime::MIN).num_microseconds()
-    };
-    let body = move |call: &Call<'_>| {
+    let body = |call: &Call<'_>| {
         let call = Call { name: "to_time", arguments: call.arguments.clone(), ..*call };
-        parsed::<TimestampMicrosecondType>(&call, PatternReader::of_time, read)
+        parsed::<TimestampMicrosecondType>(&call, PatternReader::of_time, PatternReader::time)
     };
     Definition::new(PARSE_TIME, &[Kind::Text, Kind::Text], |_| Ok(SqlType::Timestamp), body).repeats()
 }
@@ -224,19 +220,18 @@ fn parse_timestamps(call: &Call<'_>) -> Result<ArrayRef> {
         });
     }
     parsed::<TimestampMicrosecondType>(call, PatternReader::of_date, |pattern, text| {
-        pattern.read(text)?.instant(call.zone).filter(|micros| in_range(*micros))
+        pattern.instant(text, call.zone).filter(|micros| in_range(*micros))
     })
 }
 
 fn format_strings(call: &Call<'_>) -> Result<ArrayRef> {
-    let (source, mut patterns) = (Moments::new(call, 0)?, Patterns::new(call, 1, items_to_write)?);
+    let (source, mut patterns) = (Moments::new(call, 0)?, Patterns::new(call, 1, PatternWriter::new)?);
     call.texts(|row, out| {
         let local = source.local(row)?;
-        let offset = (local.and_utc().timestamp_micros() - source.instant(row)?) / 1_000_000;
+        let offset = (source.local_micros(row) - source.instant(row)?) / 1_000_000;
         let offset = i32::try_from(offset).ok().and_then(FixedOffset::east_opt);
         let offset = offset.ok_or_else(|| source.out_of_range(row))?;
-        let time = DateTime::<FixedOffset>::from_naive_utc_and_offset(local - offset, offset);
-        write!(out, "{}", time.format_with_items(patterns.at(row)?.iter())).map_err(|_| {
+        patterns.at(row)?.write(local, offset, out).map_err(|_| {
             call.wrong(source.text(row), format_args!("cannot be formatted as '{}'", patterns.text(row)))
         })?;
         Ok(true)

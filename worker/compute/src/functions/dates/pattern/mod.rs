@@ -2,6 +2,7 @@
 //!
 //! Functions also have strftime's remaining directives, such as week numbers and `%s`, and can write values.
 
+mod direct;
 mod reader;
 mod writer;
 
@@ -10,7 +11,7 @@ use chrono::format::{Item, StrftimeItems};
 pub(super) use reader::PatternReader;
 use stevedore_types::datetime_pattern::{Element, HINT, Token, tokenize, unknown_element};
 use stevedore_types::{Error, Result};
-pub(super) use writer::items_to_write;
+pub(super) use writer::PatternWriter;
 
 use crate::functions::call::{Call, Column};
 use crate::functions::definition::Inputs;
@@ -24,21 +25,24 @@ pub(super) struct Patterns<'a, T> {
     function: &'a str,
     texts: Column<'a, StringArray>,
     compile: fn(&str) -> Checked<T>,
+    constant: Option<T>,
     last: Option<(String, T)>,
 }
 
 impl<'a, T> Patterns<'a, T> {
     /// An invalid constant pattern fails a `try_` function too, which would otherwise return NULL for every row.
     pub(super) fn new(call: &'a Call<'_>, index: usize, compile: fn(&str) -> Checked<T>) -> Result<Self> {
-        let mut patterns = Self { function: call.name, texts: call.text(index)?, compile, last: None };
-        let (_, _, is_constant) = call.raw(index)?;
-        if is_constant {
-            patterns.at(0)?;
-        }
-        Ok(patterns)
+        let texts = call.text(index)?;
+        let constant =
+            call.is_constant(index).then(|| compiled(call.name, texts.at(0), compile)).transpose()?;
+        Ok(Self { function: call.name, texts, compile, constant, last: None })
     }
 
+    #[inline]
     pub(super) fn at(&mut self, row: usize) -> Result<&T> {
+        if let Some(constant) = &self.constant {
+            return Ok(constant);
+        }
         cached(&mut self.last, self.texts.at(row), |text| compiled(self.function, text, self.compile))
     }
 

@@ -10,6 +10,7 @@ use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::parse::pattern::{is_number, scan};
 use stevedore_types::datetime_pattern::{Element, Token};
 
+use super::direct::DirectReader;
 use super::{Checked, items_of, tokens};
 
 /// Directives that stand for a pattern of shared elements.
@@ -33,6 +34,7 @@ enum Step {
 
 pub(in crate::functions::dates) struct PatternReader {
     steps: Vec<Step>,
+    direct: Option<DirectReader>,
     is_strftime: bool,
     has_meridiem: bool,
     /// Whether the pattern spells a zone as a name, rather than as an offset.
@@ -43,7 +45,7 @@ pub(in crate::functions::dates) struct PatternReader {
 
 /// The fields of one string.
 #[derive(Default)]
-pub(in crate::functions::dates) struct Fields<'a> {
+struct Fields<'a> {
     parsed: Parsed,
     offset: Option<i32>,
     zone_name: Option<&'a str>,
@@ -55,6 +57,7 @@ impl PatternReader {
         let is_strftime = pattern.contains('%');
         let mut reader = Self {
             steps: Vec::new(),
+            direct: None,
             is_strftime,
             has_meridiem: false,
             names_zone: false,
@@ -65,6 +68,11 @@ impl PatternReader {
         if reader.has(&[Element::Hour12]) && !reader.has_meridiem && !reader.has(&[Element::Hour]) {
             return Err("has no AM or PM".to_owned());
         }
+        let elements = reader.steps.iter().enumerate().map(|(index, step)| match step {
+            Step::Shared(element) => Some((*element, reader.min_digits(index))),
+            Step::Other(_) => None,
+        });
+        reader.direct = elements.collect::<Option<_>>().and_then(DirectReader::new);
         Ok(reader)
     }
 
@@ -86,12 +94,41 @@ impl PatternReader {
 
     /// The date as it is written or, if the pattern has an offset, that of the instant in the session's zone.
     pub fn date(&self, text: &str, session: Zone) -> Option<i64> {
+        if let Some((local, None)) = self.read_directly(text) {
+            return Some(local.div_euclid(MICROS_PER_DAY));
+        }
         let fields = self.read(text)?;
         let local = match fields.offset() {
             Some(_) if !self.names_zone => utc_to_local(fields.instant(session)?, session),
             _ => fields.local()?.date().and_time(NaiveTime::MIN).and_utc().timestamp_micros(),
         };
         Some(local.div_euclid(MICROS_PER_DAY))
+    }
+
+    pub fn instant(&self, text: &str, session: Zone) -> Option<i64> {
+        match self.read_directly(text) {
+            Some((local, offset)) => local_to_utc(local, offset.map_or(session, Zone::Fixed)),
+            None => self.read(text)?.instant(session),
+        }
+    }
+
+    /// The time of day in microseconds.
+    pub fn time(&self, text: &str) -> Option<i64> {
+        match self.read_directly(text) {
+            Some((local, _)) => Some(local.rem_euclid(MICROS_PER_DAY)),
+            None => (self.read(text)?.time()? - NaiveTime::MIN).num_microseconds(),
+        }
+    }
+
+    fn read_directly(&self, text: &str) -> Option<(i64, Option<i32>)> {
+        self.direct.as_ref()?.read(text)
+    }
+
+    /// Without a separator, only their width tells numbers apart.
+    fn min_digits(&self, index: usize) -> usize {
+        let is_number_at = |at| matches!(self.steps.get(at), Some(Step::Shared(other)) if is_number(other));
+        let is_packed = !self.is_strftime && (is_number_at(index.wrapping_sub(1)) || is_number_at(index + 1));
+        if is_packed { 2 } else { 1 }
     }
 
     fn has(&self, elements: &[Element]) -> bool {
@@ -154,7 +191,7 @@ impl PatternReader {
     }
 
     /// Returns `None` if the string does not match.
-    pub fn read<'a>(&self, text: &'a str) -> Option<Fields<'a>> {
+    fn read<'a>(&self, text: &'a str) -> Option<Fields<'a>> {
         let (mut fields, mut text) = (Fields::default(), text.trim());
         for (index, step) in self.steps.iter().enumerate() {
             text = match step {
@@ -177,10 +214,8 @@ impl PatternReader {
         text: &'a str,
         parsed: &mut Parsed,
     ) -> Option<&'a str> {
-        let is_number_at = |at| matches!(self.steps.get(at), Some(Step::Shared(other)) if is_number(other));
-        let is_packed = !self.is_strftime && (is_number_at(index.wrapping_sub(1)) || is_number_at(index + 1));
         let text = if is_number(&element) { text.trim_start() } else { text };
-        let Some((value, rest)) = scan(element, text.as_bytes(), if is_packed { 2 } else { 1 }) else {
+        let Some((value, rest)) = scan(element, text.as_bytes(), self.min_digits(index)) else {
             return read_item(&short_form(element).filter(|_| self.is_strftime)?, text, parsed);
         };
         self.set(element, value.into(), parsed)?;
@@ -263,12 +298,12 @@ impl<'a> Fields<'a> {
         self.parsed.to_naive_datetime_with_offset(0).ok()
     }
 
-    pub fn time(&self) -> Option<NaiveTime> {
+    fn time(&self) -> Option<NaiveTime> {
         self.parsed.to_naive_time().ok()
     }
 
     /// Returns `None` if there is no such time or zone.
-    pub fn instant(&self, session: Zone) -> Option<i64> {
+    fn instant(&self, session: Zone) -> Option<i64> {
         let local = self.local()?;
         let zone = match (self.offset(), self.zone_name) {
             (Some(seconds), _) => Zone::Fixed(seconds),
@@ -310,4 +345,48 @@ fn named_zone(name: &str, local: NaiveDateTime, session: Zone) -> Option<Zone> {
     let named =
         [offsets.earliest()?, offsets.latest()?].into_iter().find(|offset| offset.to_string() == name)?;
     Some(Zone::Fixed(chrono::Offset::fix(&named).local_minus_utc()))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+    use proptest::sample::{Index, select};
+
+    use super::*;
+
+    /// Patterns, each with the strftime pattern that writes its values.
+    const PATTERNS: &[(&str, &str)] = &[
+        ("%Y-%m-%d", "%F"),
+        ("%m/%d/%y %I:%M %p", "%-m/%-d/%y %-I:%M %p"),
+        ("%Y%m%d%H%M%S", "%Y%m%d%H%M%S"),
+        ("%d/%b/%Y:%T %z", "%d/%b/%Y:%T -0330"),
+        ("%FT%T%.f%Z", "%FT%T%.3fZ"),
+        ("%B %e, %Y %p", "%B %e, %Y %p"),
+        ("%F %y %H.%f", "%F %y %H.%f"),
+        ("YYYYMMDD HH24MI", "%Y%m%d %H%M"),
+        ("MON YYYY", "%b %Y"),
+        ("DD.MM.YY HH:MI:SS.FF AM TZH:TZM", "%d.%m.%y %T%.6f %p +05:45"),
+    ];
+
+    proptest! {
+        #[test]
+        fn the_direct_reader_agrees_with_the_general_one(
+            (pattern, written) in select(PATTERNS),
+            micros in -63_000_000_000_000_000..254_000_000_000_000_000_i64,
+            edits in proptest::collection::vec((any::<Index>(), 0..2_usize, "[01236 9.:+Z\t\u{a0}-]{0,2}"), 40),
+        ) {
+            let reader = PatternReader::of_date(pattern).unwrap();
+            let general = PatternReader { direct: None, ..PatternReader::of_date(pattern).unwrap() };
+            let time = chrono::DateTime::from_timestamp_micros(micros).unwrap();
+            let valid = time.format(written).to_string();
+            let zone = Zone::parse("Europe/Berlin").unwrap();
+            for (index, removed, inserted) in edits {
+                let (mut text, start) = (valid.clone(), index.index(valid.len() + 1 - removed));
+                text.replace_range(start..start + removed, &inserted);
+                let read = |by: &PatternReader| (by.date(&text, zone), by.instant(&text, zone), by.time(&text));
+                prop_assert_eq!(read(&reader), read(&general), "{}", text);
+            }
+        }
+    }
 }

@@ -1,11 +1,37 @@
 //! Translates a pattern for chrono's formatter.
 
-use chrono::format::{Fixed, Item};
+use std::fmt;
+
+use chrono::format::{Fixed, Item, Numeric};
+use chrono::{DateTime, FixedOffset, NaiveDateTime};
 use stevedore_types::datetime_pattern::{Element, Token};
 
 use super::{Checked, items_of, tokens};
 
-pub(in crate::functions::dates) fn items_to_write(pattern: &str) -> Checked<Vec<Item<'static>>> {
+pub(in crate::functions::dates) struct PatternWriter {
+    items: Vec<Item<'static>>,
+    /// Given an offset, chrono allocates its name for each value.
+    needs_offset: bool,
+}
+
+impl PatternWriter {
+    pub fn new(pattern: &str) -> Checked<Self> {
+        let items = items_to_write(pattern)?;
+        let needs_offset = items.iter().any(|item| matches!(item, Item::Numeric(Numeric::Timestamp, _)))
+            || NaiveDateTime::default().format_with_items(items.iter()).write_to(&mut String::new()).is_err();
+        Ok(Self { items, needs_offset })
+    }
+
+    pub fn write(&self, local: NaiveDateTime, offset: FixedOffset, out: &mut String) -> fmt::Result {
+        if !self.needs_offset {
+            return local.format_with_items(self.items.iter()).write_to(out);
+        }
+        let time = DateTime::<FixedOffset>::from_naive_utc_and_offset(local - offset, offset);
+        time.format_with_items(self.items.iter()).write_to(out)
+    }
+}
+
+fn items_to_write(pattern: &str) -> Checked<Vec<Item<'static>>> {
     let tokens = tokens(pattern)?;
     let has_meridiem = tokens.iter().any(|token| matches!(token, Token::Known(_, [Element::Meridiem])));
     let mut items = Vec::new();
