@@ -69,30 +69,41 @@ pub(crate) fn write_bitmap(bitmap: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Writes a page's values as indexes into a dictionary with `entries` entries.
-pub(crate) fn write_indexes(mut indexes: &[u32], entries: usize, out: &mut Vec<u8>) {
+pub(crate) fn write_indexes(indexes: &[u32], entries: usize, out: &mut Vec<u8>) {
     let width = entries.max(2).next_power_of_two().ilog2();
     out.push(width as u8);
-    let is_run = |group: &[u32]| group.iter().fold(0, |bits, index| bits | index ^ group[0]) == 0;
-    while let Some(first) = indexes.first() {
-        let mixed = indexes.chunks(GROUP).take(GROUPS_PER_RUN).take_while(|group| !is_run(group));
-        let mut length = mixed.map(<[u32]>::len).sum();
+    write_hybrid(indexes, width, out);
+}
+
+/// A dictionary index or a level.
+pub(crate) trait Small: Copy + Default + Eq + Into<u32> + Into<u64> {}
+impl Small for u8 {}
+impl Small for u32 {}
+
+/// Writes values of `width` bits as repeated and bit-packed runs.
+pub(crate) fn write_hybrid<T: Small>(mut values: &[T], width: u32, out: &mut Vec<u8>) {
+    let is_run_of = |first: T, group: &[T]| group.iter().fold(true, |all, value| all & (*value == first));
+    while let Some(&first) = values.first() {
+        let mixed = values.chunks(GROUP).take(GROUPS_PER_RUN).take_while(|group| !is_run_of(group[0], group));
+        let mut length = mixed.map(<[T]>::len).sum();
         if length == 0 {
-            length = indexes.iter().take_while(|index| *index == first).count();
-            write_run(*first, length, width, out);
+            length = GROUP * values.chunks_exact(GROUP).take_while(|group| is_run_of(first, group)).count();
+            length += values[length..].iter().take_while(|value| **value == first).count();
+            write_run(first.into(), length, width, out);
         } else {
-            write_packed(&indexes[..length], width, out);
+            write_packed(&values[..length], width, out);
         }
-        indexes = &indexes[length..];
+        values = &values[length..];
     }
 }
 
-fn write_packed(values: &[u32], width: u32, out: &mut Vec<u8>) {
+fn write_packed<T: Small>(values: &[T], width: u32, out: &mut Vec<u8>) {
     write_packed_header(values.len(), out);
     let end = out.len() + values.len().div_ceil(8) * width as usize;
     let (groups, rest) = values.as_chunks::<GROUP>();
     groups.iter().for_each(|group| pack(group, width, out));
     if !rest.is_empty() {
-        let mut group = [0; GROUP];
+        let mut group = [T::default(); GROUP];
         group[..rest.len()].copy_from_slice(rest);
         pack(&group, width, out);
         out.truncate(end);

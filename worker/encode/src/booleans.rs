@@ -7,7 +7,7 @@ use parquet::basic::Encoding;
 use stevedore_decode::parquet::ColumnStats;
 
 use crate::compress::Content;
-use crate::flat::{Values, each_valid};
+use crate::leaf::{Values, each_valid};
 
 pub(crate) struct Booleans(BooleanBufferBuilder);
 

@@ -14,7 +14,7 @@ use stevedore_decode::parquet::{ColumnStats, Extremes};
 
 use crate::bit_packing::write_indexes;
 use crate::compress::Content;
-use crate::flat::{DICTIONARY_BYTES, PAGE_BYTES, Values, each_valid};
+use crate::leaf::{DICTIONARY_BYTES, PAGE_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
 
 /// Values with this average size count as long text.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, new_empty_array};
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
@@ -15,7 +15,8 @@ use stevedore_types::{Error, Result};
 
 use crate::compress::ZSTD_LEVEL;
 use crate::consecutive;
-use crate::flat::FlatWriter;
+use crate::leaf::LeafWriter;
+use crate::levels::Leaf;
 use crate::library::leaf_writers;
 use crate::pages::Pages;
 use crate::sample::{Choices, LeafEncoding};
@@ -159,14 +160,9 @@ impl FileLayout {
             true => vec![LeafEncoding::Delta],
             false => self.choices[column].choose(sample, self.compatible),
         };
-        let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(MIN_PAGE_BYTES);
         let bound_bytes = self.bound_bytes[column];
-        let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
-            let pages = Pages::new(self.compression);
-            FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes, bound_bytes)
-        });
-        let leaves = match flat {
-            Some(flat) => Leaves::Flat(Box::new(flat)),
+        let leaves = match self.own_writers(column, &encodings) {
+            Some(writers) => Leaves::Own(writers),
             None => {
                 let stored = &self.parquet_schema.root_schema().get_fields()[column];
                 let writers =
@@ -175,6 +171,23 @@ impl FileLayout {
             }
         };
         Ok(ColumnWriter { field, leaves })
+    }
+
+    /// Returns `None` if any leaf of the column needs the library.
+    fn own_writers(&self, column: usize, encodings: &[LeafEncoding]) -> Option<Vec<LeafWriter>> {
+        let (field, stored) = (self.schema.field(column), &self.leaves[column]);
+        let empty = new_empty_array(field.data_type());
+        let leaves = Leaf::all(field, empty.as_ref()).ok()?;
+        if leaves.len() != stored.len() || encodings.len() != stored.len() {
+            return None;
+        }
+        let page_bytes = (OPEN_PAGES_BYTES / self.parquet_schema.num_columns().max(1)).max(MIN_PAGE_BYTES);
+        let writers = leaves.iter().zip(stored).zip(encodings).map(|((leaf, stored), encoding)| {
+            let (ty, pages) = (leaf.values.data_type(), Pages::new(self.compression));
+            LeafWriter::new(ty, stored, *encoding, pages, page_bytes, self.bound_bytes[column])
+                .filter(|_| leaf.is_flat() || leaf.has_levels_of(stored))
+        });
+        writers.collect()
     }
 }
 
@@ -185,7 +198,7 @@ pub struct ColumnWriter {
 }
 
 enum Leaves {
-    Flat(Box<FlatWriter>),
+    Own(Vec<LeafWriter>),
     Library(Vec<ArrowColumnWriter>),
 }
 
@@ -201,12 +214,10 @@ impl ColumnWriter {
     /// # Errors
     /// Returns an internal error for values that do not match the column.
     pub fn write(&mut self, array: &ArrayRef) -> Result<()> {
-        let (values, column) = (array.data_type(), self.field.data_type());
         let written = match &mut self.leaves {
-            Leaves::Flat(_) if values != column && !is_text_in_dictionary(values, column) => {
-                Err(ParquetError::General(format!("unexpected array type {}", array.data_type())))
-            }
-            Leaves::Flat(flat) => flat.write(array.as_ref()),
+            Leaves::Own(writers) => Leaf::all(&self.field, array.as_ref()).and_then(|leaves| {
+                writers.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf, array.len()))
+            }),
             Leaves::Library(writers) => compute_leaves(&self.field, array).and_then(|leaves| {
                 writers.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))
             }),
@@ -217,7 +228,7 @@ impl ColumnWriter {
     /// The approximate size in the file of the values written so far.
     pub fn encoded_bytes(&self) -> usize {
         match &self.leaves {
-            Leaves::Flat(flat) => flat.encoded_bytes(),
+            Leaves::Own(writers) => writers.iter().map(LeafWriter::encoded_bytes).sum(),
             Leaves::Library(writers) => {
                 writers.iter().map(ArrowColumnWriter::get_estimated_total_bytes).sum()
             }
@@ -227,7 +238,7 @@ impl ColumnWriter {
     /// The memory used by the values written so far.
     pub fn memory_bytes(&self) -> usize {
         match &self.leaves {
-            Leaves::Flat(flat) => flat.memory_bytes(),
+            Leaves::Own(writers) => writers.iter().map(LeafWriter::memory_bytes).sum(),
             Leaves::Library(writers) => {
                 let sizes = writers.iter().map(ArrowColumnWriter::memory_size);
                 sizes.map(|bytes| bytes + bytes.min(COMPRESSOR_BYTES)).sum()
@@ -240,8 +251,8 @@ impl ColumnWriter {
     /// # Errors
     /// Returns an internal error if a page cannot be written.
     pub fn finish(self) -> Result<Vec<EncodedChunk>> {
-        let chunks = match self.leaves {
-            Leaves::Flat(flat) => flat.finish().map(|chunk| vec![chunk]),
+        let chunks: Result<_, ParquetError> = match self.leaves {
+            Leaves::Own(writers) => writers.into_iter().map(LeafWriter::finish).collect(),
             Leaves::Library(writers) => writers
                 .into_iter()
                 .map(|writer| Ok(EncodedChunk::Library(Box::new(writer.close()?))))

@@ -10,7 +10,7 @@ use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 use crate::bit_packing::write_run;
 use crate::compress::Content;
 use crate::delta::write_consecutive;
-use crate::flat::write_levels;
+use crate::leaf::write_levels;
 use crate::pages::Pages;
 
 /// Such a page has 10 KiB before compression.
@@ -21,7 +21,7 @@ pub(crate) fn chunk(column: &ColumnDescPtr, values: Range<i64>, mut pages: Pages
     for first in values.clone().step_by(PAGE_ROWS) {
         let rows = PAGE_ROWS.min((values.end - first) as usize);
         page.clear();
-        write_levels(column, &mut page, |page| write_run(1, rows, 1, page));
+        write_levels(column.max_def_level(), &mut page, |page| write_run(1, rows, 1, page));
         write_consecutive(first, rows, &mut page);
         pages.add_data(&page, rows, (Encoding::DELTA_BINARY_PACKED, Content::Numbers))?;
     }

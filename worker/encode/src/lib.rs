@@ -1,8 +1,8 @@
 //! Encodes Arrow arrays as Parquet column chunks.
 //!
 //! Takes the values of one column of one row group, array by array. Returns its chunks with their statistics, ready to be
-//! appended to a file. This crate writes flat columns of the common types itself: it builds each page once, with buffers and
-//! compressors that all columns share. Nested and rare types use the Parquet library's writers. Before encoding, [`scatter()`]
+//! appended to a file. This crate writes columns of the common types itself: it builds each page once, with buffers and
+//! compressors that all columns share. Rare types use the Parquet library's writers. Before encoding, [`scatter()`]
 //! distributes rows to the files of their partitions. A [`Packer`] does so when each partition gets only a few rows.
 //!
 //! Never does I/O. Never holds more of a column than its compressed pages, its dictionary and one page of values.
@@ -15,7 +15,8 @@ mod compat;
 mod compress;
 mod consecutive;
 mod delta;
-mod flat;
+mod leaf;
+mod levels;
 mod library;
 mod numbers;
 mod packer;

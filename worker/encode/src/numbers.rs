@@ -12,7 +12,7 @@ use stevedore_decode::parquet::ColumnStats;
 use crate::bit_packing::write_indexes;
 use crate::compress::Content;
 use crate::delta::write_deltas;
-use crate::flat::{DICTIONARY_BYTES, Values, each_valid};
+use crate::leaf::{DICTIONARY_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
 
 const _: () = assert!(cfg!(target_endian = "little"), "plain encoding requires a little-endian target");

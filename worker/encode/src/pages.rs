@@ -19,7 +19,7 @@ const HEADER_BYTES: usize = 40;
 #[derive(Clone, Copy)]
 struct PageHeader {
     page_type: PageType,
-    /// Rows of a data page, or entries of a dictionary.
+    /// Values of a data page, or entries of a dictionary.
     values: usize,
     encoding: Encoding,
 }
@@ -60,7 +60,10 @@ pub(crate) struct Pages {
     /// In file order: the dictionary, if any, comes first.
     pages: Vec<Bytes>,
     counts: Vec<PageEncodingStats>,
-    rows: usize,
+    /// Includes NULLs.
+    values: usize,
+    /// The number of values with each repetition level. Empty outside of lists.
+    repetitions: Vec<i64>,
     bytes: usize,
     uncompressed_bytes: usize,
     dictionary_bytes: Option<usize>,
@@ -72,7 +75,8 @@ impl Pages {
             compression,
             pages: Vec::new(),
             counts: Vec::new(),
-            rows: 0,
+            values: 0,
+            repetitions: Vec::new(),
             bytes: 0,
             uncompressed_bytes: 0,
             dictionary_bytes: None,
@@ -83,16 +87,27 @@ impl Pages {
         self.bytes
     }
 
+    pub(crate) fn count_repetitions(&mut self, levels: &[u8], max_level: i16) {
+        if max_level > 0 {
+            self.repetitions.resize(max_level as usize + 1, 0);
+        }
+        for (level, total) in self.repetitions.iter_mut().enumerate() {
+            // Sums of bytes are vectorized best.
+            let count = |part: &[u8]| part.iter().map(|found| u8::from(*found == level as u8)).sum::<u8>();
+            *total += levels.chunks(128).map(|part| i64::from(count(part))).sum::<i64>();
+        }
+    }
+
     /// `body` contains the levels and the values.
     pub(crate) fn add_data(
         &mut self,
         body: &[u8],
-        rows: usize,
+        values: usize,
         (encoding, content): (Encoding, Content),
     ) -> Result<()> {
         let page =
-            self.page(PageHeader { page_type: PageType::DATA_PAGE, values: rows, encoding }, body, content)?;
-        self.rows += rows;
+            self.page(PageHeader { page_type: PageType::DATA_PAGE, values, encoding }, body, content)?;
+        self.values += values;
         self.pages.push(page);
         Ok(())
     }
@@ -138,7 +153,8 @@ impl Pages {
             .set_compression(self.compression)
             .set_encodings(self.counts.iter().map(|seen| seen.encoding).chain([Encoding::RLE]).collect())
             .set_page_encoding_stats(self.counts)
-            .set_num_values(self.rows.try_into()?)
+            .set_num_values(self.values.try_into()?)
+            .set_repetition_level_histogram((!self.repetitions.is_empty()).then(|| self.repetitions.into()))
             .set_total_compressed_size(self.bytes.try_into()?)
             .set_total_uncompressed_size(self.uncompressed_bytes.try_into()?)
             .set_unencoded_byte_array_data_bytes(byte_array_bytes.map(i64::try_from).transpose()?)

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use arrow::array::{
     ArrayRef, BooleanArray, Date32Array, Decimal128Array, Float32Array, Float64Array, Int32Array, Int64Array,
-    LargeBinaryArray, ListArray, RecordBatch, StringArray, TimestampMicrosecondArray,
+    LargeBinaryArray, ListArray, MapArray, RecordBatch, StringArray, StructArray, TimestampMicrosecondArray,
 };
+use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::{cast, concat_batches, filter_record_batch, nullif};
-use arrow::datatypes::{DataType, Int64Type};
+use arrow::datatypes::{DataType, Field, Int64Type};
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -56,6 +57,7 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
 
     let reader = ParquetRecordBatchReaderBuilder::try_new(Bytes::from(file.into_inner().unwrap())).unwrap();
     let ours = reader.metadata().row_group(0).clone();
+    assert_eq!(ours.num_rows() as usize, batch.num_rows());
     let read: Vec<RecordBatch> = reader.build().unwrap().map(Result::unwrap).collect();
     assert_eq!(&concat_batches(&batch.schema(), &read).unwrap(), batch);
 
@@ -68,6 +70,7 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
             (bounds, statistics.null_count_opt(), chunk.unencoded_byte_array_data_bytes().unwrap_or(0))
         });
         assert_eq!(told[0], told[1], "{}", ours.column_path());
+        assert_eq!(ours.repetition_level_histogram(), theirs.repetition_level_histogram());
         assert!(!options.compatible || ours.encodings().all(is_compatible));
     }
     ours
@@ -237,4 +240,57 @@ fn a_counter_chunk_holds_its_range_in_a_few_bytes() {
         assert_eq!(stored.statistics(), round_trip(&batch, 8192, OPTIMIZED).column(0).statistics());
         assert_eq!(reader.with_batch_size(1 << 20).build().unwrap().next().unwrap().unwrap(), batch);
     }
+}
+
+/// A random tree of lists, maps and tuples. NULL rows have children too, and offsets do not start at zero.
+fn nested(random: &mut StdRng, rows: usize, depth: u32) -> ArrayRef {
+    let null_quarters = [0, 0, 1, 3][random.random_range(0..4)];
+    let nulls: NullBuffer = (0..rows).map(|_| !random.random_ratio(null_quarters, 4)).collect();
+    if depth == 0 {
+        let shift = random.random_range(30..64);
+        let numbers: Vec<i64> = (0..rows).map(|_| random.random::<i64>() >> shift).collect();
+        let values = columns_of(&numbers).swap_remove(random.random_range(0..14));
+        return nullif(&values, &BooleanArray::from(!nulls.inner())).unwrap();
+    }
+    let are_optional: bool = random.random();
+    let field = |name: &str, array: &ArrayRef| {
+        Arc::new(Field::new(name, array.data_type().clone(), are_optional || array.null_count() > 0))
+    };
+    let longest = if rows < 20 { 90 } else { 3 };
+    let offsets = OffsetBuffer::<i32>::from_lengths((0..=rows).map(|_| random.random_range(0..=longest)))
+        .slice(1, rows);
+    if random.random_ratio(1, 3) {
+        let (a, b) = (nested(random, rows, depth - 1), nested(random, rows, 0));
+        return Arc::new(StructArray::new([field("a", &a), field("b", &b)].into(), vec![a, b], Some(nulls)));
+    }
+    let values = nested(random, offsets[rows] as usize, depth - 1);
+    if random.random() {
+        return Arc::new(ListArray::new(field("element", &values), offsets, values, Some(nulls)));
+    }
+    let keys: ArrayRef = Arc::new(Int32Array::from_iter_values(0..offsets[rows]));
+    let fields = [Arc::new(Field::new("key", DataType::Int32, false)), field("value", &values)];
+    let entries = StructArray::new(fields.clone().into(), vec![keys, values], None);
+    Arc::new(MapArray::new(
+        Field::new_struct("key_value", fields, false).into(),
+        offsets,
+        entries,
+        Some(nulls),
+        false,
+    ))
+}
+
+proptest! {
+    #[test]
+    fn nested_values_and_statistics_are_those_that_the_library_writes(
+        seed in any::<u64>(), rows in 1..100usize, depth in 1..4u32, step in 1..100usize,
+    ) {
+        round_trip(&batch_of([nested(&mut StdRng::seed_from_u64(seed), rows, depth)]), step, OPTIMIZED);
+    }
+}
+
+#[test]
+fn a_list_may_be_longer_than_a_page() {
+    let lists = (0..40).map(|row| Some((0..if row % 20 == 3 { 70_000 } else { row }).map(Some)));
+    let lists: ArrayRef = Arc::new(ListArray::from_iter_primitive::<Int64Type, _, _>(lists));
+    round_trip(&batch_of([lists]), 40, OPTIMIZED);
 }

@@ -58,9 +58,9 @@ impl ColumnEncoder for TableColumn {
     }
 
     fn finish(self: Box<Self>) -> Result<EncodedColumn> {
-        let Self { writer, mut nans, .. } = *self;
+        let Self { writer, mut nans, field } = *self;
         let chunks = writer.finish()?;
-        for chunk in &chunks {
+        for chunk in chunks.iter().filter(|_| !field.data_type().is_nested()) {
             if let EncodedChunk::Pages { metadata, nans: count, .. } = chunk {
                 nans.add_chunk(metadata.column_descr(), *count);
             }

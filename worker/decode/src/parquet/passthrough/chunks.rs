@@ -83,7 +83,7 @@ pub struct EncodedColumn {
 /// The encoded chunk of one leaf.
 #[derive(Debug)]
 pub enum EncodedChunk {
-    /// The pages of a flat column.
+    /// Pages that we wrote. A leaf within a list needs a histogram of its repetition levels, which gives the row count.
     Pages {
         /// Offsets are relative to the first page.
         metadata: Box<ColumnChunkMetaData>,
@@ -111,7 +111,8 @@ impl EncodedChunk {
     pub fn append_to<W: Write + Send>(self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<()> {
         match self {
             Self::Pages { metadata, mut pages, .. } => {
-                let rows = metadata.num_values().unsigned_abs();
+                let rows = metadata.repetition_level_histogram().and_then(|levels| levels.get(0));
+                let rows = rows.unwrap_or(metadata.num_values()).unsigned_abs();
                 pages.reverse();
                 group.append_column(&PagesLeft(pages), closed(*metadata, rows))
             }

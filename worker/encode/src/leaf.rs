@@ -1,4 +1,4 @@
-//! Writes the chunk of a flat column: decides page boundaries and records which rows are NULL.
+//! Writes the chunk of a flat column, or of one leaf of a nested column: decides page boundaries and records which rows are NULL.
 
 use std::ops::Range;
 
@@ -9,16 +9,20 @@ use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::ColumnDescPtr;
 use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 
-use crate::bit_packing::{write_bitmap, write_run};
+use crate::bit_packing::{write_bitmap, write_hybrid, write_run};
 use crate::booleans::Booleans;
 use crate::byte_arrays::ByteArrays;
 use crate::compress::Content;
+use crate::levels::{Leaf, Levels};
 use crate::numbers::Numbers;
 use crate::pages::Pages;
 use crate::sample::LeafEncoding;
 use crate::workspace::{lend_buffer, return_buffer};
 
 const PAGE_ROWS: usize = 32 << 10;
+/// A nested column's page ends between rows. Its size is checked after about this many bytes, within these numbers of rows.
+const STEP_BYTES: usize = 32 << 10;
+const STEP_ROWS: (usize, usize) = (16, 1024);
 /// A page of this size stays in the CPU cache while it is compressed.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
 /// Pages fall back to plain encoding once the dictionary exceeds this size.
@@ -68,27 +72,30 @@ pub(crate) fn each_valid(array: &dyn Array, rows: Range<usize>, mut visit: impl 
     }
 }
 
-/// Starts an empty page with its definition levels and their length, if the column has levels.
-pub(crate) fn write_levels(column: &ColumnDescPtr, page: &mut Vec<u8>, levels: impl FnOnce(&mut Vec<u8>)) {
-    if column.max_def_level() > 0 {
+/// Appends repetition or definition levels and their length, if the column has such levels.
+pub(crate) fn write_levels(max_level: i16, page: &mut Vec<u8>, levels: impl FnOnce(&mut Vec<u8>)) {
+    if max_level > 0 {
         page.extend_from_slice(&[0; 4]);
+        let start = page.len();
         levels(page);
-        let length = page.len() as u32 - 4;
-        page[..4].copy_from_slice(&length.to_le_bytes());
+        let length = (page.len() - start) as u32;
+        page[start - 4..start].copy_from_slice(&length.to_le_bytes());
     }
 }
 
-pub(crate) struct FlatWriter {
+pub(crate) struct LeafWriter {
     column: ColumnDescPtr,
     page_bytes: usize,
     values: Box<dyn Values>,
-    /// The validity bitmap of the current page.
+    /// The validity bitmap of the current page of a flat column.
     valid: BooleanBufferBuilder,
+    /// The levels of the current page of a nested column.
+    levels: Levels,
     facts: ColumnStats,
     pages: Pages,
 }
 
-impl FlatWriter {
+impl LeafWriter {
     /// Returns `None` for types that the library writes.
     pub(crate) fn new(
         ty: &DataType,
@@ -117,12 +124,33 @@ impl FlatWriter {
             page_bytes,
             values,
             valid: BooleanBufferBuilder::new(0),
+            levels: Levels::default(),
             facts: ColumnStats::with_bound_bytes(bound_bytes),
             pages,
         })
     }
 
-    pub(crate) fn write(&mut self, array: &dyn Array) -> Result<()> {
+    pub(crate) fn write(&mut self, leaf: &Leaf<'_>, rows: usize) -> Result<()> {
+        if leaf.is_flat() { self.write_flat(leaf.values) } else { self.write_nested(leaf, rows) }
+    }
+
+    fn write_nested(&mut self, leaf: &Leaf<'_>, rows: usize) -> Result<()> {
+        let step =
+            (rows * STEP_BYTES / leaf.values.get_buffer_memory_size().max(1)).clamp(STEP_ROWS.0, STEP_ROWS.1);
+        for first in (0..rows).step_by(step) {
+            for mut slots in self.levels.add(leaf, first..rows.min(first + step))? {
+                while !slots.is_empty() {
+                    slots.start += self.values.take(leaf.values, slots.clone(), PAGE_BYTES, &mut self.facts);
+                }
+            }
+            if self.levels.definitions.len() >= PAGE_ROWS || self.remaining_page_bytes() == 0 {
+                self.end_page()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_flat(&mut self, array: &dyn Array) -> Result<()> {
         if self.column.max_def_level() == 0 && array.null_count() > 0 {
             return Err(ParquetError::General("a required column contains NULL".into()));
         }
@@ -149,15 +177,41 @@ impl FlatWriter {
         self.page_bytes.min(self.values.full_page_bytes()).saturating_sub(self.values.page_bytes())
     }
 
-    fn end_page(&mut self) -> Result<()> {
-        let (valid, mut page) = (self.valid.finish(), lend_buffer());
-        write_levels(&self.column, &mut page, |page| match valid.count_set_bits() {
+    /// Returns the number of rows.
+    fn end_flat_levels(&mut self, page: &mut Vec<u8>) -> usize {
+        let valid = self.valid.finish();
+        write_levels(self.column.max_def_level(), page, |page| match valid.count_set_bits() {
             0 => write_run(0, valid.len(), 1, page),
             all if all == valid.len() => write_run(1, all, 1, page),
             _ => write_bitmap(valid.values(), page),
         });
+        valid.len()
+    }
+
+    /// Returns the number of levels.
+    fn end_nested_levels(&mut self, page: &mut Vec<u8>) -> usize {
+        let Levels { repetitions, definitions, nulls, .. } = &mut self.levels;
+        let count = definitions.len();
+        self.pages.count_repetitions(repetitions, self.column.max_rep_level());
+        self.facts.add_nulls(std::mem::take(nulls));
+        for (levels, max) in
+            [(repetitions, self.column.max_rep_level()), (definitions, self.column.max_def_level())]
+        {
+            write_levels(max, page, |page| write_hybrid(levels, max.ilog2() + 1, page));
+            levels.clear();
+        }
+        count
+    }
+
+    fn end_page(&mut self) -> Result<()> {
+        let mut page = lend_buffer();
+        let count = if self.valid.is_empty() {
+            self.end_nested_levels(&mut page)
+        } else {
+            self.end_flat_levels(&mut page)
+        };
         let encoded = self.values.end_page(&mut page, &mut self.facts);
-        let added = self.pages.add_data(&page, valid.len(), encoded);
+        let added = self.pages.add_data(&page, count, encoded);
         return_buffer(page);
         added
     }
@@ -170,11 +224,11 @@ impl FlatWriter {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.pages.bytes() + self.values.memory_bytes()
+        self.pages.bytes() + self.values.memory_bytes() + 2 * self.levels.definitions.capacity()
     }
 
     pub(crate) fn finish(mut self) -> Result<EncodedChunk> {
-        if !self.valid.is_empty() {
+        if !self.valid.is_empty() || !self.levels.definitions.is_empty() {
             self.end_page()?;
         }
         if let Some((body, entries)) = self.values.dictionary() {
