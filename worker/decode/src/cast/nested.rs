@@ -122,6 +122,10 @@ fn list_to_vector(
     let mut inner = Vec::new();
     let children = convert(&children, item, &SqlType::Float32, env, &mut inner)?;
     let children = children.as_primitive::<Float32Type>();
+    // Rejected children are NULL.
+    if children.null_count() == 0 && list.offsets().lengths().all(|length| length == width) {
+        return vectors(children.clone(), list.nulls().cloned(), dimension);
+    }
     let mut lifted = Vec::new();
     lift(inner, list.offsets(), base, list.nulls(), "element", &mut lifted);
     sort_and_dedup_rejects(&mut lifted);
@@ -138,7 +142,7 @@ fn list_to_vector(
         } else if good {
             let start = (list.offsets()[row] - base) as usize;
             let end = (list.offsets()[row + 1] - base) as usize;
-            let missing = (start..end).find(|i| children.is_null(*i));
+            let missing = children.nulls().and_then(|nulls| (start..end).find(|i| nulls.is_null(*i)));
             let reason = if end - start != width {
                 Some(WRONG_SIZE.to_owned())
             } else {
@@ -157,14 +161,12 @@ fn list_to_vector(
         }
         valid.push(good);
     }
-    vectors(values, valid, dimension)
+    vectors(values.into(), valid.contains(&false).then(|| valid.into()), dimension)
 }
 
-fn vectors(values: Vec<f32>, valid: Vec<bool>, dimension: u16) -> Result<ArrayRef> {
-    let nulls = valid.contains(&false).then(|| NullBuffer::from(valid));
+fn vectors(values: Float32Array, nulls: Option<NullBuffer>, dimension: u16) -> Result<ArrayRef> {
     let item = Arc::new(Field::new("element", DataType::Float32, false));
-    let values = Arc::new(Float32Array::from(values));
-    let array = FixedSizeListArray::try_new(item, i32::from(dimension), values, nulls);
+    let array = FixedSizeListArray::try_new(item, i32::from(dimension), Arc::new(values), nulls);
     Ok(Arc::new(array.map_err(arrow_error)?))
 }
 

@@ -72,6 +72,11 @@ pub(super) fn convert_number(
         }
         (SqlType::Float64, SqlType::Float32) => {
             let doubles = array.as_primitive::<Float64Type>();
+            // Without a branch per value, both loops are vectorized.
+            let floats = doubles.unary::<_, Float32Type>(|v| v as f32);
+            if !floats.values().iter().fold(false, |any, v| any | v.is_infinite()) {
+                return Ok(Arc::new(floats));
+            }
             Ok(Arc::new(map::<Float64Type, Float32Type>(doubles, rejects, |v| {
                 let narrow = v as f32;
                 if narrow.is_infinite() && v.is_finite() { Err("out of range") } else { Ok(narrow) }

@@ -28,6 +28,8 @@ pub(super) const BATCH_BYTES: u64 = DecodeSpec::BATCH_BYTES as u64;
 const SHORTER: usize = 8;
 /// The minimum row count of the first batch, whatever row size the footer implies.
 const FIRST_ROWS: u64 = 64;
+/// The elements of one list column per batch. The library passes over them several times, so they should stay in the CPU cache.
+const LIST_ELEMENTS: u64 = 64 << 10;
 
 /// Tracks the estimated memory of the current batch over the pages of all leaves.
 #[derive(Debug)]
@@ -186,8 +188,11 @@ impl GroupReader {
             columns.iter().filter_map(|column| file.leaves.get(*column)).cloned().flatten().collect();
         let chunks = leaves.iter().filter_map(|leaf| group?.columns().get(*leaf));
         let bytes: u64 =
-            chunks.map(|chunk| chunk.uncompressed_size().unsigned_abs()).fold(0, u64::saturating_add);
-        let fit = BATCH_BYTES / (bytes / all.max(1) as u64).max(1);
+            chunks.clone().map(|chunk| chunk.uncompressed_size().unsigned_abs()).fold(0, u64::saturating_add);
+        let lists = chunks.filter(|chunk| chunk.column_descr().max_rep_level() > 0);
+        let elements = lists.map(|chunk| chunk.num_values().unsigned_abs()).max().unwrap_or(0);
+        let per_row = |total: u64| (total / all.max(1) as u64).max(1);
+        let fit = (BATCH_BYTES / per_row(bytes)).min(LIST_ELEMENTS / per_row(elements));
         // The library allocates for a full batch, however few rows there are.
         let most = file.columns.spec.batch_rows.min(all).max(1);
         let batch_rows = usize::try_from(fit.max(FIRST_ROWS)).unwrap_or(most).min(most);
