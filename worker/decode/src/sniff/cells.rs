@@ -20,7 +20,17 @@ pub(super) enum Class {
 const LETTERS_OF_VALUES: &[&str] =
     &["e", "t", "z", "am", "pm", "utc", "gmt", "kg", "eur", "usd", "gbp", "chf"];
 
+/// Values are at most this many bytes long.
+const MAX_VALUE: usize = 64;
+
 pub(super) fn class(text: &str) -> Class {
+    // Most cells are numbers or dates without letters.
+    if let [b'0'..=b'9', rest @ ..] = text.as_bytes()
+        && rest.len() < MAX_VALUE
+        && rest.iter().all(|byte| *byte < b'A')
+    {
+        return Class::Value;
+    }
     let text = text.trim();
     if text.is_empty() {
         return Class::Empty;
@@ -35,7 +45,7 @@ pub(super) fn class(text: &str) -> Class {
 }
 
 fn is_value(text: &str) -> bool {
-    if text.len() > 64 {
+    if text.len() > MAX_VALUE {
         return false;
     }
     let infinite = text.trim_start_matches(['-', '+']);
@@ -94,6 +104,9 @@ pub(super) fn decimal_comma(text: &str) -> Option<bool> {
 
 /// Returns the first two numbers of a date that ends with its year, and their separator: `31/12/2024`, `31.12.24 10:00`.
 pub(super) fn day_and_month(text: &str) -> Option<(u8, u8, char)> {
+    if text.len() < "1/1/24".len() || text.bytes().take(3).all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
     let date = text.trim().split([' ', 'T', ',']).next()?;
     let separator = date.chars().find(|c| matches!(c, '/' | '.' | '-'))?;
     let mut parts = date.split(separator);

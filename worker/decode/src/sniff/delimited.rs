@@ -378,9 +378,6 @@ fn texts_begin_with_spaces(format: &FileFormat, text: &str, table: &[records::Re
     if format.trim_space || format.is_explicit("TRIM_SPACE") || separator.trim().is_empty() {
         return false;
     }
-    let spaced = text.matches(&format!("{separator} ")).count();
     let mut others = table.iter().flat_map(|record| record.cells.iter().skip(1));
-    spaced > 0
-        && spaced == text.matches(separator).count()
-        && others.any(|cell| cells::class(&cell.text()) == cells::Class::Text)
+    spaces::follow_every(separator, text) && others.any(|cell| cell.class() == cells::Class::Text)
 }

@@ -123,8 +123,8 @@ pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
     let cells = top.cells.iter().enumerate().filter(|(column, _)| is_typed(below, *column));
     let names: Vec<_> = cells.map(|(_, cell)| cell.text()).collect();
     !names.is_empty()
-        && !has_usual_name(top)
         && names.iter().all(|name| may_be_name(name) && is_odd(name.trim()))
+        && !has_usual_name(top)
 }
 
 /// The notes for a detected QUOTE or ESCAPE, which removes characters from values.

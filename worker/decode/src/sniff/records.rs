@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use stevedore_types::file_format::FileFormat;
 
+use super::cells::{Class, class};
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::comparable;
 use crate::csv::report_lines::is_rule;
@@ -17,34 +18,53 @@ pub(super) struct Cell<'a> {
     /// The raw text, including quotes but without surrounding whitespace.
     raw: &'a str,
     quote: Option<char>,
-    /// Whether a backslash escapes quotes.
-    has_escapes: bool,
+    /// Whether the whole field is quoted.
+    is_quoted: bool,
+    class: Class,
+}
+
+/// Inner quotes must be doubled or escaped. Any other quote means that the field ended earlier.
+fn is_enclosed(raw: &str, quote: char, has_escapes: bool) -> bool {
+    let Some(inner) = raw.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) else { return false };
+    if !inner.contains(quote) {
+        return true;
+    }
+    let mut lone = inner.replace(&format!("{quote}{quote}"), "");
+    if has_escapes {
+        lone = lone.replace(&format!("\\{quote}"), "");
+    }
+    !lone.contains(quote)
 }
 
 impl<'a> Cell<'a> {
     fn new(raw: &'a str, quote: Option<char>, has_escapes: bool) -> Self {
-        Self { raw: raw.trim_matches(|c: char| c.is_ascii_whitespace()), quote, has_escapes }
+        let raw = raw.trim_ascii();
+        let is_quoted = raw
+            .chars()
+            .next()
+            .is_some_and(|first| Some(first) == quote && is_enclosed(raw, first, has_escapes));
+        let cell = Self { raw, quote, is_quoted, class: Class::Empty };
+        Self { class: class(&cell.text()), ..cell }
     }
 
     /// The text between the quotes, if the whole field is quoted.
+    #[inline]
     fn inner(self) -> Option<&'a str> {
-        let quote = self.quote?;
-        let inner = self.raw.strip_prefix(quote)?.strip_suffix(quote)?;
-        // Inner quotes must be doubled or escaped. Any other quote means that the field ended earlier.
-        let mut lone = inner.replace(&format!("{quote}{quote}"), "");
-        if self.has_escapes {
-            lone = lone.replace(&format!("\\{quote}"), "");
-        }
-        (!lone.contains(quote)).then_some(inner)
+        let length = self.quote.filter(|_| self.is_quoted)?.len_utf8();
+        self.raw.get(length..self.raw.len() - length)
     }
 
     pub(super) fn is_quoted(self) -> bool {
-        self.inner().is_some()
+        self.is_quoted
+    }
+
+    pub(super) fn class(self) -> Class {
+        self.class
     }
 
     /// Whether the field has a quote that neither opens nor closes it.
     pub(super) fn is_broken(self) -> bool {
-        self.quote.is_some_and(|quote| self.raw.starts_with(quote) && self.inner().is_none())
+        !self.is_quoted && self.quote.is_some() && self.raw.chars().next() == self.quote
     }
 
     /// The content without quotes.
@@ -77,6 +97,10 @@ impl Record<'_> {
     /// Whether SKIP_REPEATED_HEADERS would skip this record.
     pub(super) fn repeats(&self, header: &Record<'_>) -> bool {
         comparable(self.text.as_bytes()) == comparable(header.text.as_bytes())
+    }
+
+    pub(super) fn class(&self, column: usize) -> Class {
+        self.cells.get(column).map_or(Class::Empty, |cell| cell.class)
     }
 
     /// The number of fields that are not empty.
@@ -115,7 +139,7 @@ pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, mo
     let mut found = Records::default();
     let (mut at, mut line) = (0, 1);
     while at < text.len() && found.records.len() < most {
-        let mut cells = Vec::new();
+        let mut cells = Vec::with_capacity(found.records.last().map_or(0, |last| last.cells.len()));
         let mut from = at;
         let record = dialect.walk(text.as_bytes(), at, |end| {
             cells.push(Cell::new(text.get(from..end).unwrap_or_default(), quote, dialect.escape.is_some()));

@@ -5,7 +5,7 @@
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
-use super::cells::{Class, class};
+use super::cells::Class;
 use super::records::{Cell, Record, Records, records};
 use super::stray_quotes::has_stray_quotes;
 use super::table_top::lines_above_header;
@@ -50,8 +50,11 @@ fn cell_score(cell: Cell<'_>, separator: &str) -> f64 {
         return 0.0;
     }
     let text = cell.text();
+    if !text.bytes().any(|byte| matches!(byte, b';' | b'\t' | b'|' | b',' | b'"' | b'\'')) {
+        return 1.0;
+    }
     let holds = |other: &str| other != separator && text.contains(other);
-    match class(&text) {
+    match cell.class() {
         // With another delimiter, this would be several numbers.
         Class::Value if holds(";") || holds("\t") || holds("|") => 0.35,
         Class::Value if holds(",") && !is_number_with_commas(&text) => 0.1,
@@ -66,10 +69,9 @@ fn cell_score(cell: Cell<'_>, separator: &str) -> f64 {
 
 /// Whether a common character separates values, as opposed to words in prose or the parts of a time.
 pub(super) fn separates_values(records: &[Record<'_>], width: usize, separator: &str) -> bool {
-    let cells = || {
-        records.iter().flat_map(|record| &record.cells).filter(|cell| class(&cell.text()) != Class::Missing)
-    };
-    let values = cells().filter(|cell| class(&cell.text()) == Class::Value).count();
+    let cells =
+        || records.iter().flat_map(|record| &record.cells).filter(|cell| cell.class() != Class::Missing);
+    let values = cells().filter(|cell| cell.class() == Class::Value).count();
     let is_of_time = |text: &str| text.contains([':', '-']) || separator == ":" && text.len() == 2;
     let are_times = cells().all(|cell| is_of_time(&cell.text()));
     // `5 May 10:30:00 UTC`.
@@ -144,7 +146,7 @@ fn quoting(format: &FileFormat, text: &str, separator: &str) -> Vec<FileFormat> 
         let within = text.matches(&format!("{separator}{quote}")).count();
         usize::from(text.starts_with(quote)) + within + text.matches(&format!("\n{quote}")).count() > 1
     };
-    if !says("QUOTE") && opens('\'') && format.quote == '"' {
+    if !says("QUOTE") && text.contains('\'') && opens('\'') && format.quote == '"' {
         quotes.push('\'');
     }
     let mut formats = Vec::new();
@@ -186,8 +188,7 @@ fn quoting(format: &FileFormat, text: &str, separator: &str) -> Vec<FileFormat> 
 
 /// Detects the delimiter and quoting. Options that are set in `format` are kept.
 pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Separation {
-    let end =
-        text.char_indices().map(|(at, _)| at).take_while(|at| *at <= TRIED_BYTES).last().unwrap_or_default();
+    let end = text.floor_char_boundary(TRIED_BYTES);
     let (text, is_whole) = if text.len() > TRIED_BYTES { (&text[..end], false) } else { (text, is_whole) };
     let is_set = format.explicit.iter().any(|set| set == "FIELD_DELIMITER");
     let own = [format.field_delimiter.as_str()];

@@ -14,7 +14,7 @@ fn is_majority<'a>(records: &[Record<'a>], test: impl Fn(&Record<'a>) -> bool) -
 
 /// Whether at least one in `n` fields is a number, date or address. Markers of missing values are not counted.
 fn has_values(records: &[Record<'_>], n: usize) -> bool {
-    let classes = || records.iter().flat_map(|record| &record.cells).map(|cell| class(&cell.text()));
+    let classes = || records.iter().flat_map(|record| &record.cells).map(|cell| cell.class());
     let values = classes().filter(|class| *class == Class::Value).count();
     values > 0 && n * values >= classes().filter(|class| *class != Class::Missing).count()
 }
@@ -61,12 +61,18 @@ pub(super) fn is_cut_inside_quotes(records: &[Record<'_>]) -> bool {
     })
 }
 
+/// Whether the delimiter occurs, and always with a space after it.
+pub(super) fn follow_every(delimiter: &str, text: &str) -> bool {
+    let spaced = memchr::memmem::find_iter(text.as_bytes(), &format!("{delimiter} ")).count();
+    spaced > 0 && text.matches(delimiter).take(spaced + 1).count() == spaced
+}
+
 /// Whether the commas of a text are punctuation: sentences, or `Smith, John` below one column name.
 pub(super) fn are_sentences(records: &[Record<'_>], text: &str, delimiter: &str) -> bool {
     let cells = || records.iter().flat_map(|record| &record.cells);
     let is_punctuation = matches!(delimiter, "," | ";")
         && records.iter().any(|record| record.cells.len() > 1)
-        && text.matches(delimiter).count() == text.matches(&format!("{delimiter} ")).count()
+        && follow_every(delimiter, text)
         && cells().all(|cell| !cell.is_quoted());
     if !is_punctuation || has_values(records, 5) {
         return false;

@@ -172,7 +172,7 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     let values_below = (0..texts.len()).any(|column| {
         let mut classes = [0_usize; 2];
         for record in &below {
-            match class(&text(record, column)) {
+            match record.class(column) {
                 Class::Value | Class::Boolean => classes[0] += 1,
                 Class::Text => classes[1] += 1,
                 Class::Empty | Class::Missing => {}

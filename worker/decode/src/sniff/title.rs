@@ -41,7 +41,7 @@ pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) 
     if let [first, second, ..] = records
         && matches!(&*text(first, 0), "H" | "HDR" | "HEADER")
         && first.cells.len() != second.cells.len()
-        && first.cells.iter().any(|cell| class(&cell.text()) == Class::Value)
+        && first.cells.iter().any(|cell| cell.class() == Class::Value)
         && records[1..].iter().all(|row| row.cells.len() == second.cells.len())
     {
         return 1;
@@ -101,7 +101,7 @@ pub(super) fn skipped_table<'a>(above: &'a [Record<'a>]) -> Option<&'a [Record<'
 
 /// Whether any field is text.
 pub(super) fn has_words(record: &Record<'_>) -> bool {
-    record.cells.iter().any(|cell| class(&cell.text()) == Class::Text)
+    record.cells.iter().any(|cell| cell.class() == Class::Text)
 }
 
 pub(super) fn has_usual_name(record: &Record<'_>) -> bool {
@@ -131,7 +131,7 @@ fn cannot_be_data(record: &Record<'_>, table: &[Record<'_>]) -> bool {
 
 /// Whether a column has numbers, dates or booleans, and no text.
 pub(super) fn is_typed(table: &[Record<'_>], column: usize) -> bool {
-    let classes = || table.iter().map(|record| class(&text(record, column)));
+    let classes = || table.iter().map(|record| record.class(column));
     classes().all(|class| class != Class::Text)
         && classes().any(|class| matches!(class, Class::Value | Class::Boolean))
 }

@@ -79,10 +79,14 @@ impl Column {
             }
             Class::Value => self.values += 1,
         }
-        match decimal_comma(text) {
-            Some(true) => self.decimal_commas += 1,
-            None if text.contains(',') => self.either_commas += 1,
-            _ => {}
+        if text.bytes().all(|byte| byte.is_ascii_digit()) {
+            self.whole += 1;
+            return;
+        }
+        if text.contains(',') {
+            let is_decimal = decimal_comma(text);
+            self.decimal_commas += usize::from(is_decimal == Some(true));
+            self.either_commas += usize::from(is_decimal.is_none());
         }
         let number = text.trim().trim_start_matches('-');
         match number.rsplit_once('.').filter(|_| number.parse::<f64>().is_ok()) {
@@ -152,13 +156,16 @@ impl Column {
 }
 
 fn is_marker(text: &str) -> bool {
-    is_missing(text) || is_zero_date(text)
+    !matches!(text.as_bytes(), [b'1'..=b'9', ..]) && (is_missing(text) || is_zero_date(text))
 }
 
 /// The fields of a column that are neither empty nor missing-value markers.
 fn values_of<'a>(table: &'a [Record<'a>], place: usize) -> impl Iterator<Item = Cow<'a, str>> {
     let texts = table.iter().filter_map(move |record| Some(record.cells.get(place)?.text()));
-    texts.filter(|text| !text.trim().is_empty() && !is_marker(text.trim()))
+    texts.filter(|text| {
+        let text = text.trim();
+        !text.is_empty() && !is_marker(text)
+    })
 }
 
 /// Whether the format has the option, and it is not set yet.

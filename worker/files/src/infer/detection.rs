@@ -8,15 +8,15 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use super::heads::{Examined, Extent, examine};
+use super::heads::{Examined, Extent, examine, examine_small};
 use super::member_name;
 use crate::read::{WorkerResources, version_of, xlsx};
 
-/// The number of files whose first bytes are fetched concurrently.
-const FILE_CONCURRENCY: usize = 32;
-/// Files that are examined in full. Later ones are only checked against the format that is given, if one is.
-const FULLY_EXAMINED_FILES: usize = 16;
-/// The number of members examined in each of those files.
+/// The first group is examined in full. Later files are only checked against the format that is given, if one is.
+const GROUP_FILES: usize = 16;
+/// The number of groups whose first bytes are fetched concurrently.
+const GROUP_CONCURRENCY: usize = 4;
+/// The number of members examined in each file of the first group.
 const MAX_MEMBERS: usize = 100;
 
 /// The detected format of a file.
@@ -63,30 +63,49 @@ pub async fn detect_all(
     asked: Option<FileFormat>,
     resources: WorkerResources,
 ) -> Result<Vec<FileDetection>> {
-    let detect = move |(position, task): (usize, FileTask)| {
-        let (store, asked, resources) = (store.clone(), asked.clone(), resources.clone());
-        async move {
-            let (asked, is_early) = (asked.as_ref(), position < FULLY_EXAMINED_FILES);
-            let mut found = Vec::new();
-            if asked.is_some() && !is_early {
-                found = detect_members(&task, &store, asked, Extent::Brief, &resources).await?;
-            }
-            if found.is_empty() {
-                let extent = Extent::Members(if is_early { MAX_MEMBERS } else { 1 });
-                found = detect_members(&task, &store, asked, extent, &resources).await?;
-            }
-            found.into_iter().map(|file| accepted(file, asked)).collect::<Result<Vec<_>>>()
-        }
-    };
-    let mut results = futures::stream::iter(tasks).enumerate().map(detect).buffered(FILE_CONCURRENCY);
+    let groups: Vec<_> = tasks
+        .chunks(GROUP_FILES)
+        .enumerate()
+        .map(|(index, group)| detect_group(group, index == 0, &store, asked.as_ref(), &resources))
+        .collect();
+    let mut results = futures::stream::iter(groups).buffered(GROUP_CONCURRENCY);
     let (mut files, mut further) = (Vec::new(), Vec::new());
-    while let Some(members) = results.try_next().await? {
-        let mut members = members.into_iter();
-        files.extend(members.next());
-        further.extend(members);
+    while let Some(group) = results.try_next().await? {
+        for mut members in group.into_iter().map(Vec::into_iter) {
+            files.extend(members.next());
+            further.extend(members);
+        }
     }
     files.append(&mut further);
     Ok(files)
+}
+
+/// Returns the results for the members of each file, or the error of the first file that has one.
+async fn detect_group(
+    tasks: &[FileTask],
+    is_first: bool,
+    store: &Store,
+    asked: Option<&FileFormat>,
+    resources: &WorkerResources,
+) -> Result<Vec<Vec<FileDetection>>> {
+    let mut small = match asked {
+        Some(asked) if !is_first => examine_small(tasks, store, asked, resources).await,
+        _ => Vec::new(),
+    };
+    small.resize(tasks.len(), None);
+    let files = tasks.iter().zip(small).map(|(task, small)| async move {
+        let mut found =
+            Vec::from_iter(small.map(|detection| FileDetection { name: task.name.clone(), detection }));
+        if found.is_empty() && asked.is_some() && !is_first {
+            found = Box::pin(detect_members(task, store, asked, Extent::Brief, resources)).await?;
+        }
+        if found.is_empty() {
+            let extent = Extent::Members(if is_first { MAX_MEMBERS } else { 1 });
+            found = Box::pin(detect_members(task, store, asked, extent, resources)).await?;
+        }
+        found.into_iter().map(|file| accepted(file, asked)).collect::<Result<Vec<_>>>()
+    });
+    futures::future::join_all(files).await.into_iter().collect()
 }
 
 /// Fails for text that is not a table, unless a format is `asked` for.

@@ -7,14 +7,17 @@ use bytes::Bytes;
 use stevedore_decode::decompress::{ContentHead, HeadReader};
 use stevedore_decode::limits::DecompressLimits;
 use stevedore_decode::sniff::{BRIEF_HEAD_BYTES, Detection, HEAD_BYTES, Head, detect, detect_briefly};
-use stevedore_storage::PinnedFile;
+use stevedore_proto::v1::FileTask;
+use stevedore_storage::{PinnedFile, Store};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use crate::read::WorkerResources;
+use crate::read::{WorkerResources, version_of};
 
 /// The size of each request after the first.
 const REQUEST_BYTES: u64 = 1 << 20;
+/// Up to this size, reading a whole file costs about as much as reading its brief head.
+const SMALL_BYTES: u64 = 64 << 10;
 /// The options that select the content, and do not apply to it again.
 const UNPACKING_OPTIONS: [&str; 2] = ["COMPRESSION", "MEMBER_PATTERN"];
 
@@ -47,6 +50,19 @@ struct Examiner {
 }
 
 impl Examiner {
+    fn new(path: &str, asked: Option<&FileFormat>, extent: Extent, limits: DecompressLimits) -> Self {
+        let max_bytes = if extent == Extent::Brief { BRIEF_HEAD_BYTES } else { HEAD_BYTES };
+        Self {
+            path: path.to_owned(),
+            asked: asked.cloned(),
+            max_bytes,
+            extent,
+            limits,
+            reader: None,
+            examined: Examined::default(),
+        }
+    }
+
     /// Takes the next bytes of the file, and returns whether more are wanted. CPU-bound.
     fn push(&mut self, bytes: &Bytes, is_last: bool) -> Result<bool> {
         let head = Head { name: &self.path, bytes, is_whole: is_last };
@@ -113,17 +129,8 @@ pub(super) async fn examine(
     extent: Extent,
     resources: &WorkerResources,
 ) -> Result<Examined> {
-    let max_bytes = if extent == Extent::Brief { BRIEF_HEAD_BYTES } else { HEAD_BYTES };
-    let mut examiner = Examiner {
-        path: path.to_owned(),
-        asked: asked.cloned(),
-        max_bytes,
-        extent,
-        limits: resources.settings.limits.decompress(),
-        reader: None,
-        examined: Examined::default(),
-    };
-    let mut range = 0..file.size().min(max_bytes as u64);
+    let mut examiner = Examiner::new(path, asked, extent, resources.settings.limits.decompress());
+    let mut range = 0..file.size().min(examiner.max_bytes as u64);
     loop {
         let (bytes, is_last) = (file.read_range(range.clone()).await?, range.end == file.size());
         let wants_more;
@@ -134,4 +141,27 @@ pub(super) async fn examine(
         }
         range = range.end..file.size().min(range.end + REQUEST_BYTES);
     }
+}
+
+/// Examines the small ones of some files briefly, with one read and one CPU job, because the handoffs between threads cost more
+/// than the work. A file has no result if it is large, fails or allows no conclusion; it then needs [`examine`].
+pub(super) async fn examine_small(
+    tasks: &[FileTask],
+    store: &Store,
+    asked: &FileFormat,
+    resources: &WorkerResources,
+) -> Vec<Option<Detection>> {
+    let is_small = |task: &&FileTask| task.size <= SMALL_BYTES;
+    let files = tasks.iter().filter(is_small).map(|task| (task.path.clone(), version_of(task))).collect();
+    let mut contents = store.read_small(files).await.into_iter();
+    let (tasks, asked, limits) = (tasks.to_vec(), asked.clone(), resources.settings.limits.decompress());
+    let examine = move |task: &FileTask| {
+        let bytes = is_small(&task).then(|| contents.next()?.ok())??;
+        let head = bytes.slice(..bytes.len().min(BRIEF_HEAD_BYTES));
+        let mut examiner = Examiner::new(&task.path, Some(&asked), Extent::Brief, limits);
+        examiner.push(&head, head.len() as u64 == task.size).ok().filter(|wants_more| !wants_more)?;
+        let (_, found) = examiner.examined.found.pop()?;
+        (found.look.format.kind != FormatKind::Xlsx).then_some(found)
+    };
+    resources.cpu.run(move || Ok(tasks.iter().map(examine).collect())).await.unwrap_or_default()
 }

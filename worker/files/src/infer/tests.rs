@@ -180,3 +180,26 @@ async fn parquet_schema_is_inferred_from_footers() {
     let error = inspect_parquet(&text, files.warehouse.store(), &files.resources).await.unwrap_err();
     assert!(error.to_string().contains("file 't.parquet'"), "{error}");
 }
+
+#[tokio::test]
+async fn files_that_are_checked_in_groups_get_the_results_that_they_get_alone() {
+    let (files, mut tasks) = (Files::new(), Vec::new());
+    for n in 0..50 {
+        // Some files are too large for a group, and some have too few records in their brief head.
+        let width = if n < 16 { 1 } else { [1, 1, 40_000, 20, 10_000][n % 5] };
+        let text = format!("id,name{n}\n{}", format!("{n},{}\n", "x".repeat(width)).repeat(2));
+        tasks.push(files.put(&format!("{n}.csv"), text.into_bytes()).await);
+    }
+    let (store, format) = (files.warehouse.store(), Some(FileFormat::defaults(FormatKind::Csv)));
+    let detect = || detect_all(tasks.clone(), store.clone(), format.clone(), files.resources.clone());
+    let found = detect().await.unwrap();
+    assert_eq!(found.len(), tasks.len());
+    for (task, found) in tasks.iter().zip(found) {
+        assert_eq!(
+            found.detection,
+            detect_file(task, store, format.clone(), &files.resources).await.unwrap()
+        );
+    }
+    store.delete(&tasks[20].path).await.unwrap();
+    assert!(detect().await.unwrap_err().to_string().contains("20.csv"));
+}

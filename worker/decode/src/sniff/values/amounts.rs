@@ -34,6 +34,10 @@ impl Amounts {
         if self.has_other {
             return None;
         }
+        if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+            self.has_scalar = true;
+            return Some(text);
+        }
         let symbol = currency_in(text);
         let amount = Amount::split(text.as_bytes(), symbol.as_bytes());
         let digits = std::str::from_utf8(amount.digits).ok()?;
