@@ -64,11 +64,13 @@ impl Load {
     }
 }
 
-/// Removes the summary of the slice, and what depends on how far the reader was ahead when a file was given up.
+/// Removes the summary of the slice, the order of warnings, and what depends on how far the reader was ahead when a file was
+/// given up.
 fn comparable(mut report: FileReport) -> FileReport {
     if report.rows == 0 && report.checksum.is_none() {
         report.warnings.clear();
     }
+    report.warnings.sort_by(|a, b| a.text.cmp(&b.text));
     FileReport { note: String::new(), note_diagnostic: None, lines: 0, ..report }
 }
 
