@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod bad_rows;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
