@@ -1,7 +1,7 @@
 """What a small commit costs in warehouse requests and bytes, and whether memory grows with the number of commits.
 
     export STEVEDORE_BIN=target/release/stevedore
-    integration-tests/python/run module benchmarks.commit_benchmark --commits 1000 --commits-per-second 1
+    integration-tests/python/run module benchmarks.commit_benchmark --commits-per-second 1 [--compress-metadata]
     integration-tests/python/run module benchmarks.commit_benchmark --commits 20000 --report-commits 1000
 
 On `stevedore local`, a pipe with events commits one file at a time into a table with an unread stream.
@@ -50,6 +50,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--commits", type=int, default=1_000)
     parser.add_argument("--commits-per-second", type=float, default=20, help="at most")
     parser.add_argument("--report-commits", type=int, default=200)
+    parser.add_argument("--compress-metadata", action="store_true")
     return parser.parse_args()
 
 
@@ -66,6 +67,8 @@ def main() -> None:
         sql, pid = functools.partial(run, connection), server.process.pid
         create_integration(sql, bucket, queue)
         pipe = BucketPipe(sql, bucket)
+        if arguments.compress_metadata:
+            sql(f"ALTER TABLE {pipe.table} SET OPTIONS (COMPRESS_METADATA = TRUE)")
         sql(f"CREATE STREAM unread ON TABLE {pipe.table}")
         pipe.create("AUTO_INGEST = TRUE INTEGRATION = 'events' MAX_DELAY = 0")
         pipe.wait_for_listing()

@@ -116,8 +116,7 @@ class Database:
             assert sorted(engine.rows(f"SELECT * FROM {table}")) == expected
 
     def compress_metadata(self):
-        """Makes the metadata as large as that of a long history."""
-        self.table().transaction().set_properties(padding="x" * 140_000).commit_transaction()
+        self.rows("ALTER TABLE t SET OPTIONS (COMPRESS_METADATA = TRUE)")
         assert self.table().metadata_location.endswith(".gz.metadata.json")
 
     def directory(self):
@@ -242,15 +241,16 @@ def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, engine):
     assert sorted(engine.rows(f"SELECT * FROM {by_path}")) == cities(1, 2, 3)
 
 
-def test_python_libraries_read_compressed_metadata_and_a_property_turns_it_off(db):
-    create_table(db, 1)
-    db.compress_metadata()
+def test_python_libraries_read_compressed_metadata_and_the_option_turns_it_off(db):
+    db.rows("CREATE TABLE t (id BIGINT, city VARCHAR) COMPRESS_METADATA = TRUE")
+    db.copy(1)
     db.copy(2)
+    assert ".gz." in db.table().metadata_location
     by_path = StaticTable.from_metadata(db.directory())
     assert as_lists(by_path.scan().to_arrow().to_pylist()) == cities(1, 2)
     assert as_lists(pl.scan_iceberg(db.table().metadata_location).collect().to_dicts()) == cities(1, 2)
     assert by_path.properties.keys() - db.table().properties.keys() == {"stevedore.loads.inline"}
-    db.table().transaction().set_properties({"write.metadata.compression-codec": "none"}).commit_transaction()
+    db.rows("ALTER TABLE t SET OPTIONS (COMPRESS_METADATA = FALSE)")
     assert ".gz." not in db.table().metadata_location
 
 

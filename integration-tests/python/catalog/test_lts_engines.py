@@ -110,12 +110,14 @@ def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, moto):
     db.rows("CREATE TABLE t (id BIGINT, city VARCHAR)")
     db.copy(1)
     db.compress_metadata()
-    db.theirs(f"INSERT INTO {{t}} {values(2)}")
-    db.copy(3)
-    db.check_both(cities(1, 2, 3))
+    db.copy(2)
     url = db.table().location().replace("s3:/", moto.meta.endpoint_url)
     by_path = f"iceberg_scan('{db.directory()}')" if kind == "duckdb" else f"icebergS3('{url}', 'key', 'secret')"
-    assert db.theirs(f"SELECT * FROM {by_path}") == cities(1, 2, 3)
+    assert db.theirs(f"SELECT * FROM {by_path}") == cities(1, 2)
+    # Last, because ClickHouse 26.3 leaves a metadata file whose name it rejects when it reads by path.
+    db.theirs(f"INSERT INTO {{t}} {values(3)}")
+    db.copy(4)
+    db.check_both(cities(1, 2, 3, 4))
 
 
 def test_writes_between_loads(db, kind):

@@ -56,7 +56,7 @@ def test_a_busy_pipe_needs_few_requests_and_survives_a_restore(warehouse: Record
     total = WARM_UP + COMMITS
     with warehouse.server(tmp_path / "lost", files) as lost, lost.connect() as connection:
         pipe = LocalPipe(functools.partial(run, connection), files)
-        pipe.sql(f"ALTER TABLE {pipe.table} SET OPTIONS (AUTO_OPTIMIZE = FALSE)")
+        pipe.sql(f"ALTER TABLE {pipe.table} SET OPTIONS (AUTO_OPTIMIZE = FALSE, COMPRESS_METADATA = TRUE)")
         pipe.sql(f"CREATE STREAM unread ON TABLE {pipe.table}")
         pipe.create("MAX_DELAY = 0")
         wait_for(lambda: take_counts(warehouse)["PUT checkpoint"])

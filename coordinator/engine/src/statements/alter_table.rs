@@ -233,7 +233,9 @@ impl Engine {
     }
 
     pub(super) fn require_known_table_options(&self, options: &BTreeMap<String, String>) -> Result<()> {
-        if options.contains_key(options::LOAD_FORMAT) {
+        if options.contains_key(options::COMPRESS_METADATA) {
+            self.replica.require_level(3, "COMPRESS_METADATA")
+        } else if options.contains_key(options::LOAD_FORMAT) {
             self.replica.require_level(2, "LOAD_FORMAT")
         } else {
             Ok(())

@@ -67,13 +67,14 @@ pub(super) fn definition(
             transform: transform_of(field.transform),
         })
         .collect();
+    let options = options::checked(&create.table_options())?;
     let new = committer::NewTable {
         location: String::new(),
         schema: TableSchema { columns },
         partition_by,
-        properties: Default::default(),
+        properties: options::iceberg_properties(&options),
     };
-    Ok((new, options::checked(&create.table_options())?))
+    Ok((new, options))
 }
 
 /// Applies IF NOT EXISTS to the result of creating an external table.

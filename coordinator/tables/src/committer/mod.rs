@@ -137,9 +137,6 @@ pub const METADATA_SUFFIX: &str = ".metadata.json";
 const DELETES: usize = 16;
 /// Memory for parsed metadata.
 const CACHE_BYTES: u64 = 128 << 20;
-/// Larger metadata is compressed, unless the table has [`COMPRESSION_CODEC`]. This is about 170 snapshots.
-const MAX_UNCOMPRESSED_BYTES: usize = 128 << 10;
-const COMPRESSION_CODEC: &str = "write.metadata.compression-codec";
 
 /// A version of a table that is written, but not committed yet.
 #[derive(Debug, Clone)]
@@ -313,7 +310,8 @@ impl Committer {
         mut written: Vec<String>,
     ) -> Result<Prepared> {
         let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
-        let (metadata, metadata_location, json_bytes) = self.write_json(metadata, location).await?;
+        let (metadata, json_bytes) = self.write_json(metadata, location).await?;
+        let metadata_location = location.to_string();
         written.push(metadata_location.clone());
         let prepared = Prepared {
             table_uuid: metadata.uuid().to_string(),
@@ -336,22 +334,21 @@ impl Committer {
         Ok(prepared)
     }
 
-    /// Writes metadata. Returns it as readers will see it, and its location, whose suffix changes if it is compressed.
+    /// Writes metadata. Returns it as readers will see it, and its location.
     async fn write_metadata(
         &self,
         metadata: TableMetadata,
         location: &MetadataLocation,
     ) -> Result<(TableMetadata, String)> {
-        let (metadata, location, _) = self.write_json(metadata, location).await?;
-        Ok((metadata, location))
+        Ok((self.write_json(metadata, location).await?.0, location.to_string()))
     }
 
-    /// Like [`Self::write_metadata`], but also returns the uncompressed size.
+    /// Like [`Self::write_metadata`], but returns the uncompressed size.
     async fn write_json(
         &self,
         metadata: TableMetadata,
         location: &MetadataLocation,
-    ) -> Result<(TableMetadata, String, usize)> {
+    ) -> Result<(TableMetadata, usize)> {
         let metadata = match &self.cluster {
             Some(Cluster(replica)) if !replica.clock().skipped().is_zero() => {
                 snapshot::at_clock_time(metadata, replica.now_ms())
@@ -371,23 +368,20 @@ impl Committer {
             ))
             .hint("expire snapshots, or remove large properties"));
         }
-        let mut compresses = location.compression_codec() != CompressionCodec::None;
-        let mut location = location.to_string();
-        if json_bytes > MAX_UNCOMPRESSED_BYTES
-            && !compresses
-            && !metadata.properties().contains_key(COMPRESSION_CODEC)
-            && self.level()? >= 3
-        {
-            // Other engines detect compression by the name.
-            location.insert_str(location.len() - METADATA_SUFFIX.len(), ".gz");
-            compresses = true;
-        }
         let write = async {
-            let bytes = if compresses { table_metadata::gzip(bytes).await? } else { bytes };
-            self.files.beside(&location).new_output(&location)?.write(bytes.into()).await
+            let bytes = match location.compression_codec() {
+                CompressionCodec::None => bytes,
+                // A table property requests compression.
+                _ => table_metadata::gzip(bytes).await?,
+            };
+            self.files
+                .beside(&location.to_string())
+                .new_output(location.to_string())?
+                .write(bytes.into())
+                .await
         };
         write.await.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
-        Ok((metadata, location, json_bytes))
+        Ok((metadata, json_bytes))
     }
 }
 

@@ -23,6 +23,9 @@ pub const SERIALIZATION_POLICY: &str = "storage_serialization_policy";
 pub const COMPATIBLE: &str = "compatible";
 /// Whether loads re-encode Parquet columns that would be much larger if they were copied.
 pub const RECOMPRESS: &str = "recompress";
+/// Whether metadata files are compressed. Feature level 3.
+#[doc(hidden)]
+pub const COMPRESS_METADATA: &str = "compress_metadata";
 /// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 /// The file format options that `stevedore load` remembers for later loads. The server only stores them.
@@ -37,7 +40,15 @@ pub(super) const MIN_KEPT_SNAPSHOTS: usize = 100;
 
 #[doc(hidden)]
 pub fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
-    options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone())).collect()
+    let repeated = options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone()));
+    repeated.chain(iceberg_properties(options)).collect()
+}
+
+/// The standard properties through which options take effect.
+#[doc(hidden)]
+pub fn iceberg_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
+    let codec = options.get(COMPRESS_METADATA).map(|value| if value == "true" { "gzip" } else { "none" });
+    HashMap::from_iter(codec.map(|codec| ("write.metadata.compression-codec".to_owned(), codec.to_owned())))
 }
 
 /// The target size of a table's data files.
@@ -91,8 +102,8 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                     "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
                 )));
             }
-            SCHEMA_EVOLUTION | RECOMPRESS if value == "true" || value == "false" => {}
-            SCHEMA_EVOLUTION | RECOMPRESS => {
+            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA if value == "true" || value == "false" => {}
+            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA => {
                 return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
             }
             LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
@@ -105,7 +116,7 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
             _ => {
                 return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
                     "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
-                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}"
+                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}"
                 )));
             }
         }
