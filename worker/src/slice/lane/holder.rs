@@ -77,7 +77,7 @@ impl SliceRunner {
         let (_, format) = self.source_of(scan)?;
         let portion_bytes = spec.portion_bytes.max(1);
         let rules = FileRules::new(source, &format, LoadRules::from_settings(&spec.settings)?.on_warning);
-        let files = self.lane_files(pass, scan, rules.skips_files(), &rework.unsplit).await?;
+        let files = self.lane_files(pass, scan, &rules, &rework.unsplit).await?;
         let portions = Portions::new(files, portion_bytes / PORTION_FILES);
         let is_shared = spec.lane.is_some()
             && portions.count(portion_bytes, 3) > 1
@@ -129,10 +129,11 @@ impl SliceRunner {
         &self,
         Pass { spec, source, target, .. }: Pass<'_>,
         scan: &StageScan,
-        skips_files: bool,
+        rules: &FileRules,
         unsplit: &HashSet<u32>,
     ) -> Result<Vec<LaneFile>> {
         let (store, format) = self.source_of(scan)?;
+        let skips_files = rules.skips_files();
         let rule = SplitRule { format: &format, skips_files, transform: &source.transform };
         let split = match counts_from_part(&format) {
             true if format.has_footer() => Split::AboveFooter,
@@ -142,9 +143,12 @@ impl SliceRunner {
         // A value in such a column fails the load unless its file is skipped, which a part cannot know.
         let has_unwritten =
             EvolutionScope::of(&target.properties)?.is_some_and(|scope| !scope.unwritten.is_empty());
-        let splits = spec.lane.is_some() && !(skips_files && has_unwritten);
+        let splits = rules.allow_parts_at(spec.feature_level) && !(skips_files && has_unwritten);
         let may_split = |task: &FileTask| {
-            splits && !unsplit.contains(&task.file) && !source.listing_notes.contains_key(&task.file)
+            splits
+                && spec.lane.is_some()
+                && !unsplit.contains(&task.file)
+                && !source.listing_notes.contains_key(&task.file)
         };
         let file = |task: &FileTask| LaneFile {
             range: range_of(task),
