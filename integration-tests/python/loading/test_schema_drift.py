@@ -249,7 +249,7 @@ def test_a_pipe_continues_through_a_conversion(loads, database):
     loads.write({f"{n}.csv": f"id,v\n{n},{n}\n" for n in range(12)})
     copy = loads.copy(f"FILE_FORMAT = ({CSV}) SETTLE_TIME = 0 SECOND")
     loads.sql(f"CREATE PIPE {database} AUTO_INGEST = TRUE MAX_DELAY = 0 BATCH_SIZE = 1 AS {copy}")
-    wait_for(loads.rows)
+    wait_for(lambda: loads.sql("SELECT id FROM t"))
     loads.sql("ALTER TABLE t MODIFY COLUMN v INT")
     wait_for(lambda: loads.rows() == [(n, n) for n in range(12)])
     loads.sql(f"DROP PIPE {database}")

@@ -121,6 +121,7 @@ async fn pipe_reports_an_empty_correction() {
     site.settle().await;
     assert_eq!(site.pipe_files().await, ["a.csv: skipped"]);
     site.run("REVERT FILE 'a.csv' IN t").await;
+    site.advance_until("the file is no longer skipped", async || site.pipe_files().await.is_empty()).await;
     assert_eq!(site.settle().await["skipped_files"], "0");
 }
 
