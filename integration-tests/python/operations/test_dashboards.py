@@ -162,6 +162,17 @@ def cluster(tmp_path):
         yield cluster
 
 
+def conditions_of(query):
+    """The operands of `or` and `unless` outside of parentheses."""
+    start = 0
+    for operator in re.finditer(" or | unless ", query):
+        condition = query[start : operator.start()]
+        if condition.count("(") == condition.count(")"):
+            yield condition
+            start = operator.end()
+    yield query[start:]
+
+
 def test_every_panel_and_alert_has_data(cluster):
     targets = [target for board in DASHBOARDS.glob("*.json") for target in targets_of(json.loads(board.read_text()))]
     assert targets
@@ -179,7 +190,7 @@ def test_every_panel_and_alert_has_data(cluster):
 
     # A quiet alert gives nothing, and so does one with a misspelt label. With `bool` only the second gives nothing.
     for query in ALERTS.values():
-        for condition in re.split(" or | unless ", query.removeprefix("absent")):
+        for condition in conditions_of(query.removeprefix("absent")):
             cluster.wait_for(re.sub(r" (==|<|>) ", r" \1 bool ", condition))
     assert {name for name, query in ALERTS.items() if cluster.series(query)} <= ALERTS_OF_THE_MACHINE
 
