@@ -38,6 +38,8 @@ pub(super) struct PageHeader {
     pub(super) is_compressed: bool,
     /// The offset of the `is_compressed` flag in the header, if it is present.
     pub(super) compressed_at: Option<usize>,
+    /// The CRC-32 of the stored bytes after the header, if the writer has added one.
+    crc: Option<u32>,
     /// The size of the header in bytes.
     pub(super) length: usize,
 }
@@ -108,7 +110,18 @@ impl PageHeader {
     pub(super) fn first(bytes: &[u8], limits: PageLimits) -> Result<Self, String> {
         let header = Self::read(bytes).ok_or("the header of a page is damaged")?;
         header.check(limits)?;
+        header.check_crc(bytes)?;
         Ok(header)
+    }
+
+    /// `page` starts with this header. The library reports a truncated page.
+    pub(super) fn check_crc(&self, page: &[u8]) -> Result<(), String> {
+        match self.crc.zip(page.get(self.length..self.length + self.compressed as usize)) {
+            Some((crc, body)) if crc != crc32fast::hash(body) => {
+                Err("a page does not match its checksum".to_owned())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reads the header at the start of `bytes`. Returns `None` if it is not a valid header.
@@ -123,6 +136,7 @@ impl PageHeader {
             levels: 0,
             is_compressed: true,
             compressed_at: None,
+            crc: None,
             length: 0,
         };
         let mut last = 0;
@@ -139,6 +153,7 @@ impl PageHeader {
                 }
                 2 => header.uncompressed = size(&mut walk)?,
                 3 => header.compressed = size(&mut walk)?,
+                4 => header.crc = Some(walk.zigzag().ok()? as u32),
                 5 | 7 | 8 => header.of_kind(id, &mut walk)?,
                 _ => walk.skip_field(kind).ok()?,
             }

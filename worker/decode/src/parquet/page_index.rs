@@ -109,6 +109,7 @@ impl LeafPages {
             let page = bytes.get_bytes(range.start, length).map_err(|error| error.to_string())?;
             let header = PageHeader::read(&page).ok_or_else(|| lies(range.start, "there is no page"))?;
             header.check(limits)?;
+            header.check_crc(&page)?;
             let body = i64::try_from(length - header.length).unwrap_or(i64::MAX);
             if header.compressed == body {
                 Ok(header)
