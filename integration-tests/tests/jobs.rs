@@ -433,11 +433,11 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
     run(&client, "CREATE TABLE t (file INT, row INT, payload STRING)").await;
     files::write(&s3.folder("bucket/in/0000.csv"), files::numbered_csv(0, 10));
     files::write(&s3.folder("bucket/in/0002.csv"), files::numbered_csv(2, 10));
-    // Too large after decompression to buffer during validation, but small enough for one request.
-    let row = format!("1,0,{}\n", "long ".repeat(100));
-    let large = files::gzip(row.repeat((80 << 20) / row.len()).as_bytes());
-    assert!(large.len() < 1 << 20, "{}", large.len());
-    files::write(&s3.folder("bucket/in/0001.csv.gz"), large);
+    files::write(&s3.folder("bucket/in/0001.csv.gz"), files::gzip(files::numbered_csv(1, 20).as_bytes()));
+    // Too large to buffer until its bad row, so its slice must load the other files again.
+    let row = format!("3,0,{}\n", "long ".repeat(100));
+    let large = files::gzip((row.repeat((80 << 20) / row.len()) + "bad,0,x\n").as_bytes());
+    files::write(&s3.folder("bucket/in/0003.csv.gz"), large);
 
     // Allow the read that validates the file, and hold the one that loads it.
     s3.hold(Operation::Read, "/bucket/in/0001.csv.gz", 1);
@@ -450,10 +450,11 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
     let listed = job_files(&client, &job).await;
     let statuses: Vec<(&str, u64)> =
         listed.iter().map(|file| (file.status.as_str(), file.rows_loaded)).collect();
-    assert_eq!(statuses, [("loaded", 10), ("failed", 0), ("loaded", 10)], "{listed:?}");
+    assert_eq!(statuses, [("loaded", 10), ("failed", 0), ("loaded", 10), ("failed", 0)], "{listed:?}");
     assert_eq!(run(&client, "SELECT count(*) FROM t").await, [["20"]]);
 
     // The changed file counts as a new file, and loads.
+    std::fs::remove_file(s3.folder("bucket/in/0003.csv.gz")).unwrap();
     assert_eq!(run(&client, "COPY INTO t FROM @held/in/ ON_ERROR = skip_file").await.len(), 1);
     oracle::assert_exactly_once(instance.url(), "t", 3, 10).await;
     instance.stop().await;
