@@ -53,7 +53,8 @@ impl RescueWriter<'_> {
     /// Like [`Self::remainder`], for any text that a nested column accepts. The column itself rejects other text.
     pub(super) fn remainder_of_text(&mut self, text: &[u8], is_json: bool, ty: &SqlType) {
         let mut converter = self.spare_texts.pop().unwrap_or_default();
-        if let Ok(json) = converter.convert(text, is_json, ty, self.spec.max_nesting) {
+        // Plain text converts to a string again, so following a string would never end.
+        if let Ok(json @ [b'[' | b'{', ..]) = converter.convert(text, is_json, ty, self.spec.max_nesting) {
             self.remainder(json, ty);
         }
         self.spare_texts.push(converter);

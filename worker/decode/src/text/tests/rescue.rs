@@ -24,6 +24,18 @@ fn surplus_fields_stay_with_their_rows() {
 }
 
 #[test]
+fn plain_text_for_a_tuple_is_a_bad_row() {
+    let columns = ["t TUPLE(a INT, b VARCHAR)"];
+    for (spec, input) in [
+        (tsv(&columns), "word\n'word'\n\"word\"\n"),
+        (ndjson(&columns), "{\"t\":\"word\"}\n{\"t\":\"'word'\"}\n{\"t\":\"\\\"word\\\"\"}\n"),
+    ] {
+        let decoded = in_any_pieces(spec, input.as_bytes());
+        assert_eq!((decoded.rows.len(), decoded.errors.len()), (0, 3));
+    }
+}
+
+#[test]
 fn null_records_are_neither_rows_nor_errors() {
     for kind in [FormatKind::Ndjson, FormatKind::Json] {
         let mut spec = spec(kind, &["a INT"]);
