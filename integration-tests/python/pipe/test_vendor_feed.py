@@ -83,6 +83,9 @@ def test_a_month_of_deliveries(tmp_path, folder):
         for day in month:
             feed.deliver(day.name, day.content)
         feed.wait_for_status(state="RUNNING", pending_files=0)
+        # Its error now lists the new column, and is still counted once.
+        feed.alter("RETRY FILES = ('orders-05.csv')")
+        feed.wait(lambda: "discount" in str(feed.files()["orders-05.csv"]))
 
         discount = {id: Decimal("0.15") for day in month[27:] for id in day.ids}
         assert sql(f"SELECT * REPLACE (discount::DECIMAL(3, 2) AS discount) FROM {feed.table} ORDER BY id") == [
@@ -100,8 +103,11 @@ def test_a_month_of_deliveries(tmp_path, folder):
         named = {item["fileName"] for item in hook.details() if "fileName" in item}
         assert named == {day.name for day in bad_days}
 
+        skipped = sql("SELECT file FROM system.load_warnings WHERE code = 'skipped_file'")
+        assert len(skipped) == len({row["file"] for row in skipped})
+        feed.wait(lambda: f'stevedore_schema_changes_total{{pipe="{feed.name}"}} 1\n' in server.http("/metrics"))
         metrics = server.http("/metrics")
-        counts = {"rejected_rows": len(rejected), "skipped_files": len(failed), "schema_changes": 1}
+        counts = {"rejected_rows": len(rejected), "skipped_files": len(failed)}
         for name, count in counts.items():
             assert f'stevedore_{name}_total{{pipe="{feed.name}"}} {count}\n' in metrics
         assert f'stevedore_load_warnings_total{{pipe="{feed.name}",code="duplicate_content"}} 1\n' in metrics

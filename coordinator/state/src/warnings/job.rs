@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_types::diagnostic::{self, Code, Note};
+use stevedore_types::diagnostic::{self, Code, Diagnostic, Note};
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
 
@@ -146,12 +146,10 @@ impl Draft {
                 self.cut_rows += rows;
                 continue;
             }
-            // The messages of a store differ from one request to the next.
-            let cause = if jobs::is_unreadable(view, job.id, file.file)? { "" } else { &file.first_error };
             self.push(
                 Finding::new(code, Some(file.name.clone()), &error_text(file)),
                 rows,
-                once_for(file, cause),
+                once_for(file, &cause_of_error(view, job.id, file)?),
             );
         }
         if let Some(last) = more.filter(|_| job.phase.is_committed()) {
@@ -211,6 +209,20 @@ impl Draft {
 /// A note about a load of one file is about that file.
 fn only_file(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
     Ok(jobs::job_file(view, job.id, FileIndex(0))?.filter(|_| job.files == 1).map(|file| file.name))
+}
+
+/// Identifies an error across retries. Its message may name a request to the store, or the table's current columns.
+fn cause_of_error(view: &dyn ReadView, job: JobId, file: &FileStatus) -> Result<String> {
+    if jobs::is_unreadable(view, job, file.file)? {
+        return Ok(String::new());
+    }
+    Ok(match jobs::file_diagnostic(view, job, file.file)? {
+        Some(Diagnostic { code, column, value, .. }) if code != Code::default() => {
+            let (column, value) = (column.unwrap_or_default(), value.unwrap_or_default());
+            format!("{} {} {column} {value}", code.as_str(), file.first_error_line)
+        }
+        _ => file.first_error.clone(),
+    })
 }
 
 fn once_for(file: &FileStatus, cause: &str) -> OncePer {
