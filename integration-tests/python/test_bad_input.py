@@ -1,6 +1,7 @@
 """Bad files of every kind (`bad_files.py`): a clear error or the right rows, within the memory, and the server lives.
 
-    STEVEDORE_BAD_INPUT_LARGE   1: values of 80 MiB under the default limits, instead of 8 MiB under a lower limit
+    STEVEDORE_BAD_INPUT_LARGE   1: values of 80 MiB under the default limits, instead of 8 MiB under a lower limit,
+                                and every sample of random damage instead of the first of each kind
     STEVEDORE_BAD_INPUT_SCALE   1 (default); 13 makes the field of 1 GiB, the bombs of 4 GiB, files of 100,000 columns
     STEVEDORE_BAD_INPUT_SEED    the seed of the random damage (default: 2026-12-23), printed with each failure
     STEVEDORE_BAD_INPUT_ONLY    the name of one file, or its beginning
@@ -45,6 +46,8 @@ NOT_FOR_USERS = re.compile(
     re.IGNORECASE,
 )
 TOLD = 12
+# The mutation tests in `fuzz` try thousands of these without a server.
+FURTHER_SAMPLE = re.compile(r"(bits-flipped|noise)-[1-9]")
 # pyarrow raises the errors that occur after the first rows.
 ERRORS = (adbc_driver_manager.Error, pa.ArrowException, OSError)
 
@@ -185,6 +188,8 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
         beside.write_bytes(bad_files.good(kind, rows))
         for bad in bad_files.bad_files(path, kind, SEED, SCALE, VALUE_MIB * SCALE):
             if not bad.path.stem.startswith(ONLY):
+                continue
+            if FURTHER_SAMPLE.search(bad.name) and not (LARGE or ONLY):
                 continue
             count += 1
             try:
