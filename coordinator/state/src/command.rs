@@ -52,6 +52,7 @@ use crate::external_catalogs::CatalogCommand;
 use crate::jobs::{
     FileReport, JobDiagnostics, JobSpec, LoadOptions, PurgeOutcome, RemovalStep, SkippedFiles, SliceTotals,
 };
+use crate::keyed::KeyedCommand;
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::pipes::PipeCommand;
@@ -413,6 +414,8 @@ pub enum Command {
         round: u32,
         step: RemovalStep,
     },
+    #[doc(hidden)]
+    Keyed(KeyedCommand),
     View(ViewCommand),
     #[doc(hidden)]
     Imports(ImportCommand),
@@ -519,6 +522,7 @@ impl Command {
             Self::PipeStep { .. } => "change_pipe",
             Self::CreateLoadJob { .. } => "create_job",
             Self::RemoveLoads { .. } => "remove_loads",
+            Self::Keyed(command) => command.name(),
             Self::Pipe(command) => command.name(),
             Self::EventSource(command) => command.name(),
             Self::Imports(ImportCommand::Register { .. }) => "register_table",
@@ -559,6 +563,7 @@ impl Command {
                 | Self::View(ViewCommand { change: ViewChange::Create { .. }, .. })
                 | Self::Stream(StreamCommand::Create { .. })
                 | Self::Task(TaskCommand::Create { .. })
+                | Self::Keyed(KeyedCommand::Create { .. })
                 | Self::Pipe(PipeCommand::Create { .. })
         )
     }

@@ -22,6 +22,8 @@ pub mod event;
 pub mod event_sources;
 pub mod external_catalogs;
 pub mod jobs;
+#[doc(hidden)]
+pub mod keyed;
 mod keys;
 pub mod ledger;
 pub mod level;

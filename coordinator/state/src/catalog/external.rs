@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
-use crate::{catalog, keys, streams};
+use crate::{catalog, keyed, keys, streams};
 
 /// The property that holds the comment of a database or table.
 pub const COMMENT: &str = "comment";
@@ -147,6 +147,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ExternalCommand) -> Outco
                         .diagnosed(Code::MISSING_TABLE),
                 );
             };
+            keyed::check_drop(writes, &found, None)?;
             tables::drop_table(writes, found.clone(), "was dropped")?;
             prevent_undrop(writes, &found);
             Ok(CommandResult::Dropped { existed: true })

@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::define::check_no_stream;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{jobs, keys, transactions};
+use crate::{jobs, keyed, keys, transactions};
 
 pub(crate) fn require_database(writes: &WriteSet<'_>, name: &str) -> Outcome<Database> {
     match catalog::database(writes.view(), name)? {
@@ -58,6 +58,7 @@ pub(crate) fn create_table(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome
                     .about(&new.name),
             );
         }
+        keyed::check_drop(writes, &existing, None)?;
         drop_table(writes, existing, "was replaced")?;
     }
     check_no_stream(writes, &new.database, &new.name)?;
@@ -96,6 +97,7 @@ pub(crate) fn put(writes: &mut WriteSet<'_>, table: &Table) -> Outcome<()> {
         return Ok(writes.put(keys::table(table.id), table)?);
     }
     transactions::keep_version(writes, table)?;
+    keyed::before_table_change(writes, table)?;
     writes.put(keys::table(table.id), table)?;
     writes.event(Event::TableChanged { table: table.id });
     Ok(())
@@ -139,6 +141,7 @@ pub(crate) fn abort_loads(
 /// Drops every table of a database that is being dropped.
 pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outcome<()> {
     for table in catalog::tables(writes.view(), database)? {
+        keyed::check_drop(writes, &table, Some(database))?;
         drop_table(writes, table, "was dropped with its database")?;
     }
     Ok(())
@@ -161,6 +164,7 @@ pub(crate) fn drop(
             refuse(missing(database, name))
         };
     };
+    keyed::check_drop(writes, &table, None)?;
     drop_table(writes, table, "was dropped")?;
     Ok(CommandResult::Dropped { existed: true })
 }

@@ -93,6 +93,7 @@ impl Command {
                 NEW_IN_2
             }
             Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
+            Self::Keyed(_) => NEW_IN_3,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
                 highest(columns.iter().map(of_column))

@@ -82,6 +82,7 @@ pub(crate) fn create(writes: &mut WriteSet<'_>, id: JobId, spec: &JobSpec) -> Ou
     }
     worker_groups::check(writes, &spec.group)?;
     let ledger_generation = check_target(writes, spec)?;
+    crate::keyed::check_job(writes, id, spec)?;
     let key = keys::job_spec(id);
     let encoded = keys::encode(&key, spec)?;
     if encoded.len() > MAX_SPEC_BYTES {

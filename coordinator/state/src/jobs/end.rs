@@ -68,6 +68,7 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
         activity::record(writes, job)?;
     }
     warnings::publish_at_end(writes, job)?;
+    crate::keyed::after_job(writes, job)?;
     if job.files == 0 {
         job.settled = true;
     } else {

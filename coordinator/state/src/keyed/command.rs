@@ -1,0 +1,205 @@
+//! Commands that define keyed tables, and report the refreshes that commit no job.
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::Error;
+use stevedore_types::ids::{StreamId, TableId};
+
+use super::guards::check_idle;
+use super::status::{fail, mark_pending, succeed};
+use super::{KeyedDefinition, KeyedOptions, KeyedTable, full_name, keyed_table, keys, record};
+use crate::accounts::{self, Object};
+use crate::catalog::objects::missing;
+use crate::catalog::{self, tables};
+use crate::changes::NewTable;
+use crate::event::Event;
+use crate::result::CommandResult;
+use crate::streams::{self, Stream};
+use crate::write_set::{Outcome, WriteSet, next, refuse};
+use crate::{external_catalogs, jobs, tasks, worker_groups};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyedCommand {
+    /// `schema_id` is the change table's schema that the definition was checked against.
+    Create {
+        target: KeyedTarget,
+        definition: Box<KeyedDefinition>,
+        options: KeyedOptions,
+        schema_id: i32,
+    },
+    /// Refused unless the table still has the options `from`.
+    SetOptions {
+        table: TableId,
+        from: KeyedOptions,
+        to: KeyedOptions,
+    },
+    /// Makes it an ordinary table.
+    Detach {
+        table: TableId,
+    },
+    /// Makes the next refresh a rebuild.
+    Reset {
+        table: TableId,
+    },
+    /// The table now has the columns of this schema of the change table.
+    Followed {
+        table: TableId,
+        schema_id: i32,
+    },
+    /// A refresh found nothing to apply.
+    Unchanged {
+        table: TableId,
+    },
+    Failed {
+        table: TableId,
+        error: Error,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyedTarget {
+    New(Box<NewTable>),
+    /// A table that the statement has created in an external catalog.
+    Linked(TableId),
+}
+
+impl KeyedCommand {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "create_keyed_table",
+            Self::SetOptions { .. } | Self::Detach { .. } => "alter_keyed_table",
+            Self::Reset { .. } | Self::Followed { .. } | Self::Unchanged { .. } | Self::Failed { .. } => {
+                "refresh_keyed_table"
+            }
+        }
+    }
+}
+
+pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<CommandResult> {
+    match command {
+        KeyedCommand::Create { target, definition, options, schema_id } => {
+            return create(writes, target, definition, options, *schema_id);
+        }
+        KeyedCommand::SetOptions { table, from, to } => {
+            let keyed = require(writes, *table)?;
+            if keyed.options != *from {
+                return refuse(changed_concurrently(writes, *table)?);
+            }
+            check_options(writes, to)?;
+            put(writes, &KeyedTable { options: to.clone(), ..keyed })?;
+        }
+        KeyedCommand::Detach { table } => {
+            check_idle(writes, *table)?;
+            remove(writes, &require(writes, *table)?);
+        }
+        KeyedCommand::Reset { table } => {
+            check_idle(writes, *table)?;
+            put_stream(writes, &require(writes, *table)?, None)?;
+        }
+        KeyedCommand::Followed { table, schema_id } => {
+            put(writes, &KeyedTable { followed_schema_id: *schema_id, ..require(writes, *table)? })?;
+        }
+        KeyedCommand::Unchanged { table } => succeed(writes, &require(writes, *table)?, writes.now_ms)?,
+        KeyedCommand::Failed { table, error } => fail(writes, &require(writes, *table)?, error)?,
+    }
+    Ok(CommandResult::Done)
+}
+
+fn require(writes: &WriteSet<'_>, table: TableId) -> Outcome<KeyedTable> {
+    match keyed_table(writes.view(), table)? {
+        Some(keyed) if record(writes.view(), table)?.dropped_on_ms.is_none() => Ok(keyed),
+        _ => refuse(Error::not_found("the keyed table was dropped or detached")),
+    }
+}
+
+fn changed_concurrently(writes: &WriteSet<'_>, table: TableId) -> Outcome<Error> {
+    let error =
+        Error::conflict(format!("table '{}' has changed concurrently", full_name(writes.view(), table)?));
+    Ok(error.hint("run the statement again").retryable(true))
+}
+
+fn create(
+    writes: &mut WriteSet<'_>,
+    target: &KeyedTarget,
+    definition: &KeyedDefinition,
+    options: &KeyedOptions,
+    schema_id: i32,
+) -> Outcome<CommandResult> {
+    let (table, created) = match target {
+        KeyedTarget::New(new) => tables::create_table(writes, new)?,
+        KeyedTarget::Linked(table) if external_catalogs::link(writes.view(), *table)?.is_some() => {
+            (*table, true)
+        }
+        KeyedTarget::Linked(table) => return refuse(Error::invalid(format!("table {table} is not linked"))),
+    };
+    if !created || keyed_table(writes.view(), table)?.is_some() {
+        return Ok(CommandResult::Table { table, created });
+    }
+    if !jobs::live_jobs_of_table(writes.view(), table)?.is_empty() {
+        return refuse(changed_concurrently(writes, table)?);
+    }
+    let changes = catalog::table_by_id(writes.view(), definition.change_table)?;
+    let Some(changes) = changes.filter(|changes| changes.dropped_on_ms.is_none()) else {
+        return refuse(Error::invalid("the change table was dropped, or the keyed table would replace it"));
+    };
+    if changes.schema_id != schema_id {
+        return refuse(changed_concurrently(writes, changes.id)?);
+    }
+    check_options(writes, options)?;
+    let keyed = KeyedTable {
+        table,
+        stream: StreamId(writes.count(|counters| next(&mut counters.streams))?),
+        definition: definition.clone(),
+        options: options.clone(),
+        followed_schema_id: schema_id,
+    };
+    put(writes, &keyed)?;
+    put_stream(writes, &keyed, None)?;
+    accounts::own(writes, Object::Table(table))?;
+    Ok(CommandResult::Table { table, created })
+}
+
+fn check_options(writes: &mut WriteSet<'_>, options: &KeyedOptions) -> Outcome<()> {
+    if let Some(name) = &options.error_integration
+        && tasks::integration(writes.view(), name)?.is_none()
+    {
+        return refuse(missing(tasks::integrations::KIND, name));
+    }
+    worker_groups::check(writes, &options.warehouse)
+}
+
+pub(crate) fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
+    writes.put(keys::definition(keyed.table), keyed)?;
+    writes.put(keys::dependents(keyed.definition.change_table).u64(keyed.table.0), &keyed.table)?;
+    writes.event(Event::CatalogChanged);
+    writes.event(Event::TableChanged { table: keyed.table });
+    Ok(())
+}
+
+pub(crate) fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
+    let table = record(writes.view(), keyed.table)?;
+    let stream = Stream {
+        id: keyed.stream,
+        database: table.database,
+        name: table.name,
+        table: keyed.definition.change_table,
+        append_only: false,
+        offset,
+        created_on_ms: table.created_on_ms,
+        updated_on_ms: writes.now_ms,
+        comment: String::new(),
+        owner: String::new(),
+    };
+    streams::define::put(writes, &stream)?;
+    Ok(mark_pending(writes, keyed.table)?)
+}
+
+pub(crate) fn remove(writes: &mut WriteSet<'_>, keyed: &KeyedTable) {
+    writes.delete(keys::definition(keyed.table));
+    writes.delete(keys::status(keyed.table));
+    writes.delete(keys::dependents(keyed.definition.change_table).u64(keyed.table.0));
+    writes.delete(crate::keys::stream(keyed.stream));
+    writes.event(Event::CatalogChanged);
+    writes.event(Event::TableChanged { table: keyed.table });
+}
