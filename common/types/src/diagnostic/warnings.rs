@@ -134,10 +134,15 @@ impl OnWarning {
         let Some(note) = self.first_of(notes).filter(|_| self.action == WarningAction::Abort) else {
             return Ok(());
         };
+        let hint =
+            "nothing was loaded; fix the cause, or list only the codes that matter after ON_WARNING = ABORT";
+        Err(self.abort_error(note).hint(hint))
+    }
+
+    /// The error of a load that a note stops.
+    pub fn abort_error(&self, note: &Note) -> Error {
         let diagnostic = Diagnostic { code: Code::WARNING_ABORT, ..note.diagnostic.clone() };
-        Err(Error::bad_data(self.cause(note))
-            .diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
-            .hint("nothing was loaded; fix the cause, or list only the codes that matter after ON_WARNING = ABORT"))
+        Error::bad_data(self.cause(note)).diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
     }
 
     /// The error message for a note that this applies to.

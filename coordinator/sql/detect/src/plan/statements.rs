@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::{self, literal};
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::load_rules::OnWarning;
-use stevedore_types::{Error, Result};
 
 use super::Files;
 use crate::{Column, FormatOptions, options};
@@ -82,9 +82,8 @@ impl Plan {
     pub fn check_warnings(&self) -> Result<()> {
         let Some(on_warning) = &self.on_warning else { return Ok(()) };
         let Some(note) = on_warning.first_of(&self.notes) else { return Ok(()) };
-        let diagnostic = Diagnostic { code: Code::WARNING_ABORT, ..note.diagnostic.clone() };
-        Err(Error::bad_data(on_warning.cause(note))
-            .diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
+        Err(on_warning
+            .abort_error(note)
             .hint("nothing was loaded; state the format, or list only the codes that matter in ON_WARNING"))
     }
 
