@@ -187,7 +187,9 @@ def test_a_copy_is_skipped_while_its_original_is_loaded(loads, store):
         assert loaded() == {"b": 0}
         assert "the same content as 'a'" in loads.error(f"COPY INTO t FROM @{stage} ON_WARNING = ABORT")
         loads.sql("REVERT FILE 'a' IN t")
-        assert loaded() == {"b": 1}
+        assert loaded() == {"b": 0}
+        loads.sql("REVERT FILE 'a' IN t FORGET")
+        assert loaded("FILES = ('b')") == {"b": 1}
         loads.sql("TRUNCATE TABLE t")
         assert loaded() == {"a": 1, "b": 0, "c": 1}
         assert loaded("FORCE = TRUE") == {"a": 1, "b": 1, "c": 1}
@@ -199,12 +201,24 @@ def test_a_purged_file_that_is_sent_again_is_a_copy(loads):
         assert loads.copied(CSV, "ON_WARNING = SKIP_FILE PURGE = TRUE") == [(1, "a")]
 
 
-def test_a_copy_waits_until_its_original_is_replaced(loads):
-    options = "ON_WARNING = SKIP_FILE ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE"
-    steps = [({"a": GOOD}, [1]), ({"a": "id,v\nbad,a\n", "b": GOOD}, [1]), ({"a": "id,v\n22,a\n"}, [22]), ({}, [1, 22])]
-    for files, ids in steps:
-        loads.write(files)
-        assert [row[0] for row in loads.copied(CSV, options)] == ids
+@pytest.mark.parametrize("action", ["CONTINUE", "SKIP_FILE", "ABORT"])
+def test_a_rotated_file_is_a_copy_unless_its_original_is_replaced(loads, action):
+    options = f"ON_WARNING = {action} ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE"
+
+    def load(**ids):
+        loads.write({name: f"id,v\n{value},a\n" for name, value in ids.items()})
+        return [row[0] for row in loads.copied(CSV, options)]
+
+    assert load(a=1) == [1]
+    assert load(a=22, b=1) == [1, 22]
+    assert warnings(loads) == []
+    if action == "ABORT":
+        with pytest.raises(Exception, match="'a', which was not replaced"):
+            load(a="invalid", b=22, c=1)
+    else:
+        assert load(a="invalid", b=22, c=1) == ([1, 22, 22] if action == "CONTINUE" else [1, 22])
+    assert ("b", "duplicate_content") in warnings(loads)
+    assert load(a=333) == [1, 22, 333]
 
 
 def test_a_pipe_reports_empty_files_and_copies(loads, connection):
@@ -274,6 +288,17 @@ def test_a_file_with_fewer_rows_than_its_footer_states_destroys_nothing(loads):
     assert len(loads.copied(footer, options)) == 1
     assert (loads.folder / "a").exists()
     assert "incomplete" in str(loads.sql(f"VERIFY t FROM {loads.location}"))
+
+
+def test_a_short_new_version_is_skipped_alone(loads):
+    footer, options = f"{CSV} SKIP_FOOTER = 1", "ON_CHANGE = REPLACE ON_ERROR = SKIP_FILE"
+    loads.write({"a": GOOD + "2,a\nTRAILER,2\n", "b": "id,v\n3,a\nTRAILER,1\n"})
+    loads.copied(footer)
+    loads.write({"a": GOOD + "TRAILER,5\n", "b": "id,v\n44,a\nTRAILER,1\n"})
+    for _ in range(2):
+        assert "fewer rows" in copy(loads, options, footer)[0][3]
+        assert [row[0] for row in loads.rows()] == [1, 2, 44]
+    assert ("a", "incomplete_file") in warnings(loads)
 
 
 def test_a_file_may_have_only_null_records_but_not_only_empty_ones(loads):

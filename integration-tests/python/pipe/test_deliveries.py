@@ -188,6 +188,20 @@ def test_only_a_delivery_that_loads_makes_another_a_duplicate(feed, is_pipe):
     feed.expect(1, 2, 3, 4)
 
 
+def test_a_file_that_is_short_by_its_footer_fails_its_delivery(feed):
+    options = f"{MARKED} FILE_FORMAT = (TYPE = CSV SKIP_FOOTER = 1)"
+    deliver(feed, "mon", a="1\nTRAILER,1", b="2\nTRAILER,5")
+    deliver(feed, "tue", a="4\nTRAILER,1")
+    errors = copy(feed, options)
+    assert errors.keys() == {"mon/a.csv", "mon/b.csv"}
+    assert all("fewer rows" in error for error in errors.values())
+    feed.create(POLLING, options)
+    feed.wait_for_files({"mon/a.csv": "waiting", "mon/b.csv": "retrying"})
+    assert feed.ids() == [4]
+    deliver(feed, "mon", b="2\n3\nTRAILER,2")
+    feed.expect(1, 2, 3, 4)
+
+
 def test_a_failed_delivery_adds_no_column(feed):
     feed.sql(f"ALTER TABLE {feed.table} SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
     feed.sql(f"INSERT INTO {feed.table} VALUES (0)")

@@ -106,12 +106,7 @@ async fn check_contents(
     let on_change = jobs::load_options(&*replica.local(), job)?.on_change;
     let members = jobs::deliveries::members(&*replica.local(), job)?;
     let mut duplicates =
-        Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_deliveries(&members);
-    // Otherwise the copy would keep the replacement from loading too.
-    if on_warning.skips_files() && on_warning.applies_to(&Code::DUPLICATE_CONTENT) && !rules.skips_deliveries
-    {
-        duplicates.store_if_waiting = Some(record_of(&*replica.local(), job)?.store);
-    }
+        Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_job(job, &members);
     let (mut copies, mut findings, mut after) = (FileTally::default(), Findings::default(), None);
     loop {
         let page = jobs::job_files(&*replica.local(), job, after, PAGE)?;
@@ -130,6 +125,10 @@ async fn check_contents(
             };
             findings.apply(on_warning, (&file.path, &name), note.as_slice())?;
             findings.propose_if_full(replica, job).await?;
+        }
+        if !duplicates.moves.is_empty() {
+            let step = DeliveryStep::RecordMoves(std::mem::take(&mut duplicates.moves));
+            deliveries::propose(replica, job, step).await?;
         }
         if !duplicates.undecided.is_empty() {
             let step = DeliveryStep::RecordCopies(std::mem::take(&mut duplicates.undecided));

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_state::jobs::deliveries::Members;
+use stevedore_state::ledger::TableLedger;
 use stevedore_state::ledger::contents::{Content, Original};
-use stevedore_state::ledger::{LoadOutcome, TableLedger};
 use stevedore_storage::FileTally;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
@@ -15,7 +15,7 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
-use stevedore_types::ids::FileIndex;
+use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::split_upload_path;
 
@@ -35,8 +35,8 @@ pub(super) struct Duplicates<'a> {
     /// `None` if it has no indexed file.
     ledger: Option<TableLedger>,
     replaces: bool,
-    /// The number of the load's store, if a new copy of a file must wait until that is replaced, which may fail.
-    pub(super) store_if_waiting: Option<u32>,
+    /// `None` in a validation.
+    job: Option<JobId>,
     read_budget: u64,
     /// The paths of this load by content and partition.
     seen: HashMap<(Content, String), (FileIndex, String)>,
@@ -46,6 +46,8 @@ pub(super) struct Duplicates<'a> {
     deliveries: HashMap<FileIndex, u32>,
     /// Files with the content of a file in another delivery, which may yet fail.
     pub(super) undecided: Vec<(FileIndex, FileIndex)>,
+    /// Files with the content of a file that the job replaces, which may also fail.
+    pub(super) moves: Vec<(FileIndex, FileIndex)>,
     notes: Vec<Note>,
     others: FileTally,
 }
@@ -69,24 +71,29 @@ impl<'a> Duplicates<'a> {
                 false if is_local => READ_BUDGET,
                 false => 0,
             },
-            store_if_waiting: None,
+            job: None,
             seen: HashMap::new(),
             sizes: HashMap::new(),
             deliveries: HashMap::new(),
             undecided: Vec::new(),
+            moves: Vec::new(),
             notes: Vec::new(),
             others: FileTally::default(),
         })
     }
 
-    pub(super) fn in_deliveries(self, members: &Members) -> Self {
-        Self { deliveries: members.iter().map(|(delivery, file)| (*file, *delivery)).collect(), ..self }
+    pub(super) fn in_job(self, job: JobId, members: &Members) -> Self {
+        let deliveries = members.iter().map(|(delivery, file)| (*file, *delivery)).collect();
+        Self { job: Some(job), deliveries, ..self }
     }
 
     /// Takes the load's next file, and returns a note if it is a duplicate.
     pub(super) async fn check(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Note>> {
         let Some(content) = self.content_of(index, file).await? else { return Ok(None) };
-        let original = match self.loaded_original(file, content)? {
+        let original = match self.loaded_original(index, file, content)? {
+            Some(Original { path, is_reverted: true, .. }) => {
+                format!("'{}', which was reverted without FORGET", self.shown(&path))
+            }
             Some(Original { path, load, .. }) => {
                 format!("'{}', which job {} loaded", self.shown(&path), load.job)
             }
@@ -127,25 +134,28 @@ impl<'a> Duplicates<'a> {
         path.split_inclusive('/').filter(|part| part.ends_with('/') && part.contains('=')).collect()
     }
 
-    fn loaded_original(&self, file: &FileEntry, content: Content) -> Result<Option<Original>> {
+    fn loaded_original(
+        &mut self,
+        index: FileIndex,
+        file: &FileEntry,
+        content: Content,
+    ) -> Result<Option<Original>> {
         let Some(ledger) = self.ledger else { return Ok(None) };
-        let view = &*self.replica.local();
-        // A file that replaces rows itself does not wait, or two files could never swap their contents.
-        let waits = match self.store_if_waiting.filter(|_| self.replaces) {
-            Some(store) => ledger
-                .history(view, store, &file.path)?
-                .loads
-                .iter()
-                .all(|(_, outcome)| *outcome != LoadOutcome::Loaded),
-            None => false,
-        };
-        ledger.original(view, content, &|original| {
-            let is_same_path = original.path == file.path;
-            let is_being_replaced = self.replaces && (is_same_path || original.is_claimed && !waits);
+        let view = self.replica.local();
+        ledger.original(&*view, content, &mut |original| {
+            let is_replaceable = self.replaces && !original.is_reverted;
+            if original.path == file.path {
+                return !is_replaceable && !original.is_reverted;
+            }
             // A URL that was signed again has its own warning.
-            !is_being_replaced
-                && (is_same_path || address(&original.path) != address(&file.path))
-                && Self::partition(&original.path) == Self::partition(&file.path)
+            if address(&original.path) == address(&file.path)
+                || Self::partition(&original.path) != Self::partition(&file.path)
+            {
+                return false;
+            }
+            let claim = original.claims.iter().find(|claim| is_replaceable && Some(claim.job) == self.job);
+            self.moves.extend(claim.map(|claim| (index, claim.file)));
+            claim.is_none()
         })
     }
 

@@ -1,50 +1,107 @@
-//! ON_ERROR = SKIP_DELIVERY: before a job commits, withholds the files whose delivery has a file that failed.
+//! Before a job commits, takes out the loaded files whose outcome only the leader can decide: those whose delivery has failed,
+//! those that lack rows where a whole file is required, and copies of files that stay in the table.
 
 mod copies;
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::jobs::deliveries::{self, Members};
+use stevedore_state::command::Command;
+use stevedore_state::jobs::deliveries::{self, DeliveryStep, Members};
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase};
-use stevedore_state::ledger::{LoadId, TableLedger};
+use stevedore_state::ledger::{LoadId, TableLedger, Unread};
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
-use stevedore_types::ids::FileIndex;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::ids::{FileIndex, JobId};
 
-use super::removal::with_rows_to_replace;
-use crate::planner::deliveries::{Fault, Faults, withhold};
+use super::removal::{skips_short_versions, with_rows_to_replace};
+use crate::planner::deliveries::{Fault, Faults, propose, withhold};
 use crate::planner::screening::NOW_EMPTY;
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;
+/// Files skipped by one command. An error may quote a path.
+const SKIP_BATCH_SIZE: usize = 100;
 
 /// Returns whether the job can commit now. Otherwise slices may run again, and this must be called again.
 pub(super) async fn settle(context: &Context, job: &Job) -> Result<bool> {
-    let replica = &context.replica;
-    if job.phase != JobPhase::Running
-        || job.reopening.is_some()
-        || !deliveries::has_deliveries(&*replica.local(), job.id)?
-    {
+    let (replica, id) = (&context.replica, job.id);
+    if job.phase != JobPhase::Running || job.reopening.is_some() {
         return Ok(true);
     }
-    let (view, id) = (replica.read().await?, job.id);
+    let has_deliveries = deliveries::has_deliveries(&*replica.local(), id)?;
+    let moves = deliveries::moves(&*replica.local(), id)?;
+    if !has_deliveries && moves.is_empty() && !skips_short_versions(replica, id)? {
+        return Ok(true);
+    }
+    let view = replica.read().await?;
     let Some(current) = jobs::job(&*view, id)?.filter(Job::is_ready) else { return Ok(false) };
     let mut outcomes = blocking(move || Outcomes::read(&*view, &current)).await??;
+    let mut has_changed = skip_short_files(context, id, &mut outcomes, has_deliveries).await?;
+    has_changed |= has_deliveries && withhold_failed(context, id, &mut outcomes).await?;
+    Ok(!has_changed && !moves::skip_duplicates(context, id, &moves, outcomes.loaded).await?)
+}
+
+/// Returns whether there were any files. What the workers noted about them is discarded with their slices.
+async fn warn_and_skip(
+    context: &Context,
+    job: JobId,
+    notes: &[Note],
+    files: &[(FileIndex, Note)],
+) -> Result<bool> {
+    for notes in notes.chunks(SKIP_BATCH_SIZE) {
+        context.replica.propose(Command::add_notes(job, notes.to_vec())).await?;
+    }
+    for files in files.chunks(SKIP_BATCH_SIZE) {
+        propose(&context.replica, job, DeliveryStep::Skip(files.to_vec())).await?;
+    }
+    Ok(!files.is_empty())
+}
+
+/// Skips those that belong to a delivery or would replace rows, and returns whether there were any.
+async fn skip_short_files(
+    context: &Context,
+    job: JobId,
+    outcomes: &mut Outcomes,
+    has_deliveries: bool,
+) -> Result<bool> {
+    let (mut notes, mut skipped) = (Vec::new(), Vec::new());
+    for file in std::mem::take(&mut outcomes.short) {
+        if has_deliveries || with_rows_to_replace(&context.replica, job, vec![file.file]).await?.count() > 0 {
+            let first_error = "the file has fewer rows than its footer states".to_owned();
+            let note = Note::new(Diagnostic::from(Code::INCOMPLETE_FILE).with_file(&file.name), &first_error);
+            notes.push(note.clone().naming_file(&file.name));
+            skipped.push((file.file, note));
+            outcomes.loaded.remove(&file.file);
+            outcomes.failed.insert(file.file, FileStatus { first_error, ..file });
+        }
+    }
+    warn_and_skip(context, job, &notes, &skipped).await
+}
+
+/// Withholds the loaded files of failed deliveries, and returns whether there were any.
+async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) -> Result<bool> {
+    let replica = &context.replica;
     for file in std::mem::take(&mut outcomes.empty) {
         if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
             outcomes.failed.insert(file.file, FileStatus { first_error: NOW_EMPTY.to_owned(), ..file });
         }
     }
     let mut faults = outcomes.faults();
-    copies::settle(context, id, &outcomes, &mut faults).await?;
-    let has_withheld = withhold(replica, id, outcomes.loaded, &outcomes.members, &faults).await?;
+    copies::settle(context, id, outcomes, &mut faults).await?;
+    let has_withheld = withhold(replica, id, outcomes.loaded.clone(), &outcomes.members, &faults).await?;
     if has_withheld {
         pause_point("files-withheld").await;
     }
-    Ok(!has_withheld)
+    Ok(has_withheld)
+}
+
+fn name_of(context: &Context, job: JobId, file: FileIndex) -> Result<String> {
+    Ok(jobs::job_file(&*context.replica.local(), job, file)?.map(|file| file.name).unwrap_or_default())
 }
 
 #[derive(Default)]
@@ -55,6 +112,8 @@ struct Outcomes {
     withheld: BTreeMap<FileIndex, FileStatus>,
     /// Those that were read, and had no records.
     empty: Vec<FileStatus>,
+    /// Loaded files with fewer rows than their footer states.
+    short: Vec<FileStatus>,
 }
 
 impl Outcomes {
@@ -70,19 +129,18 @@ impl Outcomes {
     }
 
     fn add(&mut self, view: &dyn ReadView, job: &Job, file: FileStatus) -> Result<()> {
+        let load = LoadId { job: job.id, file: file.file };
+        let unread = TableLedger::of_job(job).map(|ledger| ledger.unread(view, load)).transpose()?.flatten();
         match file.status {
             FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {
                 self.loaded.insert(file.file);
+                self.short.extend((unread == Some(Unread::MissingRows)).then_some(file));
             }
             FileStatusKind::Failed | FileStatusKind::Pending => {
                 let is_withheld = deliveries::is_withheld(view, job.id, file.file)?;
                 if is_withheld { &mut self.withheld } else { &mut self.failed }.insert(file.file, file);
             }
-            FileStatusKind::Empty => {
-                let load = LoadId { job: job.id, file: file.file };
-                let unread = TableLedger::of_job(job).map(|ledger| ledger.unread(view, load)).transpose()?;
-                self.empty.extend(unread.flatten().is_none().then_some(file));
-            }
+            FileStatusKind::Empty => self.empty.extend(unread.is_none().then_some(file)),
         }
         Ok(())
     }

@@ -95,6 +95,13 @@ fn replaces(replica: &Replica, job: JobId) -> Result<bool> {
     Ok(jobs::load_options(&*replica.local(), job)?.on_change == Some(OnChange::Replace))
 }
 
+/// Whether a new version that lacks rows fails alone, before the commit, instead of failing its job.
+pub(super) fn skips_short_versions(replica: &Replica, job: JobId) -> Result<bool> {
+    Ok(replaces(replica, job)?
+        && replica.level()? >= 3
+        && jobs::job_spec(&*replica.local(), job)?.is_some_and(|spec| spec.on_error.mode.takes_whole_files()))
+}
+
 async fn select(
     context: &Context,
     job: &Job,
@@ -154,12 +161,14 @@ pub async fn check_reports(
     };
     let incomplete = with_rows_to_replace(replica, job, indexes(|report| report.is_incomplete)).await?;
     let empty = with_rows_to_replace(replica, job, indexes(is_empty)).await?;
-    if let Some(name) = with_rows_to_replace(replica, job, indexes(lacks_rows)).await?.first() {
+    if let Some(name) = with_rows_to_replace(replica, job, indexes(lacks_rows)).await?.first()
+        && !skips_short_versions(replica, job)?
+    {
         let error =
             Error::bad_data("the new version has fewer rows than its footer states, so it replaces nothing")
                 .diagnosed(Code::INCOMPLETE_FILE)
                 .hint(
-                    "ON_WARNING = SKIP_FILE loads the other files; to accept this one, run REVERT FILE first",
+                    "ON_ERROR = SKIP_FILE loads the other files; to accept this one, run REVERT FILE first",
                 );
         return Ok(Some(error.in_file(name)));
     }

@@ -1,12 +1,12 @@
 //! ON_ERROR = SKIP_DELIVERY: which files of a job belong together, and those that it withholds. Feature level 3.
 //!
 //! A withheld file has a report like that of a skipped file, and is in no slice. The slice that had it runs again, because its
-//! data files mix the rows of many files.
+//! data files mix the rows of many files. The leader removes a file that it skips after the load in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, SliceKey};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -48,6 +48,10 @@ pub enum DeliveryStep {
         error: String,
         file_at_fault: Option<String>,
     },
+    /// Files, each with a file of the job whose loaded version has its content. It is a duplicate unless that is replaced.
+    RecordMoves(Vec<(FileIndex, FileIndex)>),
+    /// Fails files that a worker has loaded, each with its error.
+    Skip(Vec<(FileIndex, Note)>),
 }
 
 fn listing_key(job: JobId) -> Key {
@@ -67,6 +71,15 @@ pub fn copies(view: &dyn ReadView, job: JobId) -> Result<Vec<(FileIndex, FileInd
     keys::read_all(view, &copies_key(job))
 }
 
+fn moves_key(job: JobId) -> Key {
+    keys::job_details(job).u8(b'M')
+}
+
+/// See [`DeliveryStep::RecordMoves`].
+pub fn moves(view: &dyn ReadView, job: JobId) -> Result<Vec<(FileIndex, FileIndex)>> {
+    keys::read_all(view, &moves_key(job))
+}
+
 pub fn has_deliveries(view: &dyn ReadView, job: JobId) -> Result<bool> {
     Ok(view.get(&listing_key(job))?.is_some())
 }
@@ -77,12 +90,14 @@ pub fn members(view: &dyn ReadView, job: JobId) -> Result<Members> {
     Ok(keys::read_all::<Members>(view, &members_key(job, listing))?.concat())
 }
 
+/// Whether a file has failed only because its delivery has.
 pub fn is_withheld(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<bool> {
     let part: Option<FilePart> = keys::read(view, &keys::file_part(job, file, 0))?;
-    Ok(part.is_some_and(|part| part.slice == NO_SLICE))
+    let diagnostic = part.filter(|part| part.slice == NO_SLICE).and_then(|part| part.diagnostic);
+    Ok(diagnostic.is_some_and(|diagnostic| diagnostic.code == Code::FAILED_DELIVERY))
 }
 
-pub(crate) fn run(writes: &mut WriteSet<'_>, mut job: Job, step: &DeliveryStep) -> Outcome<()> {
+pub(crate) fn run(writes: &mut WriteSet<'_>, job: Job, step: &DeliveryStep) -> Outcome<()> {
     match (step, job.phase) {
         (DeliveryStep::Begin, JobPhase::Claiming) => {
             if !has_deliveries(writes.view(), job.id)? {
@@ -106,19 +121,39 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, mut job: Job, step: &DeliveryStep) 
             if job.phase == JobPhase::Claiming {
                 super::statistics::start(writes, job.id)?;
             }
-            let mut by_slice: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-            for file in files {
-                if let Some(slice) = withhold(writes, &mut job, *file, error, &diagnostic)? {
-                    by_slice.entry(slice).or_default().insert(*file);
-                }
+            withhold_all(writes, job, files.iter().map(|file| (*file, error.as_str(), &diagnostic)))?;
+        }
+        (DeliveryStep::RecordMoves(moves), JobPhase::Claiming) => {
+            for pair @ (copy, original) in moves {
+                writes.put(moves_key(job.id).u32(copy.0).u32(original.0), pair)?;
             }
-            for (slice, files) in by_slice {
-                remove_from_slice(writes, &mut job, slice, &files)?;
-            }
-            put(writes, &job)?;
+        }
+        (DeliveryStep::Skip(files), JobPhase::Running) => {
+            let indexes: Vec<_> = files.iter().map(|(file, _)| *file).collect();
+            super::on_warning::put_skipped(writes, job.id, &indexes)?;
+            let errors = files.iter().map(|(file, note)| (*file, note.text.as_str(), &note.diagnostic));
+            withhold_all(writes, job, errors)?;
         }
         _ => return refuse(wrong_phase(&job, "its deliveries no longer change").retryable(true)),
     }
+    Ok(())
+}
+
+fn withhold_all<'a>(
+    writes: &mut WriteSet<'_>,
+    mut job: Job,
+    files: impl Iterator<Item = (FileIndex, &'a str, &'a Diagnostic)>,
+) -> Outcome<()> {
+    let mut by_slice: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (file, error, diagnostic) in files {
+        if let Some(slice) = withhold(writes, &mut job, file, error, diagnostic)? {
+            by_slice.entry(slice).or_default().insert(file);
+        }
+    }
+    for (slice, files) in by_slice {
+        remove_from_slice(writes, &mut job, slice, &files)?;
+    }
+    put(writes, &job)?;
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::FileIndex;
 use stevedore_types::uploaded_file::content_of_upload;
 
-use super::{Checksums, FileLoad, LoadedBy, TableLedger};
+use super::{Checksums, Claim, LoadOutcome, LoadedBy, TableLedger};
 use crate::jobs::{self, Job};
 use crate::keys::{self, Key};
 use crate::view::ReadView;
@@ -39,13 +39,14 @@ impl Content {
     }
 }
 
-/// A file whose rows are in the table.
+/// A file whose rows are in the table, or were reverted.
 #[derive(Debug)]
 pub struct Original {
     pub path: String,
     pub load: LoadedBy,
-    /// A job is loading the path again.
-    pub is_claimed: bool,
+    pub is_reverted: bool,
+    /// Of the jobs that are loading the path again.
+    pub claims: Vec<Claim>,
 }
 
 #[doc(hidden)]
@@ -94,12 +95,13 @@ impl TableLedger {
         self,
         view: &dyn ReadView,
         content: Content,
-        counts: &dyn Fn(&Original) -> bool,
+        counts: &mut dyn FnMut(&Original) -> bool,
     ) -> Result<Option<Original>> {
         for prefix in [content.digest, UNKNOWN].map(|digest| self.size_key(content.size).u64(digest)) {
             for (key, _) in view.scan(&prefix, None, MAX_CANDIDATES)? {
                 let path = String::from_utf8_lossy(&key[prefix.len()..key.len() - 1 - size_of::<u32>()]);
-                let found = self.original_at(view, keys::last_u32(&key)?, &path, content)?.filter(counts);
+                let originals = self.originals_at(view, keys::last_u32(&key)?, &path, content)?;
+                let found = originals.into_iter().find(&mut *counts);
                 if found.is_some() {
                     return Ok(found);
                 }
@@ -108,26 +110,28 @@ impl TableLedger {
         Ok(None)
     }
 
-    fn original_at(
+    fn originals_at(
         self,
         view: &dyn ReadView,
         store: u32,
         path: &str,
         content: Content,
-    ) -> Result<Option<Original>> {
-        let history = self.history(view, store, path)?;
+    ) -> Result<Vec<Original>> {
+        let (history, mut found) = (self.history(view, store, path)?, Vec::new());
         for (by, outcome) in history.loads.into_iter().filter(|(by, _)| by.version.size == content.size) {
-            if self.content_of(view, path, &by)? == content
-                && let Some(load) = self.file_load(view, by, outcome)?.filter(FileLoad::is_live)
+            if outcome == LoadOutcome::Loaded
+                && self.content_of(view, path, &by)? == content
+                && let Some(load) = self.file_load(view, by, outcome)?
             {
-                return Ok(Some(Original {
+                found.push(Original {
                     path: path.to_owned(),
                     load: load.by,
-                    is_claimed: !history.claims.is_empty(),
-                }));
+                    is_reverted: load.is_reverted,
+                    claims: history.claims.clone(),
+                });
             }
         }
-        Ok(None)
+        Ok(found)
     }
 }
 

@@ -1,4 +1,4 @@
-//! `duplicate_content`: a copy of a file is a duplicate exactly while that file is loaded.
+//! `duplicate_content`: a copy of a file is a duplicate exactly while that file is loaded or reverted.
 
 use stevedore_integration_tests::site::Row;
 
@@ -22,6 +22,7 @@ impl Oracle {
                 State::Loaded if !is_duplicate && self.lost_histories == 0 => {
                     return Rule::RowsDoubled.broken(format!("a copy of {file} would load"));
                 }
+                State::Removed if file.may_be_reverted => {}
                 State::New | State::Removed if is_duplicate => {
                     return Rule::WronglyHeldBack.broken(format!("a copy of {file} is a duplicate"));
                 }

@@ -34,6 +34,8 @@ pub struct Delivery {
     pub is_in_cleared_history: bool,
     /// A statement may have removed its rows before they were seen.
     pub may_be_removed: bool,
+    /// A REVERT has named it, although it may have been replaced before.
+    pub may_be_reverted: bool,
     /// It had a reason to fail since the last RETRY.
     pub may_stay_failed: bool,
     /// The number of alerts before its delivery.
@@ -161,6 +163,7 @@ impl Oracle {
             is_purged: false,
             is_in_cleared_history: false,
             may_be_removed: false,
+            may_be_reverted: false,
             may_stay_failed: false,
             earlier_alerts,
             load: None,

@@ -196,7 +196,7 @@ impl Oracle {
                 State::New if !overlaps => continue,
                 State::New | State::Forgotten | State::Undecided => State::Undecided,
             };
-            delivery.may_be_removed = true;
+            (delivery.may_be_removed, delivery.may_be_reverted) = (true, true);
         }
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 
 use stevedore_state::command::Command;
-use stevedore_state::jobs::{self, deliveries};
+use stevedore_state::jobs::deliveries;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{FileIndex, JobId};
 
-use super::Outcomes;
+use super::{Outcomes, name_of};
 use crate::planner::deliveries::{Fault, Faults};
 use crate::planner::duplicates::{duplicate_note, in_same_load};
 use crate::planner::plan::JobPlan;
@@ -33,14 +33,10 @@ pub(super) async fn settle(
         .iter()
         .filter(|(delivery, file)| !faults.contains_key(delivery) && outcomes.loaded.contains(file));
     let found = duplicates(loading.copied(), &copies, stops);
-    let name_of = |file| {
-        jobs::job_file(&*context.replica.local(), job, file)
-            .map(|file| file.map(|file| file.name).unwrap_or_default())
-    };
     let mut notes = Vec::new();
     for (delivery, copy, original) in found {
-        let name = name_of(copy)?;
-        let note = duplicate_note(&name, &in_same_load(&name_of(original)?));
+        let name = name_of(context, job, copy)?;
+        let note = duplicate_note(&name, &in_same_load(&name_of(context, job, original)?));
         on_warning.check(std::slice::from_ref(&note)).map_err(|error| error.in_file(&name))?;
         if stops {
             faults.entry(delivery).or_insert_with(|| Fault::new(&name, &on_warning.cause(&note)));
