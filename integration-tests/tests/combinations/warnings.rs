@@ -139,3 +139,15 @@ async fn other_partitions_stay_unloaded_in_every_format() {
         assert_eq!(site.verify().await, ["day=1/a: ok", "day=2/a: not_loaded"], "{format}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batch_that_adds_a_column_stores_its_rejects_once() {
+    let site = Site::start().await;
+    site.run("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)").await;
+    site.put("a.csv", "id,v,added\n1,x,1\n");
+    site.put("b.csv", "id,v\nbad,x\n");
+    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) REJECTS = rejects").await;
+    assert_eq!(site.pipe_files().await, ["b.csv: failed"]);
+    assert_eq!(site.run("SELECT added FROM t").await.len(), 1);
+    assert_eq!(site.run("SELECT file FROM rejects").await.len(), 1);
+}

@@ -45,7 +45,16 @@ pub const CHANGED_UNDER_PURGE: &str = "skipped, although changed since the last 
 /// # Errors
 /// Internal if the plan cannot be encoded.
 pub fn fingerprint(plan: &CopyPlan, table: &TableMetadata) -> Result<String> {
-    let schema = (TableSchema::from_metadata(table)?, checks::stored(table.properties())?);
+    fingerprint_with(plan, table, &TableSchema::from_metadata(table)?)
+}
+
+/// The same for a table that is about to have these columns.
+pub(crate) fn fingerprint_with(
+    plan: &CopyPlan,
+    table: &TableMetadata,
+    columns: &TableSchema,
+) -> Result<String> {
+    let schema = (columns, checks::stored(table.properties())?);
     let CopyPlan {
         source,
         format,
@@ -62,6 +71,8 @@ pub fn fingerprint(plan: &CopyPlan, table: &TableMetadata) -> Result<String> {
     } = plan;
     let options =
         (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);
+    // With schema evolution, a load writes all columns, including those that it adds.
+    let field_ids = evolution.is_none().then_some(field_ids);
     digest(&(env!("CARGO_PKG_VERSION"), format, transform, field_ids, options, settings, schema))
 }
 

@@ -4,9 +4,11 @@
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobSpec};
 use stevedore_state::ledger::LedgerChange;
+use stevedore_tables::committer::Evolution;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::TableSchema;
 
 use super::columns;
 use crate::planner::plan::{CopyPlan, JobPlan};
@@ -24,6 +26,35 @@ pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) 
     screening::fingerprint(plan, &metadata).map(Some)
 }
 
+/// The fingerprint with the columns that the job's rows were validated against, including those that it adds. `None` if no later
+/// load can have it.
+async fn written_fingerprint(
+    context: &Context,
+    job: &Job,
+    spec: &JobSpec,
+    plan: &CopyPlan,
+) -> Result<Option<String>> {
+    if context.replica.level()? < 2 {
+        return Ok(None);
+    }
+    let metadata = columns::metadata_of(context, job.id).await?;
+    let known = jobs::job_columns(&*context.replica.local(), job.id)?;
+    let schema_id = known.as_ref().map_or(spec.schema_id, |known| known.schema_id);
+    // A job without rows changes no column.
+    let columns = known.filter(|_| job.rows > 0).map(|known| known.reserved()).unwrap_or_default();
+    if columns.is_empty() {
+        let is_current = metadata.current_schema_id() == schema_id;
+        return is_current.then(|| screening::fingerprint(plan, &metadata)).transpose();
+    }
+    // If another statement has changed the columns so that this fails, the commit resolves that.
+    let written = metadata.schema_by_id(schema_id).and_then(|base| {
+        let (schema, added) = Evolution { columns }.written_schema(&metadata, base).ok()?;
+        TableSchema::from_iceberg(&schema, &metadata.properties().clone().into_iter().chain(added).collect())
+            .ok()
+    });
+    written.map(|columns| screening::fingerprint_with(plan, &metadata, &columns)).transpose()
+}
+
 /// Records the files of a job whose slices are accepted.
 pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Result<()> {
     let options = jobs::load_options(&*context.replica.local(), job.id)?;
@@ -33,11 +64,7 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
         return Ok(());
     }
     let JobPlan::Copy(plan) = JobPlan::of(context, spec).await? else { return Ok(()) };
-    // The rows were validated against a schema that the table no longer has.
-    if columns::metadata_of(context, job.id).await?.current_schema_id() != spec.schema_id {
-        return Ok(());
-    }
-    let Some(fingerprint) = fingerprint(context, job.id, &plan).await? else { return Ok(()) };
+    let Some(fingerprint) = written_fingerprint(context, job, spec, &plan).await? else { return Ok(()) };
     let fingerprint = screening::with_rejects(fingerprint, &options);
     // An error without a line number affects the whole file, and may not recur in another attempt.
     let is_rejected = |file: &&FileStatus| {
