@@ -4,7 +4,7 @@
 use std::fmt;
 use std::io::Read;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::file::metadata::ColumnChunkMetaData;
@@ -60,7 +60,8 @@ impl GroupBytes {
         let window = WINDOWS_BYTES / (columns.len() as u64).max(1);
         let windows = columns.iter().map(|_| Mutex::default()).collect();
         let window = window.clamp(WINDOW_BYTES.start, WINDOW_BYTES.end);
-        let windows = Windows { store, columns, windows, window, failure: Mutex::default() };
+        let pages = columns.iter().map(|_| Mutex::default()).collect();
+        let windows = Windows { store, columns, windows, window, pages, failure: Mutex::default() };
         Self { place: ChunkLocation::Store(Arc::new(windows)), quirks: PageQuirks::default() }
     }
 
@@ -82,7 +83,7 @@ impl GroupBytes {
     fn repaired_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {
             ChunkLocation::Memory(_) => self.from(start, 0).ok()?,
-            ChunkLocation::Store(windows) => windows.head(start)?,
+            ChunkLocation::Store(windows) => windows.head(start, LARGEST_HEADER)?,
         };
         let header = PageHeader::read(&head)?;
         let at = header.compressed_at.filter(|_| !header.is_compressed)?;
@@ -104,7 +105,8 @@ impl GroupBytes {
     }
 
     /// Rejects pages that claim to hold more than is possible, or to be larger than `largest` bytes. Chunks that are read in
-    /// windows are too large to read twice, so only their first page, the dictionary, is checked.
+    /// windows are too large to read twice, so only their first page, the dictionary, is checked here. The checksums of the
+    /// others are verified as they are read.
     ///
     /// # Errors
     /// Describes what is wrong with a page.
@@ -156,6 +158,8 @@ struct Windows {
     columns: Vec<Range<u64>>,
     windows: Vec<Mutex<(u64, Bytes)>>,
     window: u64,
+    /// For each column, the last header that was read, with the offset of its body.
+    pages: Vec<Mutex<Option<(u64, PageHeader)>>>,
     failure: Mutex<Option<Error>>,
 }
 
@@ -166,15 +170,45 @@ impl fmt::Debug for Windows {
 }
 
 impl Windows {
-    /// Returns enough bytes for a header at `start`, or fewer at the end of a column.
-    fn head(&self, start: u64) -> Option<Bytes> {
-        let column = self.columns.partition_point(|column| column.start <= start).checked_sub(1)?;
+    fn column_at(&self, offset: u64) -> Option<usize> {
+        self.columns.partition_point(|column| column.start <= offset).checked_sub(1)
+    }
+
+    fn page_at(&self, offset: u64) -> Option<MutexGuard<'_, Option<(u64, PageHeader)>>> {
+        Some(self.pages.get(self.column_at(offset)?)?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn remember_header(&self, start: u64) {
+        let Some(mut page) = self.page_at(start) else { return };
+        // After peeking at a header, the library opens a reader at the body, and does not use it.
+        if page.is_some_and(|(body, header)| body == start && header.compressed > 0) {
+            return;
+        }
+        // The header may extend beyond the current window.
+        let mut heads = [1, self.window].into_iter().map_while(|size| self.head(start, size));
+        let header = heads.find_map(|head| PageHeader::read(&head));
+        *page = header.map(|header| (start + header.length as u64, header));
+    }
+
+    /// Verifies the checksum if these bytes are the body of the last header.
+    fn check_body(&self, start: u64, bytes: &[u8]) -> Result<()> {
+        match self.page_at(start).and_then(|page| *page) {
+            Some((body, header)) if body == start && header.compressed as usize == bytes.len() => {
+                header.check_body(bytes).map_err(ParquetError::General)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns at least `size` bytes from `start`, or fewer at the end of a column.
+    fn head(&self, start: u64, size: u64) -> Option<Bytes> {
+        let column = self.column_at(start)?;
         let left = self.columns.get(column)?.end.checked_sub(start)?;
-        self.from(start, usize::try_from(left.min(LARGEST_HEADER)).ok()?)
+        self.from(start, usize::try_from(left.min(size)).ok()?)
     }
 
     fn from(&self, start: u64, least: usize) -> Option<Bytes> {
-        let column = self.columns.partition_point(|column| column.start <= start).checked_sub(1)?;
+        let column = self.column_at(start)?;
         let end = self.columns.get(column)?.end;
         let wanted = start.checked_add(least.max(1) as u64).filter(|wanted| *wanted <= end)?;
         let mut window = self.windows.get(column)?.lock().unwrap_or_else(PoisonError::into_inner);
@@ -211,6 +245,13 @@ impl ChunkReader for GroupBytes {
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
         // The library reads headers through this method, and page bodies by length.
+        if let ChunkLocation::Store(windows) = &self.place {
+            windows.remember_header(start);
+            // A second request might succeed, and the page would go unchecked.
+            if windows.failure.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+                return Err(ParquetError::EOF(format!("the page at offset {start} could not be fetched")));
+            }
+        }
         if self.quirks.always_compressed
             && let Some(header) = self.repaired_header(start)
         {
@@ -226,7 +267,11 @@ impl ChunkReader for GroupBytes {
         if length == 0 {
             return Ok(Bytes::new());
         }
-        Ok(self.from(start, length)?.slice(..length))
+        let bytes = self.from(start, length)?.slice(..length);
+        if let ChunkLocation::Store(windows) = &self.place {
+            windows.check_body(start, &bytes)?;
+        }
+        Ok(bytes)
     }
 }
 

@@ -116,10 +116,13 @@ impl PageHeader {
 
     /// `page` starts with this header. The library reports a truncated page.
     pub(super) fn check_crc(&self, page: &[u8]) -> Result<(), String> {
-        match self.crc.zip(page.get(self.length..self.length + self.compressed as usize)) {
-            Some((crc, body)) if crc != crc32fast::hash(body) => {
-                Err("a page does not match its checksum".to_owned())
-            }
+        let body = page.get(self.length..self.length + self.compressed as usize);
+        body.map_or(Ok(()), |body| self.check_body(body))
+    }
+
+    pub(super) fn check_body(&self, body: &[u8]) -> Result<(), String> {
+        match self.crc {
+            Some(crc) if crc != crc32fast::hash(body) => Err("a page does not match its checksum".to_owned()),
             _ => Ok(()),
         }
     }
