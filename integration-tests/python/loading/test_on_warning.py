@@ -52,7 +52,7 @@ def archive(*names):
 
 def warnings(loads):
     database = loads.table.split(".")[0]
-    return sorted(loads.sql(f"SELECT file, code FROM system.load_warnings WHERE database = '{database}'"))
+    return loads.sql(f"SELECT file, code FROM system.load_warnings WHERE database = '{database}' ORDER BY file, code")
 
 
 def copy(loads, options, file_format=CSV):
@@ -128,6 +128,26 @@ def test_nested_fields_count_and_columns_with_a_source_do_not(loads):
     loads.write({"day=1/a": '{"p":{"x":1}}', "day=1/b": '{"p":{"x":1,"y":2}}', "day=2/a": '{"p":{"x":1}}'})
     copy(loads, "", NDJSON)
     assert warnings(loads) == [("day=1/b", "unmatched_fields")]
+
+
+@pytest.mark.parametrize(("file_format", "encode"), [("TYPE = NDJSON", json.dumps), (PARQUET, parquet)])
+def test_a_nested_field_is_missing_if_the_whole_file_lacks_it(loads, file_format, encode):
+    loads.create("p ARRAY(TUPLE(x INT, y INT))")
+    rows = [[{"x": n}] if n == 7 else [{"x": n}, {"x": n, "y": 1}] for n in range(12)]
+    loads.write({str(n): encode({"p": row}) for n, row in enumerate(rows)})
+    copy(loads, "", file_format)
+    assert warnings(loads) == [("7", "missing_columns")]
+    assert "from a file: p.y" in loads.copy_error(file_format, "ON_WARNING = ABORT FORCE = TRUE")
+
+
+@pytest.mark.parametrize(("kind", "indent"), [("NDJSON", None), ("JSON", 2)])
+def test_a_file_must_have_one_of_the_selected_paths(loads, kind, indent):
+    records = {"error": {"error": 'no "id"', "data": None}, "null": {"id": None}, "sparse": {"data": {"v": "a"}}}
+    loads.write({name: json.dumps(record, indent=indent) for name, record in records.items()})
+    source = f"(SELECT $1:id, $1:data:v FROM {loads.location})"
+    result = loads.sql(f"COPY INTO t FROM {source} FILE_FORMAT = (TYPE = {kind}) ON_WARNING = SKIP_FILE")
+    assert [row[:2] for row in result] == [("error", 0), ("null", 1), ("sparse", 1)]
+    assert ("error", "missing_columns") in warnings(loads)
 
 
 @pytest.mark.parametrize("on_error", ["ABORT", "ABORT_2", "SKIP_FILE", "CONTINUE REJECTS = rejects"])
@@ -211,7 +231,7 @@ def test_a_rotated_file_is_a_copy_unless_its_original_is_replaced(loads, action)
 
     assert load(a=1) == [1]
     assert load(a=22, b=1) == [1, 22]
-    assert warnings(loads) == []
+    assert ("b", "duplicate_content") not in warnings(loads)
     if action == "ABORT":
         with pytest.raises(Exception, match="'a', which was not replaced"):
             load(a="invalid", b=22, c=1)

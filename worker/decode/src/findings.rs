@@ -83,12 +83,23 @@ impl Finding {
     }
 }
 
+/// Whether some objects have a field, and whether some lack it.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Presence {
+    pub(crate) is_present: bool,
+    pub(crate) is_absent: bool,
+}
+
 #[derive(Debug, Default)]
 struct Found {
     names: BTreeMap<Finding, BTreeSet<String>>,
     notes: Vec<Note>,
     /// The positions of the columns that no JSON or XML record so far has; `None` before the first record.
     absent: Option<Vec<usize>>,
+    /// The TUPLE fields that are read from JSON objects, by path.
+    fields: BTreeMap<String, Presence>,
+    /// Whether any record has one of the paths that are selected from `$1`; `None` before the first record.
+    has_paths: Option<bool>,
     has_rescued_fields: bool,
     has_unread_parts: bool,
 }
@@ -118,6 +129,15 @@ impl Found {
             || self.names.contains_key(&Finding::UnmatchedField);
         for column in self.absent.take().filter(|_| counts).unwrap_or_default() {
             self.add(Finding::MissingColumn, &cut(&spec.columns[column].name));
+        }
+        for (path, presence) in std::mem::take(&mut self.fields) {
+            if counts && presence.is_absent && !presence.is_present {
+                self.add(Finding::MissingColumn, &cut(&path));
+            }
+        }
+        if self.has_paths == Some(false) {
+            let text = "a file has none of the paths that are selected from $1";
+            self.add_note(&Note::new(Code::MISSING_COLUMNS, text));
         }
     }
 
@@ -220,6 +240,17 @@ impl Findings {
             .retain(|column| columns.binary_search(column).is_ok());
     }
 
+    pub(crate) fn add_field(&self, path: String, presence: Presence) {
+        let mut found = lock(&self.found);
+        let known = found.fields.entry(path).or_default();
+        known.is_present |= presence.is_present;
+        known.is_absent |= presence.is_absent;
+    }
+
+    pub(crate) fn add_paths(&self, has_any: bool) {
+        *lock(&self.found).has_paths.get_or_insert(false) |= has_any;
+    }
+
     /// Returns one note for each kind of finding.
     pub fn notes(&self) -> Vec<String> {
         Note::texts(self.typed_notes())
@@ -285,7 +316,9 @@ impl DecodeSpec {
     pub fn has_only_findings_of_columns(&self) -> bool {
         let Some(findings) = &self.findings else { return true };
         let found = lock(&findings.found);
+        let may_lack_field = self.expects_all_fields() && found.fields.values().any(|field| field.is_absent);
         found.notes.is_empty()
+            && !may_lack_field
             && found.names.iter().all(|(finding, names)| match finding {
                 Finding::MissingColumn | Finding::FieldsByPosition => true,
                 // A nested field may come from a JSON string.
@@ -320,6 +353,13 @@ impl DecodeSpec {
                 && self.findings.as_ref().is_some_and(|findings| !findings.is_optional(&column.name))
                 && !self.said_elsewhere.contains(&column.name)
         })
+    }
+
+    /// Whether a file is expected to have all nested fields of a column. Schema evolution does not record which it has added.
+    pub(crate) fn expects_fields_of(&self, column: &str) -> bool {
+        self.of_table
+            && !self.evolves
+            && self.findings.as_ref().is_some_and(|found| !found.is_optional(column))
     }
 
     pub(crate) fn expects_all_fields(&self) -> bool {

@@ -87,6 +87,11 @@ pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<St
     }
 }
 
+/// Likewise, returns those that it would fill with NULL.
+pub(crate) fn missing_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<String> {
+    dropped_fields(name, to, from)
+}
+
 /// Whether a cast turns dates or times, at any depth, into counts since 1970.
 pub(crate) fn counts_time(from: &SqlType, to: &SqlType) -> bool {
     match (from, to) {

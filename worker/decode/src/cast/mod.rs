@@ -22,7 +22,7 @@ use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Field, Int64Type, TimeUnit};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 pub use matrix::check;
-pub(crate) use matrix::{counts_time, dropped_fields, matched_by_position, tuple_plan};
+pub(crate) use matrix::{counts_time, dropped_fields, matched_by_position, missing_fields, tuple_plan};
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
 use stevedore_types::error::{Error, Result};

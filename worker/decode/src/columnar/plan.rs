@@ -187,7 +187,7 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
     Err(Error::bad_data(message).hint(MERGE_HINT))
 }
 
-/// Reports nested fields of a file's column that the type of the n-th output lacks, or matches under other names.
+/// Reports nested fields that only a file's column or only the n-th output has, or that match under other names.
 ///
 /// # Errors
 /// Bad data for a lacking field if schema evolution inferred the type, and for a match under other names with LOSSLESS.
@@ -219,6 +219,12 @@ fn check_fields(
             .hint("declare the column with all fields or as VARIANT, or cast it in the SELECT of the COPY"));
         }
         spec.report_unmatched(&field, omitted);
+    }
+    let name = &spec.columns[output].name;
+    if spec.expects_fields_of(name) {
+        for field in cast::missing_fields(name, &found, wanted) {
+            spec.report(Finding::MissingColumn, &field);
+        }
     }
     Ok(())
 }

@@ -259,6 +259,8 @@ pub(crate) struct ValueRules {
     pub(crate) findings: Option<Arc<Findings>>,
     /// Whether another column keeps those keys.
     pub(crate) rescues: bool,
+    /// Receives which fields of a TUPLE the objects have.
+    pub(crate) field_findings: Option<Arc<Findings>>,
     /// The column name, followed by the field names that lead to the value.
     pub(crate) path: String,
 }
@@ -285,6 +287,7 @@ impl ValueRules {
             case_sensitive: spec.case_sensitive,
             findings: spec.findings.clone().filter(|_| spec.table.is_some() && !spec.rescues),
             rescues: spec.rescues,
+            field_findings: None,
             path: String::new(),
         })
     }
@@ -296,6 +299,7 @@ impl ValueRules {
         rules.text.epochs = cast.epochs.clone();
         rules.text.inferred = cast.inferred;
         rules.path = spec.columns.get(index).map(|column| column.name.clone()).unwrap_or_default();
+        rules.field_findings = spec.findings.clone().filter(|_| spec.expects_fields_of(&rules.path));
         rules
     }
 

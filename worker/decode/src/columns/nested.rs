@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 use super::{Builder, Capacity, Marks, ValueRules, builder};
 use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
-use crate::findings::Finding;
+use crate::findings::{Finding, Presence};
 use crate::json::floats::is_float_word;
 use crate::json::scan::{for_each_element, for_each_entry};
 use crate::json::text::JsonText;
@@ -245,6 +245,7 @@ pub(crate) struct StructColumn {
     rules: ValueRules,
     /// Unmatched keys that were already reported.
     unmatched: Vec<Vec<u8>>,
+    presence: Vec<Presence>,
 }
 
 /// The number of names that a note shows.
@@ -266,6 +267,7 @@ impl StructColumn {
             max_nesting: rules.max_nesting,
             rules: rules.clone(),
             unmatched: Vec::new(),
+            presence: vec![Presence::default(); fields.len()],
         })
     }
 
@@ -350,7 +352,9 @@ impl Builder for StructColumn {
             }
         };
         let mut done = Ok(());
-        for (child, value) in self.children.iter_mut().zip(values) {
+        for ((child, presence), value) in self.children.iter_mut().zip(&mut self.presence).zip(values) {
+            presence.is_present |= value.is_some();
+            presence.is_absent |= value.is_none();
             match value {
                 Some(value) => done = done.and(child.push_json(value)),
                 None => child.push_null(),
@@ -372,6 +376,11 @@ impl Builder for StructColumn {
     }
 
     fn finish(&mut self, _: Option<&mut Marks<'_>>) -> Result<ArrayRef> {
+        if let Some(findings) = &self.rules.field_findings {
+            for (field, presence) in self.fields.iter().zip(&self.presence) {
+                findings.add_field(format!("{}.{}", self.rules.path, field.name()), *presence);
+            }
+        }
         let len = self.nulls.len();
         let children = self.children.iter_mut().map(|child| child.finish(None)).collect::<Result<_>>()?;
         Ok(Arc::new(StructArray::try_new_with_length(

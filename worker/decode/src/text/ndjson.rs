@@ -88,6 +88,16 @@ impl NdjsonDecoder {
         }
     }
 
+    /// Reports whether the records have any of the paths, if nothing else is read. Returns whether that is settled for the file.
+    fn report_paths(&self, records: &Records<'_>) -> bool {
+        let spec = &self.plan.spec;
+        let paths = spec.row_paths.as_ref().filter(|paths| paths.count() > 0 && self.slots == [None]);
+        let Some((findings, paths)) = spec.findings.as_ref().zip(paths) else { return true };
+        let has_any = (0..records.rows()).any(|row| records.paths(row).is_none_or(|at| paths.has_any(at)));
+        findings.add_paths(has_any);
+        has_any
+    }
+
     /// The fault of a record that lacks a required field.
     fn missing_field(&self, slot: usize) -> Fault {
         let spec = &self.plan.spec;
@@ -172,7 +182,7 @@ impl NdjsonDecoder {
             expects_all || spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, block, self.names.len() * 4)?;
         let mut absent: Vec<usize> = spec.expected_columns().collect();
-        let mut is_first_run = true;
+        let (mut is_first_run, mut has_paths) = (true, false);
         loop {
             records.fill(rows_at_once.min(batches.remaining_rows()));
             if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
@@ -188,6 +198,7 @@ impl NdjsonDecoder {
             }
             decoded += records.rows();
             self.report_absent(&records, &mut absent, std::mem::take(&mut is_first_run));
+            has_paths = has_paths || self.report_paths(&records);
             if block.elements.is_none() && is_cut_off(&records, bytes) {
                 spec.report_cut_off();
             }

@@ -94,6 +94,11 @@ impl PathSet {
         self.paths.len()
     }
 
+    /// Whether a scanned document has any of the paths, even with the value `null`.
+    pub(crate) fn has_any(&self, locations: &[Location]) -> bool {
+        self.paths.iter().any(|(_, node)| locations[*node].range().is_some())
+    }
+
     /// The fields of a struct that holds the extracted columns.
     pub fn fields(&self) -> Fields {
         (0..self.count()).map(|index| SqlType::Variant.to_field(&index.to_string(), true)).collect()
