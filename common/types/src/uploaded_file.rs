@@ -52,6 +52,13 @@ pub fn split_upload_path(path: &str) -> Option<(&str, &str)> {
     (of_path.len() == 16 && of_content.len() == 32).then(|| (&path[..path.len() - rest.len()], name))
 }
 
+/// What the path of an upload keeps of the local path: the Hive partition directories and the file's name.
+#[doc(hidden)]
+pub fn local_part_of_upload(path: &str) -> Option<String> {
+    let (prefix, name) = split_upload_path(path)?;
+    Some(format!("{}{name}", &prefix[UPLOAD_FOLDER.len()..prefix.rfind('/')? + 1]))
+}
+
 /// The hash of the content in the path of an upload.
 #[doc(hidden)]
 pub fn content_of_upload(path: &str) -> Option<&str> {
@@ -73,6 +80,14 @@ mod tests {
             path("/data/my.csv", b"1"),
             "stevedore-load/c1df160ddec93e68.6b86b273ff34fce19d6b804eff5a3f57.my.csv"
         );
+    }
+
+    #[test]
+    fn the_local_part_has_no_hashes() {
+        let local = |local_path| local_part_of_upload(&path(local_path, b"1"));
+        assert_eq!(local("/d/a.b.csv").as_deref(), Some("a.b.csv"));
+        assert_eq!(local("/d/day=1/x/a.csv").as_deref(), Some("day=1/a.csv"));
+        assert_eq!(local_part_of_upload("day=1/a.csv"), None);
     }
 
     #[test]

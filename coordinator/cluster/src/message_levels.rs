@@ -97,6 +97,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         started_on_ms: _,
         // Older workers just report no progress.
         tell_progress: _,
+        keyed,
     } = spec;
     let of_check = |check: &CopyCheck| {
         let CopyCheck { copy, target, kind: _, rows: _, max_records_per_file: _, max_records: _ } = check;
@@ -112,6 +113,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .map(of_relation)
             .chain(check.iter().map(of_check))
             .chain(portion.iter().map(of_portion))
+            .chain(keyed.iter().map(|_| 3))
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
             .chain([load_rules::level(settings.get(load_rules::SETTING))])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
@@ -273,6 +275,7 @@ mod tests {
         assert_eq!(warehouse("s3://b/", SSE_TYPE), 3);
         assert_eq!((warehouse("s3://b/", "sse_kms_key_id"), warehouse("gcs://b/", "endpoint_url")), (2, 2));
         assert_eq!(of_query(&QuerySpec::default()), 0);
+        assert_eq!(of_query(&QuerySpec { keyed: Some(Default::default()), ..QuerySpec::default() }), 3);
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
         assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);
         assert_eq!(of_slice(&SliceSpec { settings: settings(), ..SliceSpec::default() }), 2);

@@ -11,6 +11,7 @@ pub mod loads;
 pub mod maintenance;
 pub mod planner;
 pub mod progress;
+pub mod refresh;
 pub mod schedule;
 pub mod scheduler;
 pub mod statement_timeout;

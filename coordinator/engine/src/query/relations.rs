@@ -178,6 +178,7 @@ impl Engine {
             portion: None,
             started_on_ms: 0,
             tell_progress: true,
+            keyed: None,
         })
     }
 }

@@ -6,6 +6,7 @@
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
 use stevedore_jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
+use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_jobs::scheduler::unload::unloaded_files;
 use stevedore_parser::ast::{LocationRef, Unload};
 use stevedore_state::jobs::{JobKind, JobSpec};
@@ -24,9 +25,6 @@ use crate::query::query_plan;
 use crate::query::streams::consumed;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
-
-/// The maximum number of slices that read one table.
-const MAX_PARTS: u64 = 64;
 
 impl Engine {
     pub(crate) async fn copy_into_location(
@@ -122,25 +120,8 @@ impl Engine {
 
     /// The number of slices for reading a table at a snapshot; `None` means the current one.
     pub(crate) fn parts_of(&self, metadata: &TableMetadata, snapshot: Option<i64>) -> u32 {
-        let snapshot = match snapshot {
-            Some(id) => metadata.snapshot_by_id(id),
-            None => metadata.current_snapshot(),
-        };
-        let total = |key: &str| {
-            let summary = &snapshot?.summary().additional_properties;
-            summary.get(key)?.parse::<u64>().ok()
-        };
-        match (total("total-files-size"), total("total-data-files")) {
-            (Some(bytes), Some(files)) => parts(bytes, files, self.scheduling.slice_bytes),
-            _ => 1,
-        }
+        TableSize::at(metadata, snapshot).parts(self.scheduling.slice_bytes)
     }
-}
-
-/// The number of slices for reading this many bytes in this many files.
-fn parts(bytes: u64, files: u64, slice_bytes: u64) -> u32 {
-    let parts = bytes.div_ceil(slice_bytes.max(1)).min(files).clamp(1, MAX_PARTS);
-    u32::try_from(parts).unwrap_or(1)
 }
 
 /// A location is a directory even without a trailing slash.
@@ -238,21 +219,6 @@ mod tests {
             let location = LocationRef::UserStage { path: path.clone() };
             as_folder(&mut path, &mut place, &location);
             assert_eq!(path, wanted);
-        }
-    }
-
-    #[test]
-    fn a_large_table_is_read_in_parts_and_none_without_a_file() {
-        let cases = [
-            (0, 0, 1),
-            (100, 9, 1),
-            (101, 9, 2),
-            (u64::MAX, 1, 1),
-            (u64::MAX, 9, 9),
-            (u64::MAX, u64::MAX, 64),
-        ];
-        for (bytes, files, expected) in cases {
-            assert_eq!(parts(bytes, files, 100), expected, "{bytes} bytes in {files} files");
         }
     }
 

@@ -28,7 +28,7 @@ fn of_options(plan: &JobPlan) -> u32 {
         }
         JobPlan::Ingest(_) => 0,
         JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => 2,
-        JobPlan::RevertDeliveries(..) => 3,
+        JobPlan::RevertDeliveries(..) | JobPlan::Keyed(..) => 3,
     }
 }
 
@@ -63,7 +63,7 @@ pub fn downgrade_to_level_0(plan: &mut JobPlan) {
         }
         JobPlan::Query(plan) => plan,
         JobPlan::Unload(plan) => &mut plan.query,
-        JobPlan::Mutation(plan) => &mut plan.query,
+        JobPlan::Mutation(plan) | JobPlan::Keyed(plan, _) => &mut plan.query,
         JobPlan::Ingest(_)
         | JobPlan::Revert(_)
         | JobPlan::RevertDeliveries(..)

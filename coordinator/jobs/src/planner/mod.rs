@@ -13,6 +13,8 @@ pub mod deliveries;
 pub(crate) mod duplicates;
 mod earlier_uploads;
 pub mod evolution;
+#[doc(hidden)]
+pub mod keyed;
 pub mod level;
 mod other_routes;
 pub mod plan;
@@ -33,5 +35,7 @@ pub mod splitting;
 #[doc(hidden)]
 pub mod spread;
 mod symlinks;
+#[doc(hidden)]
+pub mod table_size;
 #[doc(hidden)]
 pub mod validation;

@@ -23,6 +23,8 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use super::keyed::KeyedPlan;
+
 /// The maximum size of an inline plan, in bytes.
 const MAX_INLINE: usize = 24 * 1024;
 /// The maximum size of a plan that is read back, in bytes.
@@ -374,6 +376,8 @@ pub enum JobPlan {
     RevertDeliveries(Box<RevertPlan>, Deliveries),
     /// Feature level 2.
     ColumnRewrite(Box<ColumnRewritePlan>),
+    #[doc(hidden)]
+    Keyed(Box<MutationPlan>, Box<KeyedPlan>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -393,7 +397,7 @@ impl JobPlan {
         let query = match self {
             Self::Query(plan) => plan,
             Self::Unload(plan) => &plan.query,
-            Self::Mutation(plan) => &plan.query,
+            Self::Mutation(plan) | Self::Keyed(plan, _) => &plan.query,
             Self::Copy(_)
             | Self::Ingest(_)
             | Self::Revert(_)
@@ -456,7 +460,7 @@ impl JobPlan {
             Self::Copy(plan) => vec![&plan.source],
             Self::Query(plan) => plan.sources().collect(),
             Self::Unload(plan) => plan.query.sources().chain([&plan.target]).collect(),
-            Self::Mutation(plan) => plan.query.sources().collect(),
+            Self::Mutation(plan) | Self::Keyed(plan, _) => plan.query.sources().collect(),
             Self::Ingest(_) | Self::Revert(_) | Self::RevertDeliveries(..) | Self::ColumnRewrite(_) => {
                 Vec::new()
             }
@@ -469,7 +473,7 @@ impl JobPlan {
             Self::Copy(plan) => &plan.settings,
             Self::Query(plan) => &plan.settings,
             Self::Unload(plan) => &plan.query.settings,
-            Self::Mutation(plan) => &plan.query.settings,
+            Self::Mutation(plan) | Self::Keyed(plan, _) => &plan.query.settings,
             Self::Ingest(plan) => &plan.settings,
             Self::Revert(plan) | Self::RevertDeliveries(plan, _) => &plan.settings,
             Self::ColumnRewrite(plan) => &plan.settings,
@@ -484,6 +488,7 @@ impl JobPlan {
             Self::Copy(_)
             | Self::Unload(_)
             | Self::Mutation(_)
+            | Self::Keyed(..)
             | Self::Revert(_)
             | Self::RevertDeliveries(..)
             | Self::ColumnRewrite(_) => None,

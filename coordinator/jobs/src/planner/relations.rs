@@ -22,7 +22,7 @@ pub(super) const INFERRED_RECORDS: u64 = 1_000;
 const SAMPLED_FILES: usize = 4;
 
 /// Builds the worker message for a query.
-pub(super) async fn query_source(
+pub(crate) async fn query_source(
     view: &dyn ReadView,
     stores: &Stores,
     plan: &QueryPlan,
@@ -41,6 +41,7 @@ pub(super) async fn query_source(
         portion: None,
         started_on_ms: plan.started_on_ms,
         tell_progress: false,
+        keyed: None,
     })
 }
 

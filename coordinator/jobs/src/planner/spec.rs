@@ -91,6 +91,7 @@ async fn slice_of_plan(
         return table_slice(view, context, attempt, plan, target, v1::slice_spec::Source::Mutation(source));
     }
     let target = target(view, context, id, job, plan).await?;
+    let keyed = if let JobPlan::Keyed(_, keyed) = plan { Some(keyed.message()) } else { None };
     let (source, traceparent) = match plan {
         JobPlan::Copy(plan) => {
             let mut copy = copy_source(view, context.stores, attempt.slice, plan)?;
@@ -107,8 +108,9 @@ async fn slice_of_plan(
             let query = query_source(view, context.stores, plan).await?;
             (v1::slice_spec::Source::Query(query), &plan.traceparent)
         }
-        JobPlan::Mutation(plan) => {
+        JobPlan::Mutation(plan) | JobPlan::Keyed(plan, _) => {
             let mut query = query_source(view, context.stores, &plan.query).await?;
+            query.keyed = keyed;
             let part = attempt.slice.slice.0;
             let share = match &plan.insertions {
                 Some(insertions) if part >= plan.parts => {
@@ -281,7 +283,7 @@ async fn target(
         JobPlan::Copy(plan) => &plan.field_ids,
         JobPlan::Query(plan) => &plan.field_ids,
         JobPlan::Ingest(plan) => &plan.field_ids,
-        JobPlan::Mutation(plan) => &plan.query.field_ids,
+        JobPlan::Mutation(plan) | JobPlan::Keyed(plan, _) => &plan.query.field_ids,
         JobPlan::Unload(_)
         | JobPlan::Revert(_)
         | JobPlan::RevertDeliveries(..)

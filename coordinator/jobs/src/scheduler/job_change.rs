@@ -69,7 +69,7 @@ impl JobChange {
                     plan.base_snapshot,
                     plan.reserved(&*context.replica.local(), job.id)?,
                 ),
-                JobPlan::Mutation(plan) => {
+                JobPlan::Mutation(plan) | JobPlan::Keyed(plan, _) => {
                     let rows = if spec.kind == JobKind::Compact {
                         RewrittenRows::Same
                     } else {

@@ -59,13 +59,14 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
         plan @ (JobPlan::Query(_)
         | JobPlan::Unload(_)
         | JobPlan::Mutation(_)
+        | JobPlan::Keyed(..)
         | JobPlan::Ingest(_)
         | JobPlan::ColumnRewrite(_)
         | JobPlan::Revert(_)
         | JobPlan::RevertDeliveries(..)) => {
             let parts = match &plan {
                 JobPlan::Unload(unload) => unload.parts,
-                JobPlan::Mutation(mutation) => mutation.slices(),
+                JobPlan::Mutation(mutation) | JobPlan::Keyed(mutation, _) => mutation.slices(),
                 JobPlan::ColumnRewrite(rewrite) => {
                     column_rewrite::wait_for_writers(context, job, rewrite.table).await?;
                     column_rewrite::reserve(context, job, &rewrite.changes).await?;

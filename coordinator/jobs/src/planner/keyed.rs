@@ -1,0 +1,50 @@
+//! What a mutation has in place of a query when it compares changes by key. Feature level 3.
+
+use serde::{Deserialize, Serialize};
+use stevedore_proto::v1;
+
+/// The names of the relations.
+pub(crate) const CHANGES: &str = "__changes";
+pub(crate) const STREAM: &str = "__stream";
+pub(crate) const TARGET: &str = "__keyed";
+
+/// See `KeyedWork` in `worker.proto`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyedPlan {
+    pub mode: KeyedMode,
+    pub(crate) keys: Vec<i32>,
+    pub(crate) sequence: Vec<i32>,
+    pub(crate) delete_when: Option<String>,
+    pub(crate) with_ties: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyedMode {
+    Apply,
+    Rebuild,
+    DropBeaten { sealed: String },
+    Verify,
+}
+
+impl KeyedPlan {
+    pub(crate) fn message(&self) -> v1::KeyedWork {
+        let (mode, filter) = match &self.mode {
+            KeyedMode::Apply => (v1::KeyedMode::Apply, ""),
+            KeyedMode::Rebuild => (v1::KeyedMode::Rebuild, ""),
+            KeyedMode::DropBeaten { sealed } => (v1::KeyedMode::DropBeaten, sealed.as_str()),
+            KeyedMode::Verify => (v1::KeyedMode::Verify, ""),
+        };
+        v1::KeyedWork {
+            mode: mode.into(),
+            changes: CHANGES.to_owned(),
+            stream: STREAM.to_owned(),
+            target: TARGET.to_owned(),
+            keys: self.keys.clone(),
+            sequence: self.sequence.clone(),
+            delete_when: self.delete_when.clone().unwrap_or_default(),
+            with_ties: self.with_ties,
+            filter: filter.to_owned(),
+        }
+    }
+}
