@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
 use serde::{Deserialize, Serialize};
 
+use crate::position_deletes::removed_rows;
 use crate::row_lineage::is_explained;
 
 /// The table property with the gaps, as JSON. Feature level 2.
@@ -27,10 +28,10 @@ pub struct Changes {
     pub added_files: u64,
     #[serde(rename = "ir")]
     pub inserted_rows: u64,
-    /// Added and removed data files.
+    /// Added and removed data files, and added delete files.
     #[serde(rename = "cf")]
     pub changed_files: u64,
-    /// The rows of those files.
+    /// The rows that those files added and removed.
     #[serde(rename = "cr")]
     pub changed_rows: u64,
     /// A commit deleted or updated rows.
@@ -51,12 +52,15 @@ impl Changes {
             |key: &str| summary.get(key).filter(|_| *operation != Operation::Replace)?.parse::<u64>().ok();
         // A summary omits counts that did not change.
         let count = |key: &str| number(key).unwrap_or(0);
+        let removed = if *operation == Operation::Replace { 0 } else { removed_rows(snapshot.summary()) };
         Self {
             snapshots: 1,
             added_files: count("added-data-files"),
             inserted_rows: number(INSERTED_ROWS).unwrap_or_else(|| count("added-records")),
-            changed_files: count("added-data-files").saturating_add(count("deleted-data-files")),
-            changed_rows: count("added-records").saturating_add(count("deleted-records")),
+            changed_files: count("added-data-files")
+                .saturating_add(count("deleted-data-files"))
+                .saturating_add(count("added-delete-files")),
+            changed_rows: count("added-records").saturating_add(removed),
             removes_rows: matches!(operation, Operation::Delete | Operation::Overwrite),
             lacks_lineage: !is_explained(snapshot),
             is_foreign: !summary.contains_key(COMMIT_ID),

@@ -21,6 +21,8 @@ pub mod metrics_modes;
 pub mod name_mapping;
 #[doc(hidden)]
 pub mod partitioning;
+#[doc(hidden)]
+pub mod position_deletes;
 pub mod row_lineage;
 pub mod row_source;
 pub mod source_bounds;

@@ -132,7 +132,7 @@ impl std::fmt::Display for LineageGap {
 pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -> bool {
     match operation {
         Operation::Append => true,
-        // Other engines may use delete files, which change the rows of data files that remain.
+        // Our delete files only ever add positions. Other engines may also delete by equality.
         Operation::Delete if summary.contains_key(JOB_ID) => true,
         Operation::Delete if summary.get("total-delete-files").is_some_and(|count| count == "0") => true,
         Operation::Delete | Operation::Overwrite | Operation::Replace => {

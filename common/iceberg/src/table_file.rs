@@ -1,10 +1,11 @@
 //! The live files of a table, and which delete files apply to which data files, as Iceberg specifies it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use iceberg::metadata_columns::RESERVED_FIELD_ID_DELETE_FILE_PATH;
 use iceberg::spec::{
-    DataContentType, DataFile, Datum, Literal, Manifest, ManifestEntryRef, ManifestFile, PrimitiveLiteral,
+    DataContentType, Datum, Literal, Manifest, ManifestEntryRef, ManifestFile, PrimitiveLiteral,
     TableMetadata,
 };
 
@@ -39,7 +40,9 @@ impl TableFile {
         let same_partition = || self.spec_id == data.spec_id && self.has_partition_of(data, metadata);
         match file.content_type() {
             DataContentType::PositionDeletes => {
-                self.sequence >= data.sequence && same_partition() && may_name(file, data.entry.file_path())
+                self.sequence >= data.sequence
+                    && same_partition()
+                    && self.only_data_file().is_none_or(|only| only == data.entry.file_path())
             }
             DataContentType::EqualityDeletes => {
                 let everywhere = || {
@@ -48,6 +51,19 @@ impl TableFile {
                 self.sequence > data.sequence && (same_partition() || everywhere())
             }
             DataContentType::Data => false,
+        }
+    }
+
+    /// The data file of a position delete file that has only one. Spark identifies it by equal lower and upper path bounds.
+    #[doc(hidden)]
+    pub fn only_data_file(&self) -> Option<Cow<'_, str>> {
+        let deletes = self.entry.data_file();
+        let [lower, upper] = [deletes.lower_bounds(), deletes.upper_bounds()]
+            .map(|bounds| bounds.get(&RESERVED_FIELD_ID_DELETE_FILE_PATH).map(Datum::literal));
+        match lower {
+            _ if deletes.content_type() != DataContentType::PositionDeletes => None,
+            Some(PrimitiveLiteral::String(only)) if lower == upper => Some(only.into()),
+            _ => deletes.referenced_data_file().map(Cow::Owned),
         }
     }
 
@@ -67,16 +83,6 @@ impl TableFile {
                 (None, None) => true,
                 _ => may_be_lost(index),
             })
-    }
-}
-
-/// Whether a position delete file may refer to a data file. Spark identifies the data file by equal lower and upper path bounds.
-fn may_name(deletes: &DataFile, path: &str) -> bool {
-    let [lower, upper] = [deletes.lower_bounds(), deletes.upper_bounds()]
-        .map(|bounds| bounds.get(&RESERVED_FIELD_ID_DELETE_FILE_PATH).map(Datum::literal));
-    match lower {
-        Some(PrimitiveLiteral::String(only)) if lower == upper => only == path,
-        _ => deletes.referenced_data_file().is_none_or(|only| only == path),
     }
 }
 

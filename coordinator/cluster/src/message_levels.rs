@@ -47,6 +47,8 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         feature_level: _,
         // Older workers list the columns in the files that they write, which every worker reads.
         unlisted_columns,
+        // Older workers rewrite the data files instead.
+        delete_files: _,
         source,
     } = spec;
     let of_query = |query: &QuerySpec| of_query(query).max(of_data_files(query, *unlisted_columns));

@@ -135,7 +135,7 @@ impl TableRegistrar {
             or_replace: false,
             contents: TableContents {
                 snapshot_id: metadata.current_snapshot_id(),
-                num_rows: adopted.totals.records,
+                num_rows: adopted.totals.rows(),
                 data_size: adopted.totals.bytes,
             },
         };

@@ -207,7 +207,7 @@ impl SliceRunner {
                 let (mut mutated, sink) = (Mutated::default(), &mut writers.target);
                 let files = match &spec.source {
                     Some(Source::Mutation(source)) => {
-                        mutated = self.mutate(source, target, &parsed.table, sink, counters).await?;
+                        mutated = self.mutate(&spec, source, target, &parsed.table, sink, counters).await?;
                         Vec::new()
                     }
                     Some(Source::Copy(source)) => {

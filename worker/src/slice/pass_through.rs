@@ -17,6 +17,7 @@ use stevedore_decode::parquet::{
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::{BatchSink, is_written_by_worker};
+use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, Relation, relation};
 use stevedore_query::PlannedQuery;
@@ -76,9 +77,9 @@ impl SliceRunner {
             return Ok(planned);
         }
         let (source, mut files) = (scan.table.clone(), scan.table.live_files().await?);
-        if !files.deletes.is_empty() {
-            return Ok(planned);
-        }
+        let (deletes, metadata) = (DeleteIndex::new(files.deletes.clone()), source.metadata());
+        let with_deletes: Vec<_> =
+            files.data.extract_if(.., |file| deletes.of(file, &metadata).next().is_some()).collect();
         files.data = if scan.has_where() {
             let (Some(mut filter), Some(store)) =
                 (planned.scan_filter(&scan, files.data), self.warehouse_of(query)?)
@@ -91,6 +92,7 @@ impl SliceRunner {
         } else {
             self.copy_chunks(&scan, &layout, files.data, sink, counters).await?
         };
+        files.data.extend(with_deletes);
         planned.reading(source.with_files(files))
     }
 

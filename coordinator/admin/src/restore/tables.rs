@@ -287,7 +287,7 @@ impl Tables<'_> {
             last_field_id: metadata.last_column_id(),
             contents: TableContents {
                 snapshot_id: metadata.current_snapshot_id(),
-                num_rows: totals.records,
+                num_rows: totals.rows(),
                 data_size: totals.bytes,
             },
         };

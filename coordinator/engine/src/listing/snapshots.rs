@@ -2,6 +2,7 @@
 
 use arrow::array::RecordBatch;
 use iceberg::spec::{Snapshot, TableMetadata};
+use stevedore_iceberg::position_deletes::{live_rows, removed_rows};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
 use stevedore_types::quote::literal;
@@ -14,7 +15,7 @@ use crate::rows::{MAX_ROWS, RowBuffer};
 fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
     let summary = snapshot.summary();
     let text = |key: &str| summary.additional_properties.get(key).cloned();
-    let total = |key: &str| -> Value { text(key).and_then(|number| number.parse::<u64>().ok()).into() };
+    let total = |key: &str| text(key).and_then(|number| number.parse::<u64>().ok());
     // A summary omits counts that did not change.
     let change =
         |key: &str| -> Value { text(key).map_or(Some(0), |number| number.parse::<u64>().ok()).into() };
@@ -23,11 +24,13 @@ fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
         snapshot.parent_snapshot_id().map(|id| id.to_string()).into(),
         snapshot.timestamp_ms().into(),
         summary.operation.as_str().into(),
-        total("total-records"),
-        total("total-data-files"),
-        total("total-files-size"),
+        total("total-records")
+            .map(|records| live_rows(records, total("total-position-deletes").unwrap_or(0)))
+            .into(),
+        total("total-data-files").into(),
+        total("total-files-size").into(),
         change("added-records"),
-        change("deleted-records"),
+        removed_rows(summary).into(),
         change("added-data-files"),
         change("deleted-data-files"),
         [JOB_ID, JOB_IDS, EXTERNAL_JOB_IDS].into_iter().find_map(text).into(),

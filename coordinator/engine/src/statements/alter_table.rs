@@ -233,13 +233,9 @@ impl Engine {
     }
 
     pub(super) fn require_known_table_options(&self, options: &BTreeMap<String, String>) -> Result<()> {
-        if options.contains_key(options::COMPRESS_METADATA) {
-            self.replica.require_level(3, "COMPRESS_METADATA")
-        } else if options.contains_key(options::LOAD_FORMAT) {
-            self.replica.require_level(2, "LOAD_FORMAT")
-        } else {
-            Ok(())
-        }
+        options
+            .keys()
+            .try_for_each(|name| self.replica.require_level(options::level(name), &name.to_uppercase()))
     }
 
     pub(crate) async fn set_table_options(
@@ -249,7 +245,7 @@ impl Engine {
         if_exists: bool,
         options: Vec<(String, String)>,
     ) -> Result<Execution> {
-        let options = options::checked(&options)?;
+        let mut options = options::checked(&options)?;
         self.require_known_table_options(&options)?;
         let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
@@ -261,6 +257,7 @@ impl Engine {
         if options.is_empty() {
             return Ok(Execution::nothing());
         }
+        options::keep_statement_modes(&mut options, &table.options);
         let edit = TableEdit::SetProperties(options::as_properties(&options));
         self.change_table(handle, table, TableChangeKind::Options(options), edit).await
     }

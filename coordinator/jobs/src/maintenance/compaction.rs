@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use iceberg::spec::Struct;
 use stevedore_cluster::proposal::JobCreated;
 use stevedore_cluster::worker_directory::group_of;
+use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
@@ -27,7 +28,6 @@ pub(super) const MIN_SMALL_FILES: usize = 16;
 const MIN_FILES_FILLING_TARGET: usize = 4;
 /// A data file is worth rewriting if it has this many delete files, or one deleted row per `ROWS_PER_DELETE` rows.
 const DELETE_FILES: u64 = 8;
-const ROWS_PER_DELETE: u64 = 10;
 /// A compaction of up to this many bytes is quick, so statements that change rows wait for it.
 const QUICK_COMPACTION_BYTES: u64 = 16 << 20;
 /// Files below this size in bytes are cheap enough to rewrite at any time.

@@ -101,6 +101,7 @@ struct Seen {
     /// The number of data and delete files when there was last nothing to compact.
     files: u64,
     delete_files: u64,
+    position_deletes: u64,
     compacted_ms: i64,
     /// The running compaction, and the table's totals when it started.
     compaction: Option<(AbortOnDropHandle<Outcome>, Totals)>,
@@ -279,6 +280,7 @@ impl TableMaintenance {
             // After any other outcome there may be more to do.
             let settled = if outcome == Outcome::NothingToDo { found } else { Totals::default() };
             (seen.files, seen.delete_files) = (settled.data_files, settled.delete_files);
+            seen.position_deletes = settled.position_deletes;
         }
         let context = self.context.clone();
         let metadata = context.committer.load(&table.metadata_location).await?;
@@ -288,7 +290,9 @@ impl TableMaintenance {
         let totals = context.committer.totals(&metadata).await?;
         seen.files = seen.files.min(totals.data_files);
         let more = totals.data_files - seen.files;
-        if more < compaction::MIN_SMALL_FILES as u64 && totals.delete_files == seen.delete_files {
+        if more < compaction::MIN_SMALL_FILES as u64
+            && (totals.delete_files, totals.position_deletes) == (seen.delete_files, seen.position_deletes)
+        {
             return Ok(false);
         }
         let pause = COMPACTION_BACKOFF.exponential(seen.failures).as_millis() as i64;

@@ -13,7 +13,9 @@ use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_level::has_unlisted_columns;
 use stevedore_tables::committer::Evolution;
-use stevedore_tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
+use stevedore_tables::committer::options::{
+    COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, delete_files, target_file_bytes,
+};
 pub use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
@@ -184,6 +186,12 @@ fn table_slice(
     (target, options): (v1::TableTarget, BTreeMap<String, String>),
     source: v1::slice_spec::Source,
 ) -> Result<v1::SliceSpec> {
+    // The streams of older workers would miss position deletes. They get no streams to read once columns are unlisted.
+    let unlisted_columns = has_unlisted_columns(view)?;
+    let delete_files = match unlisted_columns {
+        true => delete_files(record_of(view, attempt.slice.job)?.kind, &target.properties, &options),
+        false => v1::DeleteFiles::Never,
+    };
     Ok(v1::SliceSpec {
         slice: Some(slice_ref(attempt)),
         target: Some(target),
@@ -200,7 +208,8 @@ fn table_slice(
         solo_bytes: 0,
         portion_bytes: context.scheduling.portion_bytes(),
         feature_level: feature_level(view)?,
-        unlisted_columns: has_unlisted_columns(view)?,
+        unlisted_columns,
+        delete_files: delete_files.into(),
     })
 }
 
@@ -259,6 +268,7 @@ async fn unload_slice(
         portion_bytes: 0,
         feature_level: feature_level(view)?,
         unlisted_columns: has_unlisted_columns(view)?,
+        delete_files: v1::DeleteFiles::Never.into(),
     })
 }
 

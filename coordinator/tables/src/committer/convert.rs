@@ -155,7 +155,7 @@ pub(super) fn check_not_converted(written: &Schema, metadata: &TableMetadata) ->
 
 impl Committer {
     /// Plans the version with the new schema, in which the converted files replace `removed`. They were read in the snapshot `base`
-    /// or later.
+    /// or later, so `removed` also has the delete files that each of them had to itself.
     ///
     /// # Errors
     /// A retryable conflict unless `removed` has each of the table's files once; as [`Conversion::apply`] and [`Self::plan_rewrite`].
@@ -170,19 +170,39 @@ impl Committer {
     ) -> Result<PendingCommit> {
         check_no_branches(metadata)?;
         let (schema, properties) = conversion.apply(metadata)?;
-        let live = self.compaction_candidates(metadata, u64::MAX, usize::MAX).await?;
-        let read: HashSet<&String> = removed.iter().collect();
-        if live.len() != removed.len() || !live.iter().all(|file| read.contains(&file.location)) {
-            return Err(Error::conflict("the table's data files changed during the rewrite").retryable(true));
-        }
+        let removed = self.all_data_files(metadata, removed, base).await?;
         let mut updates = schema_updates(schema, properties);
         let converted = Arc::new(apply_updates(metadata, None, &updates)?.metadata);
         let append = Append { schema_id: converted.current_schema_id(), ..append.clone() };
-        let rewrite = self.plan_rewrite(&converted, &append, removed, base, RewrittenRows::Same).await?;
+        let rewrite = self
+            .plan_rewrite(&converted, &append, &removed, metadata.current_snapshot_id(), RewrittenRows::Same)
+            .await?;
         updates.extend(rewrite.updates);
         Ok(PendingCommit {
             written: rewrite.written,
             ..PendingCommit::new(metadata, updates, rewrite.totals)
         })
+    }
+
+    /// The table's data files, provided that the slices have `read` each once, with its current deletes.
+    async fn all_data_files(
+        &self,
+        metadata: &TableMetadataRef,
+        read: &[String],
+        base: Option<i64>,
+    ) -> Result<Vec<String>> {
+        let live = self.compaction_candidates(metadata, u64::MAX, usize::MAX).await?;
+        let deletes = self.delete_files_at(metadata, metadata.current_snapshot()).await?;
+        let seen = base.and_then(|id| metadata.snapshot_by_id(id)).map_or(0, |base| base.sequence_number());
+        let distinct: HashSet<&str> = read.iter().map(String::as_str).collect();
+        let (applied, others): (Vec<_>, Vec<_>) =
+            deletes.iter().partition(|delete| distinct.contains(delete.entry.file_path()));
+        if live.len() + applied.len() != read.len()
+            || !live.iter().all(|file| distinct.contains(file.location.as_str()))
+            || others.iter().any(|delete| delete.entry.file_sequence_number.unwrap_or(delete.sequence) > seen)
+        {
+            return Err(Error::conflict("the table's data files changed during the rewrite").retryable(true));
+        }
+        Ok(live.into_iter().map(|file| file.location).collect())
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use iceberg::spec::{ManifestContentType, Struct, TableMetadata, TableMetadataRef};
+use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::{Error, Result};
 
@@ -26,9 +27,9 @@ pub struct LiveFile {
 }
 
 impl LiveFile {
-    fn of(data: &TableFile, deletes: &[TableFile], metadata: &TableMetadata) -> Self {
+    fn of(data: &TableFile, deletes: &DeleteIndex, metadata: &TableMetadata) -> Self {
         let file = data.entry.data_file();
-        let applying = deletes.iter().filter(|delete| delete.applies_to(data, metadata));
+        let applying = deletes.of(data, metadata);
         let (delete_files, deletes) = applying.fold((0, 0), |(files, rows), delete| {
             (files + 1, delete.entry.record_count().saturating_add(rows))
         });
@@ -52,14 +53,14 @@ impl Committer {
         max: usize,
     ) -> Result<Vec<LiveFile>> {
         let manifests = self.live_manifests(metadata).await?;
-        let deletes = Arc::new(self.delete_files(metadata, &manifests).await?);
+        let deletes = Arc::new(DeleteIndex::new(self.delete_files(metadata, &manifests).await?));
         let mut loaded = self.load_manifests(metadata, with_content(&manifests, ManifestContentType::Data));
         let mut candidates = Vec::new();
         while candidates.len() < max
             && let Some((file, manifest)) = loaded.try_next().await?
         {
             let (file, deletes, metadata) = (file.clone(), deletes.clone(), metadata.clone());
-            // Each data file is compared with each delete file.
+            // Each data file is compared with each delete file that covers a whole partition.
             let found = tokio::task::spawn_blocking(move || {
                 let files =
                     TableFile::live(&file, &manifest).map(|data| LiveFile::of(&data, &deletes, &metadata));

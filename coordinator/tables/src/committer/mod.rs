@@ -316,7 +316,7 @@ impl Committer {
         let prepared = Prepared {
             table_uuid: metadata.uuid().to_string(),
             snapshot_id: metadata.current_snapshot_id(),
-            rows_total: totals.records,
+            rows_total: totals.rows(),
             bytes_total: totals.bytes,
             base_schema_id,
             schema_id: metadata.current_schema_id(),

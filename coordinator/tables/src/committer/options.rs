@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use stevedore_cluster::config::Scheduling;
+use stevedore_proto::v1::DeleteFiles;
+use stevedore_state::jobs::JobKind;
 use stevedore_types::{Error, Result};
 
 use super::Retention;
@@ -26,6 +28,22 @@ pub const RECOMPRESS: &str = "recompress";
 /// Whether metadata files are compressed. Feature level 3.
 #[doc(hidden)]
 pub const COMPRESS_METADATA: &str = "compress_metadata";
+/// How statements remove rows from data files. Feature level 3, like the following options.
+#[doc(hidden)]
+pub const WRITE_MODE: &str = "write_mode";
+#[doc(hidden)]
+pub const MERGE_ON_READ: &str = "merge_on_read";
+#[doc(hidden)]
+pub const COPY_ON_WRITE: &str = "copy_on_write";
+/// The options that override the write mode for DELETE, UPDATE and MERGE INTO, each with its Iceberg property.
+#[doc(hidden)]
+pub const STATEMENT_MODES: [(&str, &str); 3] = [
+    ("delete_mode", "write.delete.mode"),
+    ("update_mode", "write.update.mode"),
+    ("merge_mode", "write.merge.mode"),
+];
+/// Whether merge-on-read statements leave all rewriting of data files to compaction.
+const DEFER_REWRITES: &str = "defer_rewrites";
 /// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 /// The file format options that `stevedore load` remembers for later loads. The server only stores them.
@@ -48,7 +66,58 @@ pub fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, Stri
 #[doc(hidden)]
 pub fn iceberg_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
     let codec = options.get(COMPRESS_METADATA).map(|value| if value == "true" { "gzip" } else { "none" });
-    HashMap::from_iter(codec.map(|codec| ("write.metadata.compression-codec".to_owned(), codec.to_owned())))
+    let codec = codec.map(|codec| ("write.metadata.compression-codec".to_owned(), codec.to_owned()));
+    let modes = STATEMENT_MODES.into_iter().filter_map(|(option, property)| {
+        Some((property.to_owned(), options.get(option).or(options.get(WRITE_MODE))?.replace('_', "-")))
+    });
+    modes.chain(codec).collect()
+}
+
+/// Repeats a table's statement modes among `new` options that would otherwise overwrite their properties.
+#[doc(hidden)]
+pub fn keep_statement_modes(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
+    if new.contains_key(WRITE_MODE) {
+        for (name, mode) in current.iter().filter(|(name, _)| is_mode(name)) {
+            new.entry(name.clone()).or_insert_with(|| mode.clone());
+        }
+    }
+}
+
+fn is_mode(name: &str) -> bool {
+    name == WRITE_MODE || STATEMENT_MODES.iter().any(|(option, _)| *option == name)
+}
+
+/// The feature level that introduced an option.
+#[doc(hidden)]
+pub fn level(name: &str) -> u32 {
+    match name {
+        LOAD_FORMAT => 2,
+        COMPRESS_METADATA | DEFER_REWRITES => 3,
+        _ if is_mode(name) => 3,
+        _ => 0,
+    }
+}
+
+/// Whether a job writes delete files. The properties decide, because other engines set only those.
+#[doc(hidden)]
+pub fn delete_files(
+    job: JobKind,
+    properties: &HashMap<String, String>,
+    options: &BTreeMap<String, String>,
+) -> DeleteFiles {
+    let [delete, update, merge] = STATEMENT_MODES.map(|(_, property)| properties.get(property));
+    let mode = match job {
+        JobKind::Delete => delete,
+        JobKind::Update => update,
+        _ => merge.filter(|_| job.changes_rows()),
+    };
+    if !mode.is_some_and(|mode| mode.eq_ignore_ascii_case("merge-on-read")) {
+        DeleteFiles::Never
+    } else if options.get(DEFER_REWRITES).is_some_and(|value| value == "true") {
+        DeleteFiles::Always
+    } else {
+        DeleteFiles::IfCheaper
+    }
 }
 
 /// The target size of a table's data files.
@@ -102,8 +171,9 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                     "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
                 )));
             }
-            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA if value == "true" || value == "false" => {}
-            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA => {
+            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES
+                if value == "true" || value == "false" => {}
+            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES => {
                 return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
             }
             LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
@@ -113,10 +183,18 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                 )));
             }
             AUTO_OPTIMIZE | RETENTION_HOURS | MAX_SNAPSHOTS => check(name, value)?,
+            _ if is_mode(name) => {
+                if value != MERGE_ON_READ && value != COPY_ON_WRITE {
+                    return Err(Error::invalid(format!(
+                        "option {name} is '{value}'; allowed: COPY_ON_WRITE, MERGE_ON_READ"
+                    )));
+                }
+            }
             _ => {
                 return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
                     "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
-                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}"
+                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}, \
+                     {WRITE_MODE}, {DEFER_REWRITES}"
                 )));
             }
         }

@@ -9,7 +9,7 @@ use iceberg::spec::{
     Summary, TableMetadata, TableMetadataBuilder,
 };
 use stevedore_iceberg::row_lineage::ROW_LINEAGE;
-use stevedore_iceberg::table_updates;
+use stevedore_iceberg::{position_deletes, table_updates};
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use uuid::Uuid;
@@ -20,7 +20,7 @@ use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
     pub data_files: u64,
-    /// Rows, before applying the delete files that other engines write.
+    /// Rows, before applying delete files.
     pub records: u64,
     /// Bytes of data and delete files.
     pub bytes: u64,
@@ -32,6 +32,12 @@ pub struct Totals {
 }
 
 impl Totals {
+    /// The live rows. It is an estimate if other engines have written delete files.
+    #[doc(hidden)]
+    pub fn rows(&self) -> u64 {
+        position_deletes::live_rows(self.records, self.position_deletes)
+    }
+
     /// Reads the totals from a snapshot's summary, if it has all of them.
     fn from_summary(summary: &HashMap<String, String>) -> Option<Self> {
         let number = |key: &str| summary.get(key)?.parse().ok();
@@ -173,6 +179,9 @@ impl NewSnapshot {
         set("added-data-files", change.added.data_files, false);
         set("added-records", change.added.records, false);
         set("added-files-size", change.added.bytes, false);
+        set("added-delete-files", change.added.delete_files, false);
+        set("added-position-delete-files", change.added.delete_files, false);
+        set("added-position-deletes", change.added.position_deletes, false);
         set("deleted-data-files", change.removed.data_files, false);
         set("deleted-records", change.removed.records, false);
         set("removed-files-size", change.removed.bytes, false);

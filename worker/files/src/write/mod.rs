@@ -10,6 +10,7 @@
 //! it.
 
 mod column;
+mod delete_file;
 mod encode;
 mod encoded_file;
 mod file_names;
@@ -33,6 +34,8 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
+#[doc(hidden)]
+pub use delete_file::DeletedRows;
 pub use encode::Encoders;
 #[doc(hidden)]
 pub use encoded_file::EncodedFile;
@@ -96,6 +99,12 @@ pub trait BatchSink: Send {
     /// As [`BatchSink::write`]; internal if the sink has no layout.
     async fn write_stored(&mut self, _group: EncodedRowGroup) -> Result<()> {
         Err(Error::internal("this sink does not accept encoded row groups"))
+    }
+
+    /// Adds a position delete file to the output. It counts as a file without rows.
+    #[doc(hidden)]
+    async fn write_deletes(&mut self, _rows: DeletedRows) -> Result<()> {
+        Err(Error::internal("this sink does not accept position deletes"))
     }
 
     /// Ends the input and waits until everything is durable.

@@ -17,8 +17,10 @@ use stevedore_storage::buffers::BufferPool;
 use stevedore_types::ids::AttemptKey;
 use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::delete_file::{self, DeletedRows};
 use super::file_writer::FileWriter;
 use super::partition::PartitionedFiles;
 use super::upload::Output;
@@ -38,6 +40,7 @@ const LARGE_CHUNKS: usize = 4;
 const WIDE_COLUMNS: usize = 100;
 /// The divisor for the row group size when many files are open at once, one per partition.
 const PARTITIONED: usize = 8;
+const CONCURRENT_DELETE_FILES: usize = 8;
 
 /// The table to write to.
 #[derive(Debug, Clone)]
@@ -84,6 +87,8 @@ pub(super) struct WriteContext {
     pub(super) sources: Option<Arc<SegmentRegistry>>,
     /// Whether footers omit the lineage and source columns. Never set for a helper, whose holder needs them.
     pub(super) unlisted_columns: bool,
+    /// For delete files. `table` has the encodings of data files.
+    pub(super) compatible_encodings: bool,
     pub(super) output: Output,
     pub(super) part_buffers: BufferPool,
     pub(super) spill_folder: PathBuf,
@@ -114,6 +119,7 @@ impl WriteContext {
             data_location: String::new(),
             sources: None,
             unlisted_columns: false,
+            compatible_encodings: false,
             part_buffers: output.part_buffers(),
             output,
             spill_folder,
@@ -141,6 +147,7 @@ pub struct TableWriter {
     context: Arc<WriteContext>,
     names: FileNames,
     files: Files,
+    delete_files: JoinSet<Result<WrittenFile>>,
     written: Vec<WrittenFile>,
 }
 
@@ -215,6 +222,7 @@ impl TableWriter {
             data_location: target.data_location.trim_end_matches('/').to_owned(),
             sources: table.has_sources.then(Arc::default),
             unlisted_columns: options.unlisted_columns,
+            compatible_encodings: target.compatible_encodings,
             ..WriteContext::new(
                 Arc::new(table),
                 output,
@@ -245,7 +253,24 @@ impl TableWriter {
         } else {
             Files::One(OneFile::default())
         };
-        Ok(Self { context, names: FileNames::new(attempt), files, written: Vec::new() })
+        Ok(Self {
+            context,
+            names: FileNames::new(attempt),
+            files,
+            delete_files: JoinSet::new(),
+            written: Vec::new(),
+        })
+    }
+
+    /// Waits until at most `pending` delete files are not durable yet.
+    async fn await_delete_files(&mut self, pending: usize) -> Result<()> {
+        while self.delete_files.len() > pending
+            && let Some(file) = self.delete_files.join_next().await
+        {
+            self.written
+                .push(file.map_err(|e| Error::internal(format!("writing a delete file failed: {e}")))??);
+        }
+        Ok(())
     }
 
     #[doc(hidden)]
@@ -323,6 +348,11 @@ impl BatchSink for TableWriter {
         self.write_group(group, Vec::new()).await
     }
 
+    async fn write_deletes(&mut self, rows: DeletedRows) -> Result<()> {
+        self.delete_files.spawn(delete_file::write(self.context.clone(), self.names.next_name(), rows));
+        self.await_delete_files(CONCURRENT_DELETE_FILES - 1).await
+    }
+
     async fn finish(&mut self) -> Result<Vec<WrittenFile>> {
         match &mut self.files {
             Files::One(file) => {
@@ -331,6 +361,7 @@ impl BatchSink for TableWriter {
             }
             Files::Partitioned(files) => files.finish(&mut self.names, &mut self.written).await?,
         }
+        self.await_delete_files(0).await?;
         Ok(std::mem::take(&mut self.written))
     }
 
@@ -344,6 +375,9 @@ impl BatchSink for TableWriter {
                 }
             }
             Files::Partitioned(files) => files.abandon(&mut self.written).await,
+        }
+        while let Err(error) = self.await_delete_files(0).await {
+            tracing::debug!(%error, "a delete file of an ended attempt was not finished");
         }
         let (Output::Store(store, folder) | Output::Local(store, folder)) = &self.context.output else {
             return;

@@ -1,7 +1,7 @@
 //! Row-level deletes of Iceberg.
 //!
 //! Takes the delete files of a snapshot and the data files that a scan reads. For each data file, returns its position deletes
-//! as a row selection, so that deleted rows are never decoded, and its equality deletes as key sets for a filter above the
+//! as a bitmap, so that the reader skips those rows, and its equality deletes as key sets for a filter above the
 //! scan. Delete files apply according to Iceberg's sequence number and partition rules. Fails on delete files in formats other
 //! than Parquet and Puffin.
 
@@ -14,47 +14,89 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Int64Type, Schema, SchemaRef};
 use arrow::row::{RowConverter, SortField};
-use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
 };
-use futures::{StreamExt, TryStreamExt};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use iceberg::spec::{DataContentType, DataFileFormat, TableMetadata};
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, RowSelection};
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
+use parquet::errors::ParquetError;
+use roaring::RoaringTreemap;
 use stevedore_compute::storage_types::convert;
+use stevedore_files::write::is_written_by_worker;
+use stevedore_iceberg::encryption;
+use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 use super::deletion_vectors;
+use super::manifests::SnapshotFiles;
+use super::row_set::RowSet;
+use super::selected_rows::{Rows, SelectedRows};
+use super::source_columns::CONCURRENT_FOOTERS;
 use super::table_files::ParquetFiles;
 
-/// The delete files that apply to a data file, as indexes into the list of delete files.
-#[derive(Debug, Default, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Applicable {
-    pub(crate) position: Vec<usize>,
-    pub(crate) equality: Vec<usize>,
+const BATCH_ROWS: usize = 8192;
+
+/// What removes rows from the scan of a data file.
+#[derive(Debug, Clone)]
+pub(super) struct Applicable {
+    /// `None` if no row is skipped by its position.
+    pub(super) selected: Option<Arc<SelectedRows>>,
+    pub(super) equality: Vec<TableFile>,
 }
 
-/// Finds the delete files that apply to a data file.
-pub(crate) fn applicable(data: &TableFile, deletes: &[TableFile], metadata: &TableMetadata) -> Applicable {
-    let mut found = Applicable::default();
-    for (index, delete) in deletes.iter().enumerate() {
-        match delete.entry.content_type() {
-            _ if !delete.applies_to(data, metadata) => {}
-            DataContentType::PositionDeletes => found.position.push(index),
-            _ => found.equality.push(index),
+/// Pairs data files with their deletes. Reads the position deletes whose manifests do not prove how many rows they leave.
+pub(super) async fn applicable(
+    store: &ParquetFiles,
+    SnapshotFiles { data, deletes, only_rows }: SnapshotFiles,
+    metadata: &TableMetadata,
+) -> Result<Vec<(TableFile, Applicable)>> {
+    let index = DeleteIndex::new(deletes);
+    let (mut files, mut to_read) = (Vec::with_capacity(data.len()), Vec::new());
+    for data in data {
+        let (position, equality): (Vec<_>, _) = index.of(&data, metadata).cloned().partition(is_positional);
+        let unread =
+            cumulative(&position).filter(|_| !only_rows.contains_key(data.entry.file_path())).cloned();
+        if unread.is_none() && !position.is_empty() {
+            to_read.push((data.clone(), position));
         }
+        files.push((data, unread, equality));
     }
-    found
+    let deleted = positions(store, &to_read).await?;
+    let with_deletes = |(data, unread, equality): (TableFile, Option<TableFile>, _)| {
+        let path = data.entry.file_path();
+        let rows = match (only_rows.get(path), deleted.get(path)) {
+            (Some(only), Some(deleted)) => Some(Rows::Only(Arc::new(RowSet::clone(only).without(deleted)))),
+            (Some(only), None) => Some(Rows::Only(Arc::clone(only))),
+            (None, Some(deleted)) => Some(Rows::Except(deleted.clone())),
+            (None, None) => unread.map(|delete| Rows::ExceptFile(delete, Default::default())),
+        };
+        let selected =
+            rows.map(|rows| Arc::new(SelectedRows { store: store.clone(), data: data.clone(), rows }));
+        (data, Applicable { selected, equality })
+    };
+    Ok(files.into_iter().map(with_deletes).collect())
+}
+
+pub(super) fn is_positional(delete: &TableFile) -> bool {
+    delete.entry.content_type() == DataContentType::PositionDeletes
+}
+
+/// The only delete file of a data file, if a worker wrote it. Unlike others, it certainly lists each deleted row once.
+pub(super) fn cumulative(deletes: &[TableFile]) -> Option<&TableFile> {
+    let [delete] = deletes else { return None };
+    (delete.only_data_file().is_some() && is_written_by_worker(delete.entry.file_path())).then_some(delete)
 }
 
 fn check_format(delete: &TableFile) -> Result<()> {
     let file = delete.entry.data_file();
+    encryption::check_file(file)?;
     if file.file_format() == DataFileFormat::Parquet {
         return Ok(());
     }
@@ -65,115 +107,118 @@ fn check_format(delete: &TableFile) -> Result<()> {
     )))
 }
 
-/// Reads position delete files. Returns the deleted positions of each data file, sorted and deduplicated.
-pub(crate) async fn positions(
-    files: &ParquetFiles,
-    deletes: &[&TableFile],
-) -> Result<HashMap<String, Vec<u64>>> {
-    let mut all: HashMap<String, Vec<u64>> = HashMap::new();
-    for delete in deletes {
-        if delete.entry.data_file().file_format() == DataFileFormat::Puffin {
-            let (data_file, positions) = deletion_vectors::read(files, delete.entry.data_file()).await?;
-            all.entry(data_file).or_default().extend(positions);
-            continue;
-        }
-        check_format(delete)?;
-        let path = delete.entry.data_file().file_path();
-        let batches = read_columns(files, delete, |schema| {
-            ["file_path", "pos"].iter().map(|name| schema.index_of(name).ok()).collect()
-        })
-        .await
-        .context(|| format!("reading the delete file '{path}'"))?;
-        for batch in batches {
-            let broken =
-                || Error::bad_data(format!("the delete file '{path}' lacks the columns file_path and pos"));
-            let names = batch.column_by_name("file_path").ok_or_else(broken)?;
-            let names = convert(names, &DataType::Utf8)?;
-            let rows = convert(batch.column_by_name("pos").ok_or_else(broken)?, &DataType::Int64)?;
-            let (names, rows) = (names.as_string::<i32>(), rows.as_primitive::<Int64Type>());
-            for row in 0..batch.num_rows() {
-                if names.is_valid(row) && rows.is_valid(row) {
-                    let position = u64::try_from(rows.value(row)).map_err(|_| broken())?;
-                    match all.get_mut(names.value(row)) {
-                        Some(list) => list.push(position),
-                        None => drop(all.insert(names.value(row).to_owned(), vec![position])),
-                    }
-                }
-            }
+/// Takes data files with their position delete files, and reads each of those once. Returns the deleted rows by location.
+pub(super) async fn positions(
+    store: &ParquetFiles,
+    files: &[(TableFile, Vec<TableFile>)],
+) -> Result<HashMap<String, RowSet>> {
+    let mut users: HashMap<_, (&TableFile, Vec<&TableFile>)> = HashMap::new();
+    for (data, deletes) in files {
+        for delete in deletes {
+            // A Puffin file holds several deletion vectors.
+            let key = (delete.entry.file_path(), delete.entry.data_file().content_offset());
+            users.entry(key).or_insert((delete, Vec::new())).1.push(data);
         }
     }
-    for list in all.values_mut() {
-        list.sort_unstable();
-        list.dedup();
+    let reads: Vec<_> = users.values().map(|(delete, data)| read_positions(store, delete, data)).collect();
+    let mut reads = futures::stream::iter(reads).buffer_unordered(CONCURRENT_FOOTERS);
+    let mut all: HashMap<String, RowSet> = HashMap::new();
+    while let Some(read) = reads.try_next().await? {
+        for (path, rows) in read.into_iter().filter(|(_, rows)| rows.count() > 0) {
+            let known = all.entry(path).or_default();
+            *known = rows.union(known);
+        }
     }
     Ok(all)
 }
 
-async fn read_columns(
+/// The rows that one delete file removes from some data files.
+async fn read_positions(
+    store: &ParquetFiles,
+    delete: &TableFile,
+    data: &[&TableFile],
+) -> Result<Vec<(String, RowSet)>> {
+    if let (Some(delete), [data]) = (cumulative(std::slice::from_ref(delete)), data) {
+        return Ok(vec![(data.entry.file_path().to_owned(), read_cumulative(store, delete, data).await?)]);
+    }
+    let mut found = if delete.entry.file_format() == DataFileFormat::Puffin {
+        encryption::check_file(delete.entry.data_file())?;
+        HashMap::from([deletion_vectors::read(store, delete.entry.data_file()).await?])
+    } else {
+        read_by_path(store, delete).await?
+    };
+    let of_file = |data: &&TableFile| {
+        let (path, mut rows) = found.remove_entry(data.entry.file_path())?;
+        rows.remove_range(data.entry.record_count()..);
+        Some((path, rows.into()))
+    };
+    Ok(data.iter().filter_map(of_file).collect())
+}
+
+async fn read_by_path(store: &ParquetFiles, delete: &TableFile) -> Result<HashMap<String, RoaringTreemap>> {
+    let columns =
+        |schema: &Schema| ["file_path", "pos"].iter().map(|name| schema.index_of(name).ok()).collect();
+    let mut batches = read_columns(store, delete, columns).await?;
+    let mut found: HashMap<String, RoaringTreemap> = HashMap::new();
+    while let Some(batch) = batches.try_next().await? {
+        let column = |name, ty| convert(batch.column_by_name(name).ok_or_else(|| damaged(delete))?, &ty);
+        let (names, rows) = (column("file_path", DataType::Utf8)?, column("pos", DataType::Int64)?);
+        for row in names.as_string::<i32>().iter().zip(rows.as_primitive::<Int64Type>()) {
+            let (Some(name), Some(row)) = row else { continue };
+            let row = u64::try_from(row).map_err(|_| damaged(delete))?;
+            match found.get_mut(name) {
+                Some(rows) => rows.insert(row),
+                None => found.entry(name.to_owned()).or_default().insert(row),
+            };
+        }
+    }
+    Ok(found)
+}
+
+/// Reads a [`cumulative`] delete file, without decoding the path that it repeats for each row.
+pub(super) async fn read_cumulative(
+    store: &ParquetFiles,
+    delete: &TableFile,
+    data: &TableFile,
+) -> Result<RowSet> {
+    let mut batches = read_columns(store, delete, |schema| Some(vec![schema.index_of("pos").ok()?])).await?;
+    let mut deleted = RoaringTreemap::new();
+    while let Some(batch) = batches.try_next().await? {
+        let rows = batch.column(0).as_primitive_opt::<Int64Type>().filter(|rows| rows.null_count() == 0);
+        let rows = rows.ok_or_else(|| damaged(delete))?.values().iter().map(|row| row.cast_unsigned());
+        if deleted.append(rows).is_err() || deleted.max() >= Some(data.entry.record_count()) {
+            return Err(damaged(delete));
+        }
+    }
+    if deleted.len() == delete.entry.record_count() { Ok(deleted.into()) } else { Err(damaged(delete)) }
+}
+
+fn damaged(delete: &TableFile) -> Error {
+    Error::bad_data(format!("the delete file '{}' has invalid positions", delete.entry.file_path()))
+}
+
+async fn read_columns<'a>(
     files: &ParquetFiles,
-    file: &TableFile,
+    delete: &'a TableFile,
     columns: impl FnOnce(&Schema) -> Option<Vec<usize>>,
-) -> Result<Vec<RecordBatch>> {
-    let data_file = file.entry.data_file();
-    let reader = files.open(data_file.file_path(), data_file.file_size_in_bytes())?;
-    let bad = |e: parquet::errors::ParquetError| Error::bad_data(e.to_string());
-    let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(bad)?;
+) -> Result<BoxStream<'a, Result<RecordBatch>>> {
+    check_format(delete)?;
+    let path = delete.entry.file_path();
+    let reading = move || format!("reading the delete file '{path}'");
+    // A storage error must stay retryable.
+    let failed = move |error: ParquetError| {
+        let own = std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>());
+        own.cloned().unwrap_or_else(|| Error::bad_data(error.to_string())).context(reading())
+    };
+    let reader = files.open(path, delete.entry.file_size_in_bytes()).context(reading)?;
+    let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(failed)?;
     let Some(columns) = columns(builder.schema()) else {
-        return Err(Error::bad_data("required columns are missing"));
+        return Err(Error::bad_data("required columns are missing").context(reading()));
     };
     let mask = ProjectionMask::roots(builder.parquet_schema(), columns);
-    builder.with_projection(mask).build().map_err(bad)?.try_collect().await.map_err(bad)
-}
-
-/// Selects the live rows of a data file for its reader.
-pub(crate) async fn access_plan(
-    files: &ParquetFiles,
-    file: &TableFile,
-    deleted: &[u64],
-) -> Result<ParquetAccessPlan> {
-    let data_file = file.entry.data_file();
-    let mut reader = files.open(data_file.file_path(), data_file.file_size_in_bytes())?;
-    let metadata = ArrowReaderMetadata::load_async(&mut reader, ArrowReaderOptions::new())
-        .await
-        .map_err(|e| Error::bad_data(format!("reading '{}': {e}", data_file.file_path())))?;
-    let rows: Vec<u64> = metadata
-        .metadata()
-        .row_groups()
-        .iter()
-        .map(|group| u64::try_from(group.num_rows()).unwrap_or(0))
-        .collect();
-    Ok(select_rows(&rows, deleted))
-}
-
-/// `deleted` must be sorted.
-fn select_rows(row_groups: &[u64], deleted: &[u64]) -> ParquetAccessPlan {
-    let mut plan = ParquetAccessPlan::new_all(row_groups.len());
-    let mut start = 0u64;
-    for (index, rows) in row_groups.iter().enumerate() {
-        let end = start + rows;
-        let from = deleted.partition_point(|position| *position < start);
-        let to = deleted.partition_point(|position| *position < end);
-        let deleted_positions = &deleted[from..to];
-        if deleted_positions.len() as u64 == *rows {
-            plan.skip(index);
-        } else if !deleted_positions.is_empty() {
-            let mut kept = Vec::with_capacity(deleted_positions.len() + 1);
-            let mut next = start;
-            for position in deleted_positions {
-                if next < *position {
-                    kept.push((next - start) as usize..(*position - start) as usize);
-                }
-                next = position + 1;
-            }
-            if next < end {
-                kept.push((next - start) as usize..*rows as usize);
-            }
-            let selection = RowSelection::from_consecutive_ranges(kept.into_iter(), *rows as usize);
-            plan.scan_selection(index, selection);
-        }
-        start = end;
-    }
-    plan
+    let batches = builder.with_projection(mask).with_batch_size(BATCH_ROWS).build().map_err(failed)?;
+    // Streams and slices call this on I/O threads, which a large file must not occupy.
+    Ok(batches.map_err(failed).then(|batch| tokio::task::yield_now().map(|()| batch)).boxed())
 }
 
 /// The keys of equality deletes on some columns of the table.
@@ -194,12 +239,11 @@ impl KeySet {
 /// Reads equality delete files. `columns` maps a field id of the table to its name and type.
 pub(crate) async fn key_sets(
     files: &ParquetFiles,
-    deletes: &[&TableFile],
+    deletes: &[TableFile],
     columns: &BTreeMap<i32, (String, DataType)>,
 ) -> Result<Vec<KeySet>> {
     let mut sets: BTreeMap<Vec<i32>, KeySet> = BTreeMap::new();
     for delete in deletes {
-        check_format(delete)?;
         let path = delete.entry.data_file().file_path().to_owned();
         let ids = delete.entry.data_file().equality_ids().unwrap_or_default();
         if ids.is_empty() {
@@ -214,18 +258,17 @@ pub(crate) async fn key_sets(
             names.push(name.clone());
             types.push(ty.clone());
         }
-        let batches = read_columns(files, delete, |schema| {
+        let mut batches = read_columns(files, delete, |schema| {
             ids.iter().map(|id| super::field_ids::field_of_id(schema, *id)).collect()
         })
-        .await
-        .context(|| format!("reading the delete file '{path}'"))?;
+        .await?;
         let converter = KeySet::converter(&types)?;
         let set = sets.entry(ids.clone()).or_insert_with(|| KeySet {
             columns: names,
             types: types.clone(),
             keys: HashSet::new(),
         });
-        for batch in batches {
+        while let Some(batch) = batches.try_next().await? {
             let keys = ids
                 .iter()
                 .zip(&types)
@@ -339,19 +382,4 @@ pub(crate) fn remaining(batch: &RecordBatch, sets: &[KeySet]) -> Result<BooleanA
         }
     }
     Ok(BooleanArray::from(keep))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deleted_positions_become_a_selection_of_each_row_group() {
-        let plan = select_rows(&[3, 2, 4], &[1, 3, 4, 5, 8]);
-        let kept: Vec<bool> = (0..3).map(|group| plan.should_scan(group)).collect();
-        assert_eq!(kept, [true, false, true]);
-        let rows: Vec<String> = plan.inner().iter().map(|access| format!("{access:?}")).collect();
-        assert!(rows[0].contains("row_count: 1, skip: false"), "{rows:?}");
-        assert!(rows[2].contains("row_count: 2, skip: false"), "{rows:?}");
-    }
 }

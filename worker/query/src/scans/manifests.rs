@@ -2,7 +2,7 @@
 //!
 //! Takes a metadata location. Returns the live data and delete files, with the information that a scan needs.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
@@ -14,6 +14,8 @@ use stevedore_iceberg::table_file::{TableFile, has_live_files};
 use stevedore_iceberg::table_metadata::History;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
+
+use super::row_set::RowSet;
 
 /// The number of manifests read concurrently.
 const CONCURRENCY: usize = 8;
@@ -156,4 +158,6 @@ pub(crate) struct ChangedFiles {
 pub struct SnapshotFiles {
     pub data: Vec<TableFile>,
     pub deletes: Vec<TableFile>,
+    /// By location: the data files of which only some positions are read. Delete files still apply.
+    pub only_rows: HashMap<String, Arc<RowSet>>,
 }

@@ -27,6 +27,7 @@ pub mod row_filter;
 pub mod row_set;
 pub(crate) mod scan;
 pub(crate) mod schema_scan;
+mod selected_rows;
 #[doc(hidden)]
 mod small_files;
 pub mod source_columns;

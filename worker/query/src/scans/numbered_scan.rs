@@ -10,6 +10,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{
@@ -39,7 +40,9 @@ use stevedore_iceberg::row_lineage;
 
 use super::deletes;
 use super::origins::{Origins, unique_part};
+use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
+use super::selected_rows::{Runs, runs_between};
 use super::source_columns::{CONCURRENT_FOOTERS, FileSources, SourceColumn, read_segments};
 use super::source_filter::SourceFilter;
 use super::table_files::ParquetFiles;
@@ -376,29 +379,24 @@ impl ExecutionPlan for NumberedScanExec {
     }
 }
 
-/// The positions of a file's live rows, in order.
+/// The positions of the rows that the scan of a file returns, in order.
 struct Positions {
-    /// The deleted positions, ascending.
-    deleted_positions: Arc<Vec<u64>>,
-    passed: usize,
-    next: u64,
+    run: Range<u64>,
+    later: Runs,
 }
 
 impl Positions {
-    fn take(&mut self, rows: usize) -> Int64Array {
-        let next = |_| {
-            while self
-                .deleted_positions
-                .get(self.passed)
-                .is_some_and(|deleted_positions| *deleted_positions <= self.next)
-            {
-                self.next = self.next.max(self.deleted_positions[self.passed] + 1);
-                self.passed += 1;
+    fn take(&mut self, rows: usize) -> Option<Int64Array> {
+        let mut positions = Vec::with_capacity(rows);
+        while positions.len() < rows {
+            if self.run.is_empty() {
+                self.run = self.later.next()?;
             }
-            self.next += 1;
-            self.next as i64 - 1
-        };
-        Int64Array::from_iter_values((0..rows).map(next))
+            let end = self.run.end.min(self.run.start.saturating_add((rows - positions.len()) as u64));
+            positions.extend((self.run.start..end).map(u64::cast_signed));
+            self.run.start = end;
+        }
+        Some(positions.into())
     }
 }
 
@@ -429,8 +427,11 @@ impl Numbering {
                 return Ok(None);
             }
         }
-        let positions =
-            Positions { deleted_positions: Arc::clone(&scan.deleted_positions), passed: 0, next: 0 };
+        let later = match &scan.selected {
+            Some(selected) => selected.runs().await.map_err(to_datafusion)?,
+            None => runs_between(RowSet::default()),
+        };
+        let positions = Positions { run: 0..0, later };
         Ok(Some(OpenFile { scan, positions, sources }))
     }
 
@@ -442,7 +443,9 @@ impl Numbering {
             .transpose()
             .map_err(|e| to_datafusion(e.context(format!("reading '{}'", file.location))))?;
         let rows = batch.num_rows();
-        let positions = positions.take(rows);
+        let positions = positions
+            .take(rows)
+            .ok_or_else(|| DataFusionError::Internal("a scan returned unselected rows".into()))?;
         let lineage = match self.lineage {
             Some(first) => Some(self.lineage(batch, first, file, &positions)?),
             None => None,
@@ -575,9 +578,8 @@ mod tests {
 
     #[test]
     fn positions_skip_deleted_rows() {
-        let mut positions =
-            Positions { deleted_positions: Arc::new(vec![0, 1, 4, 5, 8]), passed: 0, next: 0 };
-        assert_eq!(positions.take(3).values(), &[2, 3, 6]);
-        assert_eq!(positions.take(2).values(), &[7, 9]);
+        let mut positions = Positions { run: 0..0, later: runs_between(RowSet::from_iter([0, 1, 4, 5, 8])) };
+        assert_eq!(positions.take(3), Some(vec![2, 3, 6].into()));
+        assert_eq!(positions.take(2), Some(vec![7, 9].into()));
     }
 }

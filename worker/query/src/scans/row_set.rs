@@ -13,7 +13,7 @@ const BLOCK_OVERHEAD: u64 = 64;
 const POSITION_BYTES: u64 = 4;
 
 /// A set of row positions.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct RowSet {
     rows: RoaringTreemap,
     count: u64,
@@ -36,6 +36,19 @@ impl RowSet {
         self.count += self.rows.insert_range(rows);
     }
 
+    pub fn union(self, other: &Self) -> Self {
+        Self::from(self.rows | &other.rows)
+    }
+
+    pub(super) fn without(self, other: &Self) -> Self {
+        Self::from(self.rows - &other.rows)
+    }
+
+    /// In ascending order.
+    pub fn into_positions(self) -> impl Iterator<Item = u64> + Send {
+        self.rows.into_iter()
+    }
+
     pub fn contains(&self, row: u64) -> bool {
         self.rows.contains(row)
     }
@@ -48,6 +61,18 @@ impl RowSet {
     pub fn bytes(&self) -> u64 {
         let blocks = self.end.div_ceil(BLOCK).min(self.count);
         blocks * BLOCK_OVERHEAD + (self.count * POSITION_BYTES).min(blocks * BLOCK_BYTES)
+    }
+}
+
+impl From<RoaringTreemap> for RowSet {
+    fn from(rows: RoaringTreemap) -> Self {
+        Self { count: rows.len(), end: rows.max().map_or(0, |last| last.saturating_add(1)), rows }
+    }
+}
+
+impl FromIterator<u64> for RowSet {
+    fn from_iter<I: IntoIterator<Item = u64>>(rows: I) -> Self {
+        RoaringTreemap::from_iter(rows).into()
     }
 }
 

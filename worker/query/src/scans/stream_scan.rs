@@ -9,11 +9,13 @@
 //!   only moved and is skipped.
 //! - Removed files contain the old rows. Rows that only moved are skipped by comparison with the rewritten files
 //!   (`compared_scan`), which keeps one bit per row in memory.
+//! - If a file in both snapshots has gained position deletes, those rows count as a removed file.
 //! - An append-only stream needs no comparison.
 //! - The changes before and after another engine's compaction are found separately.
 //!
 //! Never guesses: a snapshot that does not record what happened to each row fails the query.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
@@ -25,7 +27,9 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use iceberg::io::FileIO;
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
 use stevedore_compute::error::from_datafusion;
+use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::row_lineage;
+use stevedore_iceberg::table_file::TableFile;
 use stevedore_iceberg::table_metadata::History;
 use stevedore_proto::v1::{StreamScan, TableScan};
 use stevedore_types::error::ResultExt;
@@ -33,10 +37,12 @@ use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::compared_scan::{ComparedTable, IS_UPDATED};
+use super::deletes;
 use super::manifests::{ChangedFiles, MetadataReader, SnapshotFiles};
 use super::numbered_scan::{Number, NumberedTable};
 use super::origins::Origins;
 use super::source_columns::SourceColumn;
+use super::table_files::ParquetFiles;
 use super::table_scan::IcebergTable;
 use crate::planning::spelling::planned_names;
 
@@ -65,15 +71,21 @@ pub(crate) async fn provider(
             Error::invalid(format!("cannot determine the changes to the table: {unexplained}"))
                 .hint("recreate the stream: CREATE OR REPLACE STREAM …")
         })?;
+    let current = TableScan { metadata_location: location.clone(), ..TableScan::default() };
+    let table = IcebergTable::open(file_io.clone(), &current, Arc::clone(cache), io.clone()).await?;
     let mut changed = Vec::new();
     for (from, to) in ranges {
         let from = metadata.snapshot_by_id(from).filter(|_| from != 0);
         let Some(to) = metadata.snapshot_by_id(to) else { continue };
-        let files = cache.changed_files(&file_io, &metadata, from, to).await;
-        changed.push((from, files.context(|| "reading the changes to a table".to_owned())?));
+        let files = async {
+            let mut files = cache.changed_files(&file_io, &metadata, from, to).await?;
+            if let Some(from) = from.filter(|_| !scan.append_only) {
+                add_deleted_rows(&mut files, &table.parquet_files(), cache, &metadata, from).await?;
+            }
+            Ok::<_, Error>(files)
+        };
+        changed.push((from, files.await.context(|| "reading the changes to a table".to_owned())?));
     }
-    let current = TableScan { metadata_location: location.clone(), ..TableScan::default() };
-    let table = IcebergTable::open(file_io, &current, Arc::clone(cache), io.clone()).await?;
     let names: Vec<String> = table.spelling().into_iter().map(|(_, name)| name).collect();
     let spelt: Vec<&str> =
         names.iter().map(String::as_str).chain(stevedore_types::schema::CHANGE_COLUMNS).collect();
@@ -83,6 +95,40 @@ pub(crate) async fn provider(
     let plan = changes.plan(&metadata, changed, scan.append_only).map_err(|e| from_datafusion(&e))?;
     let spelling = planned.into_iter().zip(spelt.into_iter().map(str::to_owned)).collect();
     Ok((Arc::new(ViewTable::new(plan, None)), spelling))
+}
+
+/// Adds to the removed files the rows that new position deletes name in the other files of `from`.
+async fn add_deleted_rows(
+    ChangedFiles { added, removed }: &mut ChangedFiles,
+    store: &ParquetFiles,
+    cache: &MetadataReader,
+    metadata: &TableMetadata,
+    from: &SnapshotRef,
+) -> Result<()> {
+    let known: HashSet<&str> =
+        removed.data.iter().chain(&removed.deletes).map(|file| file.entry.file_path()).collect();
+    let is_other = |file: &TableFile| !known.contains(file.entry.file_path());
+    let mut new = added.deletes.clone();
+    new.retain(|delete| deletes::is_positional(delete) && is_other(delete));
+    if new.is_empty() {
+        return Ok(());
+    }
+    let (new, mut affected) = (DeleteIndex::new(new), Vec::new());
+    for data in cache.files(&store.file_io, metadata, from).await?.data {
+        let deletes: Vec<TableFile> = new.of(&data, metadata).cloned().collect();
+        if !deletes.is_empty() && is_other(&data) {
+            affected.push((data, deletes));
+        }
+    }
+    // The scan skips the rows that were already deleted in `from`.
+    let mut deleted = deletes::positions(store, &affected).await?;
+    for (data, _) in affected {
+        if let Some((location, rows)) = deleted.remove_entry(data.entry.file_path()) {
+            removed.only_rows.insert(location, Arc::new(rows));
+            removed.data.push(data);
+        }
+    }
+    Ok(())
 }
 
 /// The inputs of the plan.
@@ -193,12 +239,11 @@ fn number_of(side: &str, number: Number) -> Expr {
 }
 
 /// Splits the files into those added by appends, which contain only new rows, and the rest.
-fn by_origin(metadata: &TableMetadata, files: SnapshotFiles) -> (SnapshotFiles, SnapshotFiles) {
+fn by_origin(metadata: &TableMetadata, mut files: SnapshotFiles) -> (SnapshotFiles, SnapshotFiles) {
     let is_append = |id: i64| {
         metadata.snapshot_by_id(id).is_some_and(|snapshot| snapshot.summary().operation == Operation::Append)
     };
-    let SnapshotFiles { data, deletes } = files;
     let (appended, rewritten) =
-        data.into_iter().partition(|file| file.entry.snapshot_id().is_some_and(is_append));
-    (SnapshotFiles { data: appended, deletes: deletes.clone() }, SnapshotFiles { data: rewritten, deletes })
+        files.data.drain(..).partition(|file| file.entry.snapshot_id().is_some_and(is_append));
+    (SnapshotFiles { data: appended, ..files.clone() }, SnapshotFiles { data: rewritten, ..files })
 }

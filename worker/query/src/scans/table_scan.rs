@@ -4,9 +4,8 @@
 //! and spread over the cores. The plan matches columns by field id, converts storage types to SQL types and skips deleted rows.
 //! DataFusion prunes row groups and pages.
 //!
-//! Without deletes and filters the row count is exact, so `count(*)` reads no file. A plan with one partition returns rows in
-//! commit order. Never decodes on the I/O threads or does I/O on the CPU threads: the readers pass their requests to the I/O
-//! runtime.
+//! Without filters and other engines' deletes, `count(*)` reads no file. A plan with one partition returns rows in commit order.
+//! Never decodes on the I/O threads or does I/O on the CPU threads: the readers pass their requests to the I/O runtime.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -20,7 +19,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{Column, ColumnStatistics, DFSchema, ScalarValue, Statistics};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::object_store::ObjectStoreUrl;
-use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, FileSource, ParquetSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::utils::conjunction;
@@ -38,6 +37,7 @@ use stevedore_compute::canonical::canonical_array;
 use stevedore_compute::error::{from_datafusion, to_datafusion};
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_iceberg::name_mapping::names_by_id;
+use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_iceberg::table_metadata::History;
 use stevedore_iceberg::{encryption, row_lineage, row_source};
@@ -50,7 +50,9 @@ use super::converted::{self, TypeChange};
 use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::manifests::{MetadataReader, SnapshotFiles};
+use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
+use super::selected_rows::{SelectedRows, SelectingSource};
 use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
 use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
@@ -306,17 +308,24 @@ impl IcebergTable {
     #[doc(hidden)]
     pub async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
         let all = self.live_files().await?;
-        let facts = |file: TableFile| {
-            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
-            let data_file = file.entry.data_file();
-            DataFileInfo {
-                location: data_file.file_path().to_owned(),
-                rows: data_file.record_count(),
-                bytes: data_file.file_size_in_bytes(),
-                has_deletes: applicable != Applicable::default(),
-            }
+        let index = DeleteIndex::new(all.deletes);
+        let facts = |file: TableFile| DataFileInfo {
+            location: file.entry.file_path().to_owned(),
+            rows: file.entry.record_count(),
+            bytes: file.entry.file_size_in_bytes(),
+            deletes: index.of(&file, &self.metadata).cloned().collect(),
+            file,
         };
         Ok(self.share(all.data).into_iter().map(facts).collect())
+    }
+
+    /// The rows that position deletes have removed from a file.
+    #[doc(hidden)]
+    pub async fn deleted_positions(&self, file: &DataFileInfo) -> Result<RowSet> {
+        let positional =
+            file.deletes.iter().filter(|delete| deletes::is_positional(delete)).cloned().collect();
+        let mut deleted = deletes::positions(&self.files, &[(file.file.clone(), positional)]).await?;
+        Ok(deleted.remove(&file.location).unwrap_or_default())
     }
 
     /// Returns a single-partition plan for each file of this share that the filters may match. Each plan returns rows in file
@@ -332,7 +341,7 @@ impl IcebergTable {
         let keep = self.may_match(state, filters, &files);
         let condition = if skips_rows { self.condition(state, filters) } else { None };
         let pushdown = Pushdown { condition, limit: None };
-        let (mut scans, mut passed) = (Vec::new(), FileTotals::default());
+        let (mut places, mut data, mut passed) = (Vec::new(), Vec::new(), FileTotals::default());
         for ((place, file), keep) in (0u32..).zip(files).zip(keep) {
             if !only.is_empty() && only.binary_search(&place).is_err() {
                 continue;
@@ -343,25 +352,24 @@ impl IcebergTable {
                 continue;
             }
             check_format(&file)?;
-            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
-            let equality: Vec<&TableFile> =
-                applicable.equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
-            let group = vec![(file.clone(), applicable)];
-            let scan =
-                self.scan_group(state, wanted, pushdown.clone(), group, &all.deletes, &equality).await?;
-            let GroupScan { plan, mut deleted_positions, keys } = scan;
+            places.push(place);
+            data.push(file);
+        }
+        let files = deletes::applicable(&self.files, SnapshotFiles { data, ..all }, &self.metadata).await?;
+        let mut scans = Vec::with_capacity(files.len());
+        for (place, (file, applicable)) in places.into_iter().zip(files) {
+            let (selected, group) = (applicable.selected.clone(), vec![(file.clone(), applicable)]);
+            let GroupScan { plan, keys } = self.scan_group(state, wanted, pushdown.clone(), group).await?;
             let data_file = file.entry.data_file();
             scans.push(FileScan {
                 place,
                 location: data_file.file_path().to_owned(),
                 table_location: self.metadata.location().into(),
                 sequence: file.sequence,
-                rows: data_file.record_count(),
+                rows: selected.as_ref().map_or(data_file.record_count(), |rows| rows.count()),
                 bytes: data_file.file_size_in_bytes(),
                 plan,
-                deleted_positions: Arc::new(
-                    deleted_positions.remove(data_file.file_path()).unwrap_or_default(),
-                ),
+                selected,
                 keys: Arc::new(keys),
             });
         }
@@ -393,7 +401,11 @@ impl IcebergTable {
             type_changes: Arc::clone(&self.type_changes),
             constants,
         };
-        let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
+        let mut source: Arc<dyn FileSource> = Arc::new(source);
+        if groups.iter().flat_map(FileGroup::iter).any(|file| file.extensions.is_some()) {
+            source = SelectingSource::around(source);
+        }
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, source)
             .with_file_groups(groups)
             .with_statistics(statistics)
             .with_projection_indices(projection)?
@@ -421,18 +433,19 @@ impl IcebergTable {
         tracing::debug!(files = total, read = data.len(), "planned a table scan");
 
         // Group files by the equality deletes that apply to them. Usually there is one group, with no deletes.
-        let mut groups: BTreeMap<Vec<usize>, Vec<(TableFile, Applicable)>> = BTreeMap::new();
-        for file in data {
+        let mut groups: BTreeMap<Vec<String>, Vec<(TableFile, Applicable)>> = BTreeMap::new();
+        for (file, applicable) in
+            deletes::applicable(&self.files, SnapshotFiles { data, ..all }, &self.metadata).await?
+        {
             check_format(&file)?;
-            let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
-            groups.entry(applicable.equality.clone()).or_default().push((file, applicable));
+            let equality =
+                applicable.equality.iter().map(|delete| delete.entry.file_path().to_owned()).collect();
+            groups.entry(equality).or_default().push((file, applicable));
         }
         let pushdown = Pushdown { condition: self.condition(state, filters), limit };
         let mut plans = Vec::new();
-        for (equality, files) in groups {
-            let equality: Vec<&TableFile> = equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
-            let scan =
-                self.scan_group(state, &wanted, pushdown.clone(), files, &all.deletes, &equality).await?;
+        for files in groups.into_values() {
+            let scan = self.scan_group(state, &wanted, pushdown.clone(), files).await?;
             plans.push(scan.without_deleted(wanted.len()).map_err(|e| from_datafusion(&e))?);
         }
         if plans.is_empty() {
@@ -448,42 +461,30 @@ impl IcebergTable {
         wanted: &[usize],
         pushdown: Pushdown,
         files: Vec<(TableFile, Applicable)>,
-        all_deletes: &[TableFile],
-        equality: &[&TableFile],
     ) -> Result<GroupScan> {
-        let positional: HashSet<usize> =
-            files.iter().flat_map(|(_, applicable)| applicable.position.iter().copied()).collect();
-        let positional: Vec<&TableFile> = positional.iter().filter_map(|i| all_deletes.get(*i)).collect();
-        positional
-            .iter()
-            .chain(equality)
-            .try_for_each(|file| encryption::check_file(file.entry.data_file()))?;
-        let deleted_positions = deletes::positions(&self.files, &positional).await?;
-
+        let equality = files.first().map_or(&[][..], |(_, applicable)| &applicable.equality);
         let mut partitioned = Vec::with_capacity(files.len());
         let mut locations = Vec::with_capacity(files.len());
         let mut constants = Constants::new();
         let mut rows = 0usize;
-        for (index, (file, _)) in files.iter().enumerate() {
+        for (index, (file, applicable)) in files.iter().enumerate() {
             let data_file = file.entry.data_file();
             let mut part = PartitionedFile::new(index.to_string(), data_file.file_size_in_bytes());
-            let mut live = usize::try_from(data_file.record_count()).unwrap_or(usize::MAX);
-            if let Some(deleted) =
-                deleted_positions.get(data_file.file_path()).filter(|deleted| !deleted.is_empty())
-            {
-                let plan = deletes::access_plan(&self.files, file, deleted).await?;
-                part = part.with_extensions(Arc::new(plan));
-                live = live.saturating_sub(deleted.len());
+            let mut live = data_file.record_count();
+            if let Some(selected) = &applicable.selected {
+                part = part.with_extensions(selected.clone());
+                live = selected.count();
             }
             let of_partition = self.partition_constants(file)?;
             if !of_partition.is_empty() {
                 constants.insert(index, of_partition);
             }
-            rows = rows.saturating_add(live);
+            rows = rows.saturating_add(usize::try_from(live).unwrap_or(usize::MAX));
             locations.push(data_file.file_path().to_owned());
             partitioned.push(part);
         }
-        let untouched = deleted_positions.is_empty() && equality.is_empty();
+        let untouched =
+            files.iter().all(|(_, applicable)| applicable.selected.is_none()) && equality.is_empty();
         let statistics = Statistics {
             num_rows: if equality.is_empty() { Precision::Exact(rows) } else { Precision::Inexact(rows) },
             total_byte_size: Precision::Inexact(self.decoded_bytes(wanted, &files, rows)),
@@ -503,7 +504,7 @@ impl IcebergTable {
             let plan = self
                 .scan_config(groups, readers, Some(wanted.to_vec()), pushdown, statistics, constants)
                 .map_err(error)?;
-            return Ok(GroupScan { plan, deleted_positions, keys: Vec::new() });
+            return Ok(GroupScan { plan, keys: Vec::new() });
         }
         let by_id: BTreeMap<i32, (String, DataType)> = self
             .columns
@@ -523,7 +524,7 @@ impl IcebergTable {
         let pushdown = Pushdown { limit: None, ..pushdown };
         let plan =
             self.scan_config(groups, readers, Some(read), pushdown, statistics, constants).map_err(error)?;
-        Ok(GroupScan { plan, deleted_positions, keys })
+        Ok(GroupScan { plan, keys })
     }
 
     /// Estimates the decoded size in bytes of some columns of the files from their stored size.
@@ -603,8 +604,19 @@ pub struct DataFileInfo {
     /// The row count, including rows that delete files have removed.
     pub rows: u64,
     pub bytes: u64,
-    /// Whether any rows may have been deleted.
-    pub has_deletes: bool,
+    pub file: TableFile,
+    /// The delete files that apply to it.
+    pub deletes: Vec<TableFile>,
+}
+
+impl DataFileInfo {
+    /// The number of rows that are not deleted, if the manifests prove it.
+    pub fn live_rows(&self) -> Option<u64> {
+        if self.deletes.is_empty() {
+            return Some(self.rows);
+        }
+        self.rows.checked_sub(deletes::cumulative(&self.deletes)?.entry.record_count())
+    }
 }
 
 /// Totals for some files of a table, for display.
@@ -648,13 +660,13 @@ pub(crate) struct FileScan {
     pub(crate) table_location: Arc<str>,
     /// Its data sequence number.
     pub(crate) sequence: i64,
-    /// Its row count and size in bytes.
+    /// The number of selected rows, and the size of the file in bytes.
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
     /// Returns the requested columns, then the key columns, for the rows that position deletes have not removed.
     pub(crate) plan: Arc<dyn ExecutionPlan>,
-    /// The deleted positions, ascending.
-    pub(crate) deleted_positions: Arc<Vec<u64>>,
+    /// Those rows; `None` means all.
+    pub(crate) selected: Option<Arc<SelectedRows>>,
     /// The keys of the equality deletes, which remove further rows.
     pub(crate) keys: Arc<Vec<KeySet>>,
 }
@@ -670,8 +682,6 @@ struct Pushdown {
 /// A scan of some files, to which equality deletes have not been applied yet.
 struct GroupScan {
     plan: Arc<dyn ExecutionPlan>,
-    /// The positions that the scan skips, by file.
-    deleted_positions: HashMap<String, Vec<u64>>,
     keys: Vec<KeySet>,
 }
 

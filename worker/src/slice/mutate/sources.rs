@@ -47,8 +47,7 @@ struct Translation {
 }
 
 pub(super) struct SourceTranslator {
-    store: ParquetFiles,
-    files: Vec<DataFileInfo>,
+    files: Vec<(ParquetFiles, DataFileInfo)>,
     /// By file index. Set once the footer has been read.
     translations: Vec<Option<Translation>>,
     numbers: HashMap<(JobId, u32), u32>,
@@ -63,20 +62,26 @@ impl SourceTranslator {
         registry: Arc<SegmentRegistry>,
         memory: MemoryReservation,
     ) -> Self {
-        let translations = files.iter().map(|_| None).collect();
-        Self { store, files, translations, numbers: HashMap::new(), registry, memory }
+        let mut translator =
+            Self { files: Vec::new(), translations: Vec::new(), numbers: HashMap::new(), registry, memory };
+        translator.add_files(store, files);
+        translator
     }
 
-    pub(super) fn store(&self) -> ParquetFiles {
-        self.store.clone()
+    /// Adds the files of a table, and returns the index of the first.
+    pub(super) fn add_files(&mut self, store: ParquetFiles, files: Vec<DataFileInfo>) -> u32 {
+        let first = self.files.len() as u32;
+        self.files.extend(std::iter::repeat(store).zip(files));
+        self.translations.resize_with(self.files.len(), || None);
+        first
     }
 
     /// Reads the footers of the files with these indexes, unless it already has.
     pub(super) async fn read_footers(&mut self, indexes: &[u32]) -> Result<()> {
         let is_unread = |index: &usize| matches!(self.translations.get(*index), Some(None));
         let read = |index: usize| {
-            let file = &self.files[index];
-            read_segments(self.store.clone(), file.location.clone(), file.bytes)
+            let (store, file) = &self.files[index];
+            read_segments(store.clone(), file.location.clone(), file.bytes)
                 .map_ok(move |segments| (index, segments))
         };
         let reads: Vec<_> = indexes.iter().map(|index| *index as usize).filter(is_unread).map(read).collect();
@@ -96,7 +101,7 @@ impl SourceTranslator {
         Ok(())
     }
 
-    fn number(&mut self, segment: &Segment) -> Result<u32> {
+    pub(super) fn number(&mut self, segment: &Segment) -> Result<u32> {
         let next = self.numbers.len() as u32;
         match self.numbers.entry((segment.job, segment.file)) {
             Entry::Occupied(known) => Ok(*known.get()),
@@ -125,7 +130,7 @@ impl SourceTranslator {
                     if stored.is_valid(row) && !segments.is_empty() =>
                 {
                     let record = segments.locate(stored.value(row), &mut segment);
-                    let record = record.context(|| format!("reading '{}'", self.files[file].location))?;
+                    let record = record.context(|| format!("reading '{}'", self.files[file].1.location))?;
                     sources.append_value(row_source::pack(numbers[segment], record));
                 }
                 _ => sources.append_null(),

@@ -16,7 +16,8 @@ use crate::syntax::{Parser, read_type, type_extent};
 
 const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
-                             CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA";
+                             CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA, WRITE_MODE, DELETE_MODE, UPDATE_MODE, \
+                             MERGE_MODE, DEFER_REWRITES";
 
 const OTHER_CONSTRAINTS: &str = "constraints other than [CONSTRAINT name] CHECK (…)";
 
@@ -342,13 +343,21 @@ impl<'a> Parser<'a> {
             return Err(self.at_token(Error::invalid(format!("option {name} is given twice")), token));
         }
         match name.as_str() {
-            "AUTO_OPTIMIZE" | "ENABLE_SCHEMA_EVOLUTION" | "RECOMPRESS" | "COMPRESS_METADATA" => {
+            "AUTO_OPTIMIZE"
+            | "ENABLE_SCHEMA_EVOLUTION"
+            | "RECOMPRESS"
+            | "COMPRESS_METADATA"
+            | "DEFER_REWRITES" => {
                 let on = value.as_bool(&name).map_err(|e| self.at_token(e, value_token))?;
                 Ok(Some((name.to_ascii_lowercase(), on.to_string())))
             }
             "LOAD_FORMAT" => {
                 let format = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;
                 Ok(Some((name.to_ascii_lowercase(), format.to_owned())))
+            }
+            "WRITE_MODE" | "DELETE_MODE" | "UPDATE_MODE" | "MERGE_MODE" => {
+                let mode = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;
+                Ok(Some((name.to_ascii_lowercase(), mode.to_ascii_lowercase().replace('-', "_"))))
             }
             "STORAGE_SERIALIZATION_POLICY" => {
                 let policy = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;

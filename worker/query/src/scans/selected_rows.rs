@@ -1,0 +1,225 @@
+//! Restricts the Parquet scan of a data file to some of its rows, by position.
+//!
+//! A plan holds at most a bitmap for each file. The reader's row selection is far larger, so it is built when the file is opened.
+
+use std::any::Any;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use datafusion::config::ConfigOptions;
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccessPlanFilter};
+use datafusion::datasource::physical_plan::{FileOpenFuture, FileOpener, FileScanConfig, FileSource};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result as DfResult;
+use datafusion::object_store::ObjectStore;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_plan::DisplayFormatType;
+use datafusion::physical_plan::filter_pushdown::FilterPushdownPropagation;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use parquet::arrow::arrow_reader::RowSelection;
+use stevedore_compute::error::to_datafusion;
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::Result;
+use tokio::sync::OnceCell;
+
+use super::deletes;
+use super::row_set::RowSet;
+use super::table_files::ParquetFiles;
+
+/// Ascending ranges of positions, none of them empty.
+pub(super) type Runs = Box<dyn Iterator<Item = Range<u64>> + Send>;
+
+#[derive(Debug)]
+pub(super) enum Rows {
+    Only(Arc<RowSet>),
+    Except(RowSet),
+    /// All but those in a [cumulative](deletes::cumulative) delete file, which is read when it is first needed.
+    ExceptFile(TableFile, OnceCell<RowSet>),
+}
+
+/// The rows of a data file that a scan returns.
+#[derive(Debug)]
+pub(crate) struct SelectedRows {
+    pub(super) store: ParquetFiles,
+    pub(super) data: TableFile,
+    pub(super) rows: Rows,
+}
+
+impl SelectedRows {
+    pub(super) fn count(&self) -> u64 {
+        let all = self.data.entry.record_count();
+        match &self.rows {
+            Rows::Only(rows) => rows.count(),
+            Rows::Except(deleted) => all.saturating_sub(deleted.count()),
+            Rows::ExceptFile(delete, _) => all.saturating_sub(delete.entry.record_count()),
+        }
+    }
+
+    pub(super) async fn runs(&self) -> Result<Runs> {
+        let deleted = match &self.rows {
+            Rows::Only(rows) => {
+                return Ok(Box::new(RowSet::clone(rows).into_positions().map(|row| row..row + 1)));
+            }
+            Rows::Except(deleted) => deleted,
+            Rows::ExceptFile(delete, read) => {
+                read.get_or_try_init(|| deletes::read_cumulative(&self.store, delete, &self.data)).await?
+            }
+        };
+        Ok(runs_between(deleted.clone()))
+    }
+
+    async fn access_plan(&self, part: &PartitionedFile) -> Result<ParquetAccessPlan> {
+        let footer = self.store.footer(self.data.entry.file_path(), self.data.entry.file_size_in_bytes());
+        let (footer, runs) = futures::try_join!(footer, self.runs())?;
+        let mut groups = RowGroupAccessPlanFilter::new(ParquetAccessPlan::new_all(footer.num_row_groups()));
+        if let Some(range) = &part.range {
+            groups.prune_by_range(footer.row_groups(), range);
+        }
+        let sizes = footer.row_groups().iter().map(|group| u64::try_from(group.num_rows()).unwrap_or(0));
+        Ok(select(groups.build(), sizes, runs))
+    }
+}
+
+/// The last run has no end.
+pub(super) fn runs_between(deleted: RowSet) -> Runs {
+    let mut next = 0;
+    let before = move |row: u64| std::mem::replace(&mut next, row.saturating_add(1))..row;
+    Box::new(deleted.into_positions().chain([u64::MAX]).map(before).filter(|run| !run.is_empty()))
+}
+
+fn select(
+    mut plan: ParquetAccessPlan,
+    group_sizes: impl Iterator<Item = u64>,
+    runs: Runs,
+) -> ParquetAccessPlan {
+    let (mut runs, mut start) = (runs.peekable(), 0_u64);
+    for (index, rows) in group_sizes.enumerate() {
+        let end = start.saturating_add(rows);
+        let within = std::iter::from_fn(|| {
+            let run = runs.peek_mut().filter(|run| run.start < end)?;
+            let part = (run.start - start) as usize..(run.end.min(end) - start) as usize;
+            run.start = end;
+            runs.next_if(Range::is_empty);
+            Some(part)
+        });
+        let is_read = plan.should_scan(index);
+        let selection = RowSelection::from_consecutive_ranges(within.filter(|_| is_read), rows as usize);
+        if !selection.selects_any() {
+            plan.skip(index);
+        } else if selection.skipped_row_count() > 0 {
+            plan.scan_selection(index, selection);
+        }
+        start = end;
+    }
+    plan
+}
+
+/// A Parquet source whose files may have [`SelectedRows`] as their extension.
+pub(super) struct SelectingSource(Arc<dyn FileSource>);
+
+impl SelectingSource {
+    pub(super) fn around(source: Arc<dyn FileSource>) -> Arc<dyn FileSource> {
+        Arc::new(Self(source))
+    }
+}
+
+impl FileSource for SelectingSource {
+    fn create_file_opener(
+        &self,
+        store: Arc<dyn ObjectStore>,
+        config: &FileScanConfig,
+        partition: usize,
+    ) -> DfResult<Arc<dyn FileOpener>> {
+        // DataFusion forgets the row selection when it prunes row groups by a limit. The stream of files still applies the limit.
+        let mut config = config.clone();
+        config.limit = None;
+        Ok(Arc::new(SelectingOpener(self.0.create_file_opener(store, &config, partition)?)))
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn table_schema(&self) -> &TableSchema {
+        self.0.table_schema()
+    }
+
+    fn with_batch_size(&self, batch_size: usize) -> Arc<dyn FileSource> {
+        Self::around(self.0.with_batch_size(batch_size))
+    }
+
+    fn filter(&self) -> Option<Arc<dyn PhysicalExpr>> {
+        self.0.filter()
+    }
+
+    fn projection(&self) -> Option<&ProjectionExprs> {
+        self.0.projection()
+    }
+
+    fn metrics(&self) -> &ExecutionPlanMetricsSet {
+        self.0.metrics()
+    }
+
+    fn file_type(&self) -> &str {
+        self.0.file_type()
+    }
+
+    fn fmt_extra(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        self.0.fmt_extra(format, f)
+    }
+
+    fn try_pushdown_filters(
+        &self,
+        filters: Vec<Arc<dyn PhysicalExpr>>,
+        config: &ConfigOptions,
+    ) -> DfResult<FilterPushdownPropagation<Arc<dyn FileSource>>> {
+        let mut pushed = self.0.try_pushdown_filters(filters, config)?;
+        pushed.updated_node = pushed.updated_node.map(Self::around);
+        Ok(pushed)
+    }
+
+    fn try_pushdown_projection(&self, projection: &ProjectionExprs) -> DfResult<Option<Arc<dyn FileSource>>> {
+        Ok(self.0.try_pushdown_projection(projection)?.map(Self::around))
+    }
+}
+
+struct SelectingOpener(Arc<dyn FileOpener>);
+
+impl FileOpener for SelectingOpener {
+    fn open(&self, file: PartitionedFile) -> DfResult<FileOpenFuture> {
+        let Some(Ok(rows)) = file.extensions.clone().map(|rows| rows.downcast::<SelectedRows>()) else {
+            return self.0.open(file);
+        };
+        let opener = Arc::clone(&self.0);
+        Ok(Box::pin(async move {
+            let plan = rows.access_plan(&file).await.map_err(to_datafusion)?;
+            opener.open(file.with_extensions(Arc::new(plan)))?.await
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::datasource::physical_plan::parquet::RowGroupAccess::{Scan, Selection, Skip};
+    use parquet::arrow::arrow_reader::RowSelector;
+
+    use super::*;
+
+    #[test]
+    fn deleted_positions_become_a_selection_of_each_row_group() {
+        let runs = runs_between(RowSet::from_iter([0, 3, 4, 6, 13]));
+        let plan = select(
+            ParquetAccessPlan::new(vec![Scan, Scan, Skip, Scan, Scan]),
+            [3, 2, 4, 2, 3].into_iter(),
+            runs,
+        );
+        let (one, two) = (RowSelector::skip(1), RowSelector::select(2));
+        assert_eq!(
+            plan.inner(),
+            [Selection(vec![one, two].into()), Skip, Skip, Scan, Selection(vec![two, one].into())]
+        );
+    }
+}

@@ -1,0 +1,203 @@
+//! Removes the changed rows from their data files, by delete files or by copying the other rows.
+
+use std::sync::Arc;
+
+use arrow::array::AsArray;
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::Schema;
+use futures::{StreamExt, TryStreamExt, stream};
+use iceberg::spec::{PartitionField, TableMetadata, Transform};
+use stevedore_files::write::{BatchSink, DeletedRows};
+use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
+use stevedore_proto::v1::{DeleteFiles, QuerySpec, Relation, SliceSpec, TableScan, TableTarget, relation};
+use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::row_set::RowSet;
+use stevedore_query::scans::source_columns::CONCURRENT_FOOTERS;
+use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
+use stevedore_types::schema::{TableSchema, checks};
+use stevedore_types::{Error, Result};
+
+use super::Mutated;
+use super::row_changes::{Purpose, RowChanges};
+use crate::slice::insert::Insert;
+use crate::slice::lineage::Lineage;
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
+use crate::transform::Checks;
+
+/// Rewriting a smaller file once costs less than opening its delete file in every scan.
+pub(super) const SMALL_FILE_BYTES: u64 = 1 << 20;
+const RELATION: &str = "__rel_0";
+
+/// Whether a file that loses `changed` more rows gets a delete file.
+fn gets_delete_file(file: &DataFileInfo, changed: u64, mode: DeleteFiles) -> bool {
+    let deleted =
+        file.deletes.iter().map(|delete| delete.entry.record_count()).fold(changed, u64::saturating_add);
+    let pays = match mode {
+        DeleteFiles::Never => false,
+        DeleteFiles::IfCheaper => file.bytes >= SMALL_FILE_BYTES && deleted <= file.rows / ROWS_PER_DELETE,
+        DeleteFiles::Always => deleted < file.rows,
+    };
+    // It could not supersede a delete file that also covers other data files.
+    pays && changed > 0 && file.deletes.iter().all(|delete| delete.only_data_file().is_some())
+}
+
+/// Readers match delete files by partition, whose values may be lost if a field's transform or column is unknown.
+fn has_known_partition(file: &DataFileInfo, table: &TableMetadata) -> bool {
+    let is_known = |field: &PartitionField| {
+        field.transform != Transform::Unknown && table.current_schema().field_by_id(field.source_id).is_some()
+    };
+    table.partition_spec_by_id(file.file.spec_id).is_some_and(|spec| spec.fields().iter().all(is_known))
+}
+
+async fn all_deleted(table: &IcebergTable, file: &DataFileInfo, changed: RowSet) -> Result<DeletedRows> {
+    let rows = table.deleted_positions(file).await?.union(&changed);
+    Ok(DeletedRows { data_file: file.location.clone(), positions: Box::new(rows.into_positions()) })
+}
+
+impl SliceRunner {
+    /// Writes what remains to be written once all changed rows are known.
+    pub(super) async fn finish_changes(
+        &self,
+        mut changes: RowChanges,
+        spec: &SliceSpec,
+        table: &TableSchema,
+        sink: &mut dyn BatchSink,
+        counters: &SliceCounters,
+    ) -> Result<Mutated, SliceFailure> {
+        if spec.delete_files() != DeleteFiles::Never {
+            self.write_deletes(&mut changes, spec.delete_files(), sink).await?;
+        }
+        // The slices of a conversion may read different snapshots, so its commit must learn which deletes they applied.
+        // Coordinators expect them from feature level 3, which unlisted columns imply.
+        if changes.purpose == Purpose::ConvertColumns && spec.unlisted_columns {
+            let applied = changes
+                .files
+                .iter()
+                .flat_map(|file| &file.deletes)
+                .filter(|delete| delete.only_data_file().is_some());
+            changes.done.removed.extend(applied.map(|delete| delete.entry.file_path().to_owned()));
+        }
+        Ok(self.copy_staying(changes, spec, table, sink, counters).await?.finish())
+    }
+
+    /// Takes the files that get a delete file out of `changes`.
+    async fn write_deletes(
+        &self,
+        changes: &mut RowChanges,
+        mode: DeleteFiles,
+        sink: &mut dyn BatchSink,
+    ) -> Result<()> {
+        let table = self.engine.table(&changes.scan).await?;
+        let (metadata, mut reads) = (table.metadata(), Vec::new());
+        for (index, rows) in std::mem::take(&mut changes.marks) {
+            match changes.files.get(index as usize) {
+                Some(file)
+                    if gets_delete_file(file, rows.count(), mode) && has_known_partition(file, &metadata) =>
+                {
+                    reads.push(all_deleted(&table, file, rows));
+                }
+                _ => _ = changes.marks.insert(index, rows),
+            }
+        }
+        let mut reads = stream::iter(reads).buffered(CONCURRENT_FOOTERS);
+        while let Some(rows) = reads.try_next().await? {
+            sink.write_deletes(rows).await?;
+        }
+        Ok(())
+    }
+
+    /// The constraints on the columns that ALTER TABLE converts. Other values only move, so they stay even if another engine has
+    /// written them in violation of a constraint.
+    async fn checks_of_converted(
+        &self,
+        changes: &RowChanges,
+        target: &TableTarget,
+        table: &TableSchema,
+    ) -> Result<Checks> {
+        if changes.purpose != Purpose::ConvertColumns {
+            return Ok(Checks::default());
+        }
+        let old = self.engine.table(&changes.scan).await?.metadata();
+        let mut checks = checks::applicable(&target.properties, table)?;
+        checks.retain(|check| {
+            check.columns.iter().any(|column| old.current_schema().field_by_id(column.id).is_none())
+        });
+        self.compile_checks(checks, table).await
+    }
+
+    /// Writes the unchanged rows of the affected files.
+    async fn copy_staying(
+        &self,
+        mut changes: RowChanges,
+        spec: &SliceSpec,
+        table: &TableSchema,
+        sink: &mut dyn BatchSink,
+        counters: &SliceCounters,
+    ) -> Result<RowChanges, SliceFailure> {
+        let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
+        let checks = self.checks_of_converted(&changes, target, table).await?;
+        let files = changes.to_copy();
+        if files.is_empty() {
+            return Ok(changes);
+        }
+        if let Some(sources) = &mut changes.sources {
+            sources.read_footers(&files).await?;
+        }
+        let scan = TableScan { files, loads: Vec::new(), ..changes.scan.clone() };
+        let relation = relation::Relation::Table(scan);
+        let copy = QuerySpec {
+            sql: format!("SELECT * FROM \"{RELATION}\""),
+            relations: vec![Relation { name: RELATION.to_owned(), relation: Some(relation) }],
+            settings: spec.settings.clone(),
+            traceparent: spec.traceparent.clone(),
+            ..QuerySpec::default()
+        };
+        let mut planned = self.engine.plan_on(&copy, changes.store.clone()).await?;
+        if changes.purpose == Purpose::Compact {
+            let metadata = self.engine.table(&changes.scan).await?.metadata();
+            planned = planned.sorted_by(|rows| sort_order::keys(&metadata, rows))?;
+        }
+        // The row numbering columns come last.
+        let width = planned.schema().fields().len().saturating_sub(Number::ALL.len());
+        let kept: Vec<_> = planned.schema().fields().iter().take(width).cloned().collect();
+        let all = Insert::compile(
+            &self.engine,
+            &copy.settings,
+            target,
+            table,
+            &Arc::new(Schema::new(kept)),
+            "the table",
+        )?;
+        let (all, changes, origins) =
+            (Arc::new(all.lossless().with_checks(checks)), Arc::new(changes), planned.origins());
+        let mut rows = self.engine.execute(planned).await?;
+        let mut seen = 0;
+        while let Some(batch) = rows.next().await {
+            let batch = batch?;
+            let (all, changes, origins) = (all.clone(), changes.clone(), origins.clone());
+            let first = seen;
+            let keep = move || {
+                let (columns, numbers) = batch.columns().split_at(width);
+                let [file, row, stored, lineage @ ..] = numbers else {
+                    return Err(missing("its row numbers"));
+                };
+                let staying = changes.staying(file.as_primitive(), row.as_primitive());
+                let sources = changes
+                    .sources
+                    .as_ref()
+                    .map(|sources| sources.translate(file, stored, &staying))
+                    .transpose()?;
+                let lineage = Lineage::of(lineage)?.filter(&staying)?;
+                let columns: Vec<usize> = (0..columns.len()).collect();
+                let staying = filter_record_batch(&batch.project(&columns)?, &staying)?;
+                lineage.append_to(&all.apply(&staying, first)?, &origins, sources)
+            };
+            let staying = self.resources.cpu.run(keep).await?;
+            seen += staying.num_rows() as u64;
+            self.take(staying, sink, counters).await?;
+        }
+        drop(rows);
+        Arc::into_inner(changes)
+            .ok_or_else(|| Error::internal("the changes of a slice are still in use").into())
+    }
+}
