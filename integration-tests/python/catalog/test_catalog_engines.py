@@ -119,6 +119,16 @@ class Database:
         self.rows("ALTER TABLE t SET OPTIONS (COMPRESS_METADATA = TRUE)")
         assert self.table().metadata_location.endswith(".gz.metadata.json")
 
+    def create_with_delete_files(self):
+        """Returns the rows of a new table `t`, in which a delete file has superseded another."""
+        options = "WRITE_MODE = MERGE_ON_READ DEFER_REWRITES = TRUE AUTO_OPTIMIZE = FALSE"
+        self.rows(f"CREATE TABLE t (id BIGINT, city VARCHAR) {options}")
+        self.copy(1, 2, 3, 4, 5)
+        self.rows("DELETE FROM t WHERE id = 4")
+        self.rows("UPDATE t SET id = 6, city = 'c6' WHERE id = 1")
+        assert self.table().current_snapshot().summary["total-position-deletes"] == "2"
+        return cities(2, 3, 5, 6)
+
     def directory(self):
         """The table's local directory, once its version hint is current."""
         table = self.table()
@@ -299,6 +309,14 @@ def test_row_changes_alternate_with_those_of_stevedore(db, kind, engine):
     assert db.rows(f"SELECT * FROM t AT (SNAPSHOT => '{deleted}')") == cities(2, 3, 4)
     version = f"AT (VERSION => {loaded})" if kind == "duckdb" else f"FOR VERSION AS OF {loaded}"
     assert sorted(engine.rows(f"SELECT * FROM t {version}")) == cities(1, 2, 3, 4)
+
+
+@sql_engines
+def test_both_write_position_deletes_for_one_data_file(db, engine):
+    db.check(db.create_with_delete_files(), engine)
+    engine.rows("DELETE FROM t WHERE id = 2")
+    db.rows("DELETE FROM t WHERE id = 5")
+    db.check(cities(3, 6), engine)
 
 
 @sql_engines

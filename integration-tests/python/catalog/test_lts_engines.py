@@ -120,6 +120,11 @@ def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, moto):
     db.check_both(cities(1, 2, 3, 4))
 
 
+def test_position_deletes_are_applied(db):
+    db.check_both(db.create_with_delete_files())
+    assert db.theirs("SELECT count(*) FROM {t}") == [[4]]
+
+
 def test_writes_between_loads(db, kind):
     db.rows("CREATE TABLE t (id BIGINT, city VARCHAR) AUTO_OPTIMIZE = FALSE")
     db.rows("CREATE STREAM appended ON TABLE t")

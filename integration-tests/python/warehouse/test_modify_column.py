@@ -65,3 +65,24 @@ def test_a_concurrent_schema_change_wins(leader, table):
     with fails("another statement changed the table's columns"), before_commit(leader, table):
         table.sql("ALTER TABLE {t} ADD COLUMN note VARCHAR")
     assert ids(table) == (pa.int64(), [1, 2, 3, 4])
+
+
+@pytest.mark.parametrize(
+    ("statement", "pause", "left"),
+    [(WIDEN, "commit-column-rewrite", [3, 4]), ("DELETE FROM {t} WHERE id = 3", "lease", [4])],
+)
+def test_concurrent_position_deletes_are_kept(leader, table, statement, pause, left):
+    table.sql("UPDATE {t} SET v = 0")
+    table.sql("OPTIMIZE TABLE {t} COMPACT")
+    table.sql("ALTER TABLE {t} SET OPTIONS (WRITE_MODE = MERGE_ON_READ, DEFER_REWRITES = TRUE, AUTO_OPTIMIZE = FALSE)")
+    table.sql("DELETE FROM {t} WHERE id = 1")
+    with leader.connect() as connection:
+        run(connection, "BEGIN")
+        run(connection, f"DELETE FROM {table.name} WHERE id = 2")
+        with leader.pause(pause) as wait_for_arrival:
+            result = in_background(table.sql, statement)
+            wait_for_arrival()
+            run(connection, "COMMIT")
+            assert table.iceberg().current_snapshot().summary["added-position-deletes"] == "2"
+    result()
+    assert ids(table)[1] == left
