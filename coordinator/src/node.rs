@@ -273,6 +273,7 @@ impl Coordinator {
                     .map(drop)
             });
         tasks.spawn(timeouts.map(Ok));
+        tasks.spawn(stevedore_jobs::keyed::driver::run(context.clone(), shutdown.clone()).map(Ok));
         let driving = driver.clone().run(shutdown.clone());
         tasks.spawn(async move {
             driving.await;

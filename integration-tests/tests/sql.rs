@@ -48,6 +48,11 @@ async fn delete_update_and_merge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn keyed_tables() {
+    run_folder("keyed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn transactions() {
     run_folder("transactions").await;
 }

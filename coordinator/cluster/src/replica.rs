@@ -15,6 +15,7 @@ use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{Command, Envelope};
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
+use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::PipeCommand;
 use stevedore_state::result::CommandResult;
@@ -365,6 +366,9 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     matches!(
         command,
         Command::Stream(_)
+            | Command::Keyed(
+                KeyedCommand::Create { .. } | KeyedCommand::SetOptions { .. } | KeyedCommand::Detach { .. }
+            )
             | Command::Pipe(
                 PipeCommand::Create { .. } | PipeCommand::Alter { .. } | PipeCommand::Drop { .. }
             )

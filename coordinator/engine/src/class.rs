@@ -2,15 +2,17 @@
 //!
 //! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
-use stevedore_parser::ast::{AnalyzedQuery, CatalogStatement, CopyInto, Mutation, PipeStatement, Statement};
+use stevedore_parser::ast::{
+    AnalyzedQuery, CatalogStatement, CopyInto, KeyedAction, Mutation, PipeStatement, Statement,
+};
 
 use crate::columns::pipes::{FILES_ADOPTED, FILES_QUEUED, PIPES};
 use crate::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
-    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, REPLACE, REVERT, ROLES,
-    SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK,
-    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VIEWS, WAREHOUSES, grant_columns,
-    mutation_columns, unload_columns,
+    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REFRESH, REMOVED, REPLACE, REVERT,
+    ROLES, SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK,
+    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VERIFY_KEYED, VIEWS, WAREHOUSES,
+    grant_columns, mutation_columns, unload_columns,
 };
 use crate::results::Columns;
 
@@ -86,6 +88,8 @@ impl<'a> Class<'a> {
             Statement::Unset { names, .. } => names.is_empty(),
             // Their results are in the transaction's record.
             Statement::Transaction(_) => false,
+            // Repeating it is harmless.
+            Statement::Keyed(keyed) if matches!(keyed.action, KeyedAction::Refresh { .. }) => false,
             other => matches!(Class::of(other), Class { is_job: false, joins: Joins::Never, .. }),
         }
     }
@@ -109,6 +113,13 @@ impl<'a> Class<'a> {
             Statement::CopyIntoTable(_) => job(ResultKind::RowsAndChanges(COPY_INTO), Joins::WithTables),
             Statement::ExplainCopy { .. } => listing(EXPLAIN_COPY),
             Statement::Verify { .. } => listing(VERIFY),
+            Statement::Keyed(keyed) => match keyed.action {
+                KeyedAction::Verify => listing(VERIFY_KEYED),
+                KeyedAction::Refresh { .. } => command(ResultKind::RowsAndChanges(REFRESH)),
+                KeyedAction::Create(_) | KeyedAction::Set(_) | KeyedAction::Detach => {
+                    command(ResultKind::Nothing)
+                }
+            },
             Statement::Revert(revert) | Statement::RevertDeliveries(revert, _) if revert.dry_run => {
                 listing(REVERT)
             }

@@ -14,6 +14,7 @@ use crate::listing::definitions::{show_create_stage, show_create_task};
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::TableEdit;
+use crate::statements::keyed::KeyedStatements;
 
 /// For large futures. Without optimization, each arm of `dispatch` would reserve stack for its own, over 1 MiB in all.
 fn on_heap<F: Future>(start: impl FnOnce() -> F) -> Pin<Box<F>> {
@@ -84,6 +85,7 @@ impl Engine {
                 on_heap(|| self.create_table_as(handle, &create)).await
             }
             Statement::CreateTable(create) => on_heap(|| self.create_table(handle, &create)).await,
+            Statement::Keyed(keyed) => on_heap(|| KeyedStatements { engine: self, handle }.run(&keyed)).await,
             Statement::DropTable { table, if_exists } => {
                 let (database, name) = qualified(handle, &table);
                 self.proposer.command(handle, Command::DropTable { database, name, if_exists }).await

@@ -17,6 +17,7 @@ use crate::core::Engine;
 use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
+use crate::statements::keyed::KeyedStatements;
 
 /// Whether the statement itself is at fault, so that its retries should fail in the same way.
 fn is_final(error: &Error) -> bool {
@@ -86,6 +87,7 @@ impl Engine {
             }
             (Statement::Pipe(PipeStatement::Queue { .. }), _) => self.queued_files(handle).await,
             (Statement::AdoptFiles(_), _) => crate::statements::adopt::result(0),
+            (Statement::Keyed(_), first) => KeyedStatements { engine: self, handle }.build(first).await,
             (Statement::CreateToken(create), first) => repeated_token(create, &first),
             // The first run may have been interrupted before it deleted the files.
             (_, CommandResult::StageDropped { stage: Some(stage), internal: true }) => {

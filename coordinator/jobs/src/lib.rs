@@ -7,6 +7,7 @@
 
 mod compat;
 pub mod constraints;
+pub mod keyed;
 pub mod loads;
 pub mod maintenance;
 pub mod planner;

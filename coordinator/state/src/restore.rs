@@ -17,6 +17,7 @@ use crate::catalog::{self, Table, objects, tables, views};
 use crate::changes::{NewTable, TableContents};
 use crate::external_catalogs::{self, Link};
 use crate::jobs::{self, trim};
+use crate::keyed::{self, KeyedTable};
 use crate::ledger::aliases::Aliases;
 use crate::ledger::{
     Checksums, JobFacts, LoadDetails, LoadId, LoadOutcome, LoadedBy, PastLoad, Rejection, Removal,
@@ -110,6 +111,7 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
         for id in jobs::live_jobs(writes.view())? {
             // A committed job continues purging.
             if let Some(job) = jobs::job(writes.view(), id)?.filter(|job| job.phase.is_loading()) {
+                keyed::after_job(writes, &job)?;
                 trim::forget_live(writes, &job)?;
             }
         }
@@ -468,6 +470,21 @@ pub fn set_pipe_paused(
 #[doc(hidden)]
 pub fn drop_pipe(view: &dyn ReadView, now_ms: UnixMillis, pipe: &Pipe) -> Result<WriteBatch> {
     written(view, now_ms, |writes| pipes::restore::remove(writes, pipe))
+}
+
+#[doc(hidden)]
+pub fn put_keyed(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: &KeyedTable,
+    offset: Option<i64>,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| keyed::restore(writes, table, offset))
+}
+
+#[doc(hidden)]
+pub fn detach_keyed(view: &dyn ReadView, now_ms: UnixMillis, table: &KeyedTable) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| keyed::remove(writes, table))
 }
 
 /// Replays a consumption, if the stream is still at the offset where it started.

@@ -51,13 +51,16 @@ pub fn require_worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<
     }
 }
 
-/// Describes a task, pipe or live job that prevents the group from being removed, whether or not it has workers.
+/// Describes a task, pipe, keyed table or live job that prevents the group from being removed, whether or not it has workers.
 pub fn user_of(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<String>> {
     if let Some(task) = tasks::tasks(view)?.iter().find(|task| task.definition.warehouse == *group) {
         return Ok(Some(format!("task '{}' names it", task.name)));
     }
     if let Some(pipe) = pipes(view)?.iter().find(|pipe| pipe.definition.warehouse == *group) {
         return Ok(Some(format!("pipe '{}' uses it", pipe.name)));
+    }
+    if crate::keyed::keyed_tables(view)?.iter().any(|keyed| keyed.options.warehouse == *group) {
+        return Ok(Some("a keyed table uses it".to_owned()));
     }
     for id in jobs::live_jobs(view)? {
         if jobs::job(view, id)?.is_some_and(|job| job.group == *group) {

@@ -12,6 +12,7 @@ use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use stevedore_jobs::maintenance::descriptions::Description;
+use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, Pipe, PipeDefinition, PipeId};
 use stevedore_state::streams::{self, Stream};
@@ -44,6 +45,8 @@ pub(crate) struct Checkpoint {
     /// From feature level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pipes: Option<Vec<PipeState>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keyed: Vec<KeyedState>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +65,31 @@ pub(crate) struct StreamState {
     /// Tables that are newer than a backup get new ids when it is restored.
     pub(crate) table_uuid: Option<Uuid>,
     pub(crate) stream: Stream,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyedState {
+    pub(crate) name: String,
+    pub(crate) uuid: Uuid,
+    pub(crate) change_uuid: Uuid,
+    pub(crate) keyed: KeyedTable,
+    pub(crate) offset: Option<i64>,
+    /// The table's snapshot and schema at that offset.
+    pub(crate) version: (Option<i64>, i32),
+}
+
+impl KeyedState {
+    fn of(view: &dyn ReadView, keyed: KeyedTable) -> Result<Self> {
+        let table = keyed::record(view, keyed.table)?;
+        Ok(Self {
+            name: keyed::full_name(view, table.id)?,
+            uuid: table.uuid,
+            change_uuid: keyed::record(view, keyed.definition.change_table)?.uuid,
+            offset: keyed.offset(view)?,
+            version: (table.snapshot_id, table.schema_id),
+            keyed,
+        })
+    }
 }
 
 /// Has no statement: a checkpoint is neither encrypted nor authenticated.
@@ -118,6 +146,10 @@ impl Checkpoint {
             live_jobs: jobs::live_jobs(view)?.into_iter().collect(),
             tables,
             streams,
+            keyed: keyed::keyed_tables(view)?
+                .into_iter()
+                .map(|keyed| KeyedState::of(view, keyed))
+                .collect::<Result<_>>()?,
             pipes: pipes.map(|pipes| pipes.iter().map(PipeState::of).collect::<Result<_>>()).transpose()?,
         })
     }
@@ -128,6 +160,7 @@ impl Checkpoint {
             new == old || (new.has_pipe && old.has_pipe && new.description == old.description)
         };
         (self.tables.len(), &self.streams, &self.pipes) == (old.tables.len(), &old.streams, &old.pipes)
+            && self.keyed == old.keyed
             && self.tables.iter().zip(&old.tables).all(is_alike)
     }
 
@@ -198,6 +231,7 @@ mod tests {
             tables: Vec::new(),
             streams: Vec::new(),
             pipes: None,
+            keyed: Vec::new(),
         };
         for (founder, applied, time) in [("new", 10, 1), ("new", 9, 2), ("lost", 500, 3)] {
             warehouse.put(&path(founder, applied), taken_on(time).encode().unwrap()).await.unwrap();

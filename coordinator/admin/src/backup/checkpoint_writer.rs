@@ -181,7 +181,10 @@ impl Writer {
         let (now, pause) = (Instant::now(), MIN_INTERVAL.max(took * PAUSE_FACTOR));
         self.next_write = self.next_write.clamp(now.checked_sub(BURST).unwrap_or(now), now) + pause;
         if self.written.as_ref().is_some_and(|old| {
-            old.tables == new.tables && old.streams == new.streams && old.pipes == new.pipes
+            old.tables == new.tables
+                && old.streams == new.streams
+                && old.pipes == new.pipes
+                && old.keyed == new.keyed
         }) {
             return Ok(true);
         }

@@ -7,6 +7,7 @@
 //! creating a store if rows could be lost or duplicated and the operator has not accepted that.
 
 mod external;
+mod keyed;
 mod loads;
 mod opening;
 mod pipes;
@@ -197,6 +198,7 @@ pub async fn restore_and_report(
     let streams = streams.restore(&mut restored.gaps).await?;
     let streams = streams.iter().filter(|stream| !streams_before.contains(stream)).count();
     let mut warnings = accept(options, restored.unconfirmed, restored.gaps)?;
+    keyed::restore(&seed, &checkpoint.keyed, &restored.ids, now_ms, &mut warnings)?;
     let latest_pipes = checkpoint.pipes.as_deref().filter(|_| has_checkpoint);
     let pipes = pipes::restore(&seed, latest_pipes, now_ms, &mut warnings)?;
 

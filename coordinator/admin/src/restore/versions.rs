@@ -275,6 +275,7 @@ mod tests {
             tables: Vec::new(),
             streams: Vec::new(),
             pipes: None,
+            keyed: Vec::new(),
         };
         let is_decided = |jobs: &[JobId], updated_ms| {
             Version { jobs: jobs.to_vec(), ..version("b", "a", updated_ms) }.is_decided_by(&checkpoint)

@@ -66,6 +66,9 @@ const EXAMPLES: &[&str] = &[
     "CREATE OR REPLACE TABLE t AS SELECT 1",
     "DROP TABLE t",
     "CREATE TABLE n FROM ICEBERG 'm.json'",
+    "CREATE TABLE n FROM CHANGES t ON (a)",
+    "ALTER TABLE t REFRESH",
+    "ALTER TABLE t DETACH CHANGES",
     "UNDROP TABLE n",
     "TRUNCATE TABLE t",
     "RENAME TABLE t TO n",
@@ -300,6 +303,7 @@ fn number(statement: &Statement) -> usize {
         Statement::CreateEventSource { .. } => 98,
         Statement::AlterEventSource { .. } => 99,
         Statement::Pipe(_) | Statement::AdoptFiles(_) => 100,
+        Statement::Keyed(_) => 101,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -576,7 +580,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 101, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 102, "a statement with a new number has no example");
 }
 
 #[test]

@@ -22,12 +22,12 @@ use std::sync::Arc;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_parser::ast::{GrantedOn, ObjectRef, PipeStatement, Statement};
+use stevedore_parser::ast::{GrantedOn, KeyedAction, ObjectRef, PipeStatement, Statement};
 use stevedore_state::accounts::sponsors::require_for_stage;
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
 use stevedore_state::pipes::require_pipe;
 use stevedore_state::view::ReadView;
-use stevedore_state::{catalog, external_catalogs, streams, tasks};
+use stevedore_state::{catalog, external_catalogs, keyed, streams, tasks};
 use stevedore_tables::stores::Stores;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
@@ -73,6 +73,9 @@ fn nothing() -> Statement {
 fn runs_on_workers(statement: &Statement) -> bool {
     if let Statement::Pipe(create @ PipeStatement::Create(_)) = statement {
         return create.warehouse().is_none();
+    }
+    if let Statement::Keyed(keyed) = statement {
+        return matches!(keyed.action, KeyedAction::Create(_) | KeyedAction::Verify);
     }
     let class = Class::of(statement);
     let asks = matches!(
@@ -179,13 +182,15 @@ impl Check<'_> {
         }
     }
 
-    /// A view, task or pipe runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
+    /// A user who transfers an object that runs with its owner's privileges must have the new owner's privileges.
     fn acting_as(&self, on: &On, owner: &Grantee) -> Result<()> {
         let rights = self.rights;
         for FoundObject { object, name, .. } in find(&**rights.view(), self.handle, on)? {
-            if !rights.includes(owner)
-                && matches!(object, Object::View(_) | Object::Task(_) | Object::Pipe(_))
-            {
+            let runs_as_owner = match object {
+                Object::Table(id) => keyed::keyed_table(&**rights.view(), id)?.is_some(),
+                _ => matches!(object, Object::View(_) | Object::Task(_) | Object::Pipe(_)),
+            };
+            if runs_as_owner && !rights.includes(owner) {
                 let (who, kind) = (rights.shown(), object.kind().as_str());
                 let error = Error::denied(format!(
                     "{who} may not transfer {kind} '{name}' to {owner}, because it would run with that \

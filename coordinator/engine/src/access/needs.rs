@@ -3,9 +3,9 @@
 
 use stevedore_parser::ast::{
     AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
-    CreateMode, FunctionArg, GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef,
-    PipeOption, PipeStatement, RelationRef, RelationTarget, Statement, StreamStart, TableFunction,
-    TaskOptions,
+    CreateMode, FunctionArg, GivenName, Granted, GrantedOn, KeyedAction, KeyedOption, KeyedStatement,
+    LocationRef, MergeAction, Mutation, ObjectRef, PipeOption, PipeStatement, RelationRef, RelationTarget,
+    Statement, StreamStart, TableFunction, TaskOptions,
 };
 use stevedore_parser::catalog_options::CONNECTION_NAME;
 use stevedore_parser::connection::StorageType;
@@ -148,6 +148,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             create.like.iter().for_each(|like| needs.relation(P::Select, like));
             create.as_query.iter().for_each(|query| needs.query(query));
         }
+        Statement::Keyed(statement) => needs.keyed(statement),
         Statement::CreateView(create) => {
             needs.on(P::Create, On::DatabaseOf(create.view.clone()));
             needs.replacing(create.mode, P::Drop, || On::Relation(create.view.clone()));
@@ -477,6 +478,34 @@ impl Needs {
                 PipeOption::Warehouse(name) => self.warehouse(name),
                 PipeOption::Integration(Some(name)) => self.0.push(Need::Events(name.clone())),
                 PipeOption::ErrorIntegration(Some(name)) => self.0.push(Need::Alerts(name.clone())),
+                _ => {}
+            }
+        }
+    }
+
+    /// A statement that does not name the change table checks the privileges on it itself.
+    fn keyed(&mut self, KeyedStatement { table, if_exists, action }: &KeyedStatement) {
+        use Privilege as P;
+        let on = On::Relation(table.clone());
+        match action {
+            KeyedAction::Create(create) => {
+                self.on(P::Create, On::DatabaseOf(table.clone()));
+                self.replacing(create.table.mode, P::Drop, || on);
+                self.relation(P::Select, &create.changes);
+                // A keyed table restricts what can be done with its change table.
+                self.relation(P::Alter, &create.changes);
+            }
+            KeyedAction::Refresh { .. } => self.existing(P::Insert, on, *if_exists),
+            KeyedAction::Set(_) | KeyedAction::Detach => self.existing(P::Alter, on, *if_exists),
+            KeyedAction::Verify => self.on(P::Select, on),
+        }
+        for option in action.options() {
+            match (option, action) {
+                (KeyedOption::Warehouse(name), _) => self.warehouse(name),
+                (KeyedOption::ErrorIntegration(Some(name)), _) => self.0.push(Need::Alerts(name.clone())),
+                (KeyedOption::ChangeRetention(_), KeyedAction::Create(create)) => {
+                    self.relation(P::Delete, &create.changes)
+                }
                 _ => {}
             }
         }

@@ -245,6 +245,11 @@ pub(crate) const VERIFY: Columns = &[
     ("rows_in_table", BigInt),
 ];
 
+pub(crate) const VERIFY_KEYED: Columns =
+    &[("rows", BigInt), ("missing", BigInt), ("extra", BigInt), ("different", BigInt)];
+pub(crate) const REFRESH: Columns =
+    &[("rows_inserted", BigInt), ("rows_updated", BigInt), ("rows_deleted", BigInt)];
+
 /// The columns of EXPLAIN COPY INTO.
 pub(crate) const EXPLAIN_COPY: Columns =
     &[("section", Text), ("name", Text), ("status", Text), ("number", BigInt), ("detail", Text)];

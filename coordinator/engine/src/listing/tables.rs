@@ -6,7 +6,7 @@ use stevedore_parser::ast::{self, PartitionTransform};
 use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, quoted_name};
-use stevedore_state::streams;
+use stevedore_state::{keyed, streams};
 use stevedore_tables::committer::constraints;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
@@ -58,28 +58,38 @@ pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> 
     fields.collect()
 }
 
+fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String> {
+    let mut text = "(\n".to_owned();
+    for (index, column) in schema.columns.iter().enumerate() {
+        text.push_str(&format!("  {} {}", quoted_name(&column.name), column.ty));
+        text.push_str(if column.nullable { " NULL" } else { " NOT NULL" });
+        if let Some(default) = &column.default {
+            text.push_str(&format!(" DEFAULT {default}"));
+        }
+        if let Some(comment) = &column.comment {
+            text.push_str(&format!(" COMMENT {}", text_literal(comment)));
+        }
+        text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "" });
+    }
+    text.push_str(&(constraints::clauses(metadata, schema)? + "\n)"));
+    Ok(text)
+}
+
 impl Listings {
     /// The CREATE TABLE statement that reproduces this table's definition.
     pub(crate) async fn create_statement(&self, table: &ResolvedTable) -> Result<String> {
         let metadata = self.tables.metadata_of(table).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let mut text = format!(
-            "CREATE {}TABLE {} (\n",
+            "CREATE {}TABLE {} ",
             if table.transient { "TRANSIENT " } else { "" },
             quoted_name(&table.name)
         );
-        for (index, column) in schema.columns.iter().enumerate() {
-            text.push_str(&format!("  {} {}", quoted_name(&column.name), column.ty));
-            text.push_str(if column.nullable { " NULL" } else { " NOT NULL" });
-            if let Some(default) = &column.default {
-                text.push_str(&format!(" DEFAULT {default}"));
-            }
-            if let Some(comment) = &column.comment {
-                text.push_str(&format!(" COMMENT {}", text_literal(comment)));
-            }
-            text.push_str(if index + 1 < schema.columns.len() { ",\n" } else { "" });
-        }
-        text.push_str(&(constraints::clauses(&metadata, &schema)? + "\n)"));
+        let keyed = keyed::keyed_table(&*self.tables.context.replica.local(), table.id)?;
+        text += &match keyed {
+            Some(keyed) => stevedore_jobs::keyed::define::clauses(&self.tables.context, &keyed).await?,
+            None => column_list(&metadata, &schema)?,
+        };
         let partitions: Vec<String> = partition_fields(&metadata, &schema.columns)
             .into_iter()
             .map(|field| ast::PartitionField { column: quoted_name(&field.column), ..field }.to_string())

@@ -9,13 +9,14 @@ use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_iceberg::ancestry::Ancestry;
+use stevedore_jobs::keyed::guards::check_foreign_commit;
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
 use stevedore_state::statements::{self};
 use stevedore_state::view::ReadView;
-use stevedore_state::{streams, transactions};
+use stevedore_state::{keyed, streams, transactions};
 use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{ExternalPlan, Reservations};
@@ -44,6 +45,9 @@ fn needed_snapshots(
     let mut starts = Vec::new();
     for (database, stream) in streams::streams_on(view, table.id)? {
         starts.push((stream.offset, streams::mention(&*Seen::by(rights), &database, &stream)?));
+    }
+    for keyed in keyed::keyed_tables_of(view, table.id)? {
+        starts.push((keyed.offset(view)?, "a keyed table".to_owned()));
     }
     for transaction in transactions::open_transactions(view)? {
         match transactions::version_at_begin(view, &transaction, table.clone()) {
@@ -125,9 +129,11 @@ impl CommitTables<'_> {
             reserved,
             replica.now_ms(),
         );
-        let Some(ExternalPlan { pending, metadata, replaces, privileges }) = planned.await? else {
-            return Ok(None);
-        };
+        let Some(plan) = planned.await? else { return Ok(None) };
+        if let Some(table) = &table {
+            check_foreign_commit(view, table.id, &base.metadata, &plan)?;
+        }
+        let ExternalPlan { pending, metadata, replaces, privileges } = plan;
         replica.require_level(checks::level(metadata.properties()), "a CHECK constraint")?;
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use async_trait::async_trait;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
+use stevedore_jobs::keyed::guards;
 use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChangeKind};
@@ -94,6 +95,7 @@ impl Operation for AlterTable<'_> {
         let current = current.unwrap_or_else(|| self.table.clone());
         let base = attempt.catalog.load(&current).await?;
         let pending = self.edit.plan(&self.context.committer, &base.metadata, current.last_field_id).await?;
+        guards::check_alter(&*self.context.replica.local(), current.id, &base.metadata, &pending)?;
         let is_new = |id| id > base.metadata.last_column_id();
         let adds_columns = pending.updates.iter().any(
             |update| matches!(update, TableUpdate::AddSchema { schema } if is_new(schema.highest_field_id())),
@@ -129,6 +131,9 @@ impl Engine {
         kind: TableChangeKind,
         edit: TableEdit,
     ) -> Result<Execution> {
+        if !matches!(kind, TableChangeKind::Options(_)) {
+            stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
+        }
         if let Some(external) = table.external {
             return self.alter_external_table(external, edit).await;
         }

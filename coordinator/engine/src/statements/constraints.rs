@@ -24,6 +24,7 @@ impl Engine {
     ) -> Result<Execution> {
         self.replica.require_level(LEVEL, "a CHECK constraint")?;
         if let Some(table) = self.table_to_alter(handle, table, if_exists).await? {
+            stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
             if let ConstraintChange::AddColumn { column, .. } = change {
                 self.check_new_names(handle, &table, &[&column.name]).await?;
             }
@@ -54,7 +55,7 @@ impl Engine {
 }
 
 /// Runs requests like queries, so that they are listed and can be cancelled.
-struct Relay<'a>(&'a Engine, &'a StatementHandle);
+pub(super) struct Relay<'a>(pub(super) &'a Engine, pub(super) &'a StatementHandle);
 
 #[async_trait]
 impl RunOnWorker for Relay<'_> {

@@ -7,9 +7,9 @@ use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::{JobPlan, NewTablePlan};
 use stevedore_parser::ast::{CreateMode, CreateTable, PartitionTransform};
-use stevedore_state::catalog;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
+use stevedore_state::{CommandResult, catalog};
 use stevedore_tables::committer;
 use stevedore_tables::committer::{Created, check_column_name, constraints, options};
 use stevedore_tables::staging::table_location;
@@ -121,8 +121,7 @@ impl Engine {
         if external.is_none() {
             existing_database(&*view, &database)?;
         }
-        let (if_not_exists, or_replace) = mode_flags(create.mode);
-        if catalog::table(&*view, &database, &name)?.is_some() && if_not_exists {
+        if catalog::table(&*view, &database, &name)?.is_some() && create.mode == CreateMode::IfNotExists {
             return Ok(Execution::nothing());
         }
         let mut alike = match &create.like {
@@ -140,10 +139,22 @@ impl Engine {
             )?;
             return Ok(Execution::nothing());
         }
-        let create = alike.as_ref().unwrap_or(create);
+        self.propose_table(handle, alike.as_ref().unwrap_or(create), Command::CreateTable).await?;
+        Ok(Execution::nothing())
+    }
+
+    /// Writes an empty table, and proposes the command that adds it to the catalog.
+    pub(super) async fn propose_table(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+        command: impl FnOnce(NewTable) -> Command,
+    ) -> Result<CommandResult> {
+        let (database, name) = qualified(handle, &create.table);
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
         let (created, options) =
             self.write_new_table(handle, create, &database, create.columns.clone()).await?;
-        let command = Command::CreateTable(NewTable {
+        let command = command(NewTable {
             database,
             name,
             uuid: created.metadata.uuid(),
@@ -161,8 +172,7 @@ impl Engine {
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[created.metadata_location]).await;
         }
-        proposal.into_result()?;
-        Ok(Execution::nothing())
+        proposal.into_result()
     }
 
     /// Expands CREATE TABLE … LIKE with the definition of the other table.

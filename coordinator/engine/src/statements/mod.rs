@@ -14,6 +14,7 @@ mod external_tables;
 mod files;
 pub(crate) mod ingest;
 mod insert;
+pub(crate) mod keyed;
 mod modify_columns;
 mod mutate;
 pub(crate) mod notifications;

@@ -1,6 +1,7 @@
 //! ALTER TABLE MODIFY COLUMN: a change of metadata if Iceberg can promote the types, otherwise a job that rewrites the table.
 
 use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::keyed::guards;
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, JobPlan};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
@@ -53,6 +54,7 @@ impl Engine {
         if columns.is_empty() {
             return Ok(None);
         }
+        guards::check_conversion(&*self.replica.local(), table.id, &columns)?;
         if table.external.is_some() {
             return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
                 .hint("add a column and fill it"));

@@ -1,5 +1,7 @@
 //! Statements on pipes, and requests that queue files in them.
 
+use std::collections::BTreeMap;
+
 use stevedore_parser::ast::{CreatePipe, GivenName, PipeFiles, PipeOption, PipeStatement};
 use stevedore_pipes::intake;
 use stevedore_state::accounts::{Identity, Principal, Seen};
@@ -22,8 +24,12 @@ use crate::listing::tasks::time_of_text;
 use crate::names::mode_flags;
 use crate::session::handle::{NO_SESSION, StatementHandle};
 
-/// The session settings that a pipe keeps, because they affect the values that it loads.
-const KEPT_SETTINGS: [&str; 2] = ["numeric_cast_option", "timezone"];
+/// The session settings that a pipe or a keyed table keeps, because they affect values.
+pub(super) fn kept_settings(handle: &StatementHandle) -> BTreeMap<String, String> {
+    let mut settings = handle.settings.clone();
+    settings.retain(|name, _| matches!(name.as_str(), "numeric_cast_option" | "timezone"));
+    settings
+}
 
 pub(super) fn find_pipe(view: &dyn ReadView, name: &str, if_exists: bool) -> Result<Option<Pipe>> {
     if if_exists { pipes::pipe(view, name) } else { require_pipe(view, name).map(Some) }
@@ -121,11 +127,10 @@ impl Engine {
         let mut definition = Box::new(PipeDefinition {
             statement: create.text.clone(),
             database: handle.database.clone(),
-            settings: handle.settings.clone(),
+            settings: kept_settings(handle),
             warehouse: handle.group()?,
             ..PipeDefinition::default()
         });
-        definition.settings.retain(|name, _| KEPT_SETTINGS.contains(&name.as_str()));
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let view = handle.state(&self.replica).await?;
         apply_options(&*view, &mut definition, &create.options)?;

@@ -87,6 +87,7 @@ impl Engine {
     ) -> Result<(Table, LoadsToRevert)> {
         self.replica.require_level(2, "REVERT")?;
         let table = existing_table(&*self.replica.read().await?, handle, &revert.table)?;
+        stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
         let names = match &revert.target {
             RevertTarget::Job(job) => return Ok((table, LoadsToRevert::Job(*job))),
             RevertTarget::Files(names) => names,

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::ast::{
     CATALOG, CatalogStatement, CopyOptions, CreatePipe, FunctionArg, Granted, GrantedOn, GrantsFilter,
-    Insert, InsertSource, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget, Statement,
-    StreamStart,
+    Insert, InsertSource, KeyedAction, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget,
+    Statement, StreamStart,
 };
 
 /// No stored name contains it.
@@ -158,6 +158,13 @@ impl Resolver<'_> {
                 self.object(&mut create.table);
                 create.like.iter_mut().for_each(|name| self.object(name));
                 create.as_query.iter_mut().for_each(|query| self.relations(&mut query.relations));
+            }
+            S::Keyed(keyed) => {
+                self.object(&mut keyed.table);
+                if let KeyedAction::Create(create) = &mut keyed.action {
+                    self.object(&mut create.table.table);
+                    self.object(&mut create.changes);
+                }
             }
             // The query of a view does not depend on the session.
             S::CreateView(create) => self.object(&mut create.view),

@@ -21,7 +21,7 @@ use crate::event::Event;
 use crate::pipes::pipes;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{catalog, keys, tasks};
+use crate::{catalog, keyed, keys, tasks};
 
 /// Maximum length of a user name in bytes. The name is sent in request headers.
 const MAX_USER_NAME: usize = 96;
@@ -300,6 +300,16 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
             let error = Error::conflict(format!("{grantee} cannot be dropped: it owns pipe '{name}'"));
             let name = writes.sql_name(&name)?;
             let hint = format!("GRANT OWNERSHIP ON PIPE {name} TO ROLE … first, or drop the pipe");
+            return refuse(error.about(grantee.name()).hint(hint));
+        }
+        if let Object::Table(id) = owned.object
+            && keyed::keyed_table(writes.view(), id)?.is_some()
+        {
+            if keyed::record(writes.view(), id)?.dropped_on_ms.is_some() {
+                continue;
+            }
+            let error = Error::conflict(format!("{grantee} cannot be dropped: it owns a keyed table"));
+            let hint = "system.keyed_tables lists it; transfer it with GRANT OWNERSHIP, or drop it";
             return refuse(error.about(grantee.name()).hint(hint));
         }
         writes.delete(keys::owner(&owned.object));

@@ -65,6 +65,10 @@ pub enum KeyedTarget {
 }
 
 impl KeyedCommand {
+    pub fn failed(table: TableId, error: &Error) -> Self {
+        Self::Failed { table, error: jobs::end::clipped(error.clone()) }
+    }
+
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "create_keyed_table",
@@ -91,7 +95,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<
         }
         KeyedCommand::Detach { table } => {
             check_idle(writes, *table)?;
-            remove(writes, &require(writes, *table)?);
+            remove(writes, &require(writes, *table)?)?;
         }
         KeyedCommand::Reset { table } => {
             check_idle(writes, *table)?;
@@ -160,6 +164,13 @@ fn create(
     Ok(CommandResult::Table { table, created })
 }
 
+pub(crate) fn restore(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
+    writes.count(|counters| counters.streams = counters.streams.max(keyed.stream.0))?;
+    worker_groups::note(writes, &keyed.options.warehouse)?;
+    put(writes, keyed)?;
+    put_stream(writes, keyed, offset)
+}
+
 fn check_options(writes: &mut WriteSet<'_>, options: &KeyedOptions) -> Outcome<()> {
     if let Some(name) = &options.error_integration
         && tasks::integration(writes.view(), name)?.is_none()
@@ -169,7 +180,7 @@ fn check_options(writes: &mut WriteSet<'_>, options: &KeyedOptions) -> Outcome<(
     worker_groups::check(writes, &options.warehouse)
 }
 
-pub(crate) fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
+fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
     writes.put(keys::definition(keyed.table), keyed)?;
     writes.put(keys::dependents(keyed.definition.change_table).u64(keyed.table.0), &keyed.table)?;
     writes.event(Event::CatalogChanged);
@@ -177,7 +188,7 @@ pub(crate) fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> 
     Ok(())
 }
 
-pub(crate) fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
+fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
     let table = record(writes.view(), keyed.table)?;
     let stream = Stream {
         id: keyed.stream,
@@ -195,11 +206,12 @@ pub(crate) fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: 
     Ok(mark_pending(writes, keyed.table)?)
 }
 
-pub(crate) fn remove(writes: &mut WriteSet<'_>, keyed: &KeyedTable) {
+pub(crate) fn remove(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
     writes.delete(keys::definition(keyed.table));
     writes.delete(keys::status(keyed.table));
     writes.delete(keys::dependents(keyed.definition.change_table).u64(keyed.table.0));
     writes.delete(crate::keys::stream(keyed.stream));
     writes.event(Event::CatalogChanged);
     writes.event(Event::TableChanged { table: keyed.table });
+    Ok(())
 }

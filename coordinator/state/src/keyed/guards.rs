@@ -7,18 +7,9 @@ use super::status::update;
 use super::{full_name, keyed_table, keyed_tables_of, record, status};
 use crate::catalog::Table;
 use crate::jobs::{JobKind, JobSpec};
+use crate::streams;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
-use crate::{keys, streams};
-
-/// Refers to a table in an error. It is named only if it exists in `seen`, the state as the user sees it.
-pub fn mention(seen: &dyn ReadView, table: TableId) -> Result<String> {
-    let found = record(seen, table)?;
-    Ok(match seen.whole().is_none() || seen.get(&keys::table_name(found.database, &found.name))?.is_some() {
-        true => format!("table '{}'", full_name(seen, table)?),
-        false => "another table".to_owned(),
-    })
-}
 
 /// # Errors
 /// Invalid input that names the change table, if the table is keyed.

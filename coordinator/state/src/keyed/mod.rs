@@ -16,10 +16,10 @@ use stevedore_types::ids::{StreamId, TableId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, quote};
 
-pub(crate) use self::command::run;
 pub use self::command::{KeyedCommand, KeyedTarget};
+pub(crate) use self::command::{remove, restore, run};
+pub use self::guards::check_writable;
 pub(crate) use self::guards::{check_drop, check_job};
-pub use self::guards::{check_writable, mention};
 pub use self::status::{Failure, KeyedStatus, Refresh, RowCounts, status};
 pub(crate) use self::status::{after_job, before_table_change};
 use crate::accounts::{self, Grantee, Object};
@@ -50,6 +50,8 @@ pub struct KeyedDefinition {
     pub sequence: Vec<i32>,
     pub delete_when: Option<DeleteWhen>,
     pub with_ties: bool,
+    /// The fields that the keyed table is partitioned by.
+    pub partition: Vec<i32>,
     /// The settings of the session that created the table, such as the time zone.
     pub settings: BTreeMap<String, String>,
 }
@@ -81,10 +83,10 @@ impl KeyedOptions {
 }
 
 impl KeyedDefinition {
-    /// All fields that decide which rows the table holds.
+    /// The fields that the change table must keep.
     pub fn fields(&self) -> impl Iterator<Item = i32> {
         let tested = self.delete_when.iter().flat_map(|condition| &condition.fields);
-        self.key.iter().chain(&self.sequence).chain(tested).copied()
+        self.key.iter().chain(&self.sequence).chain(tested).chain(&self.partition).copied()
     }
 }
 

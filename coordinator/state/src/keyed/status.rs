@@ -9,7 +9,6 @@ use super::{KeyedTable, keyed_table, keyed_tables_of, keys, record};
 use crate::catalog::Table;
 use crate::event::Event;
 use crate::jobs::Job;
-use crate::jobs::end::clipped;
 use crate::keys::read;
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
@@ -92,7 +91,7 @@ pub(super) fn mark_pending(writes: &mut WriteSet<'_>, table: TableId) -> Result<
 pub(super) fn fail(writes: &mut WriteSet<'_>, keyed: &KeyedTable, error: &Error) -> Result<()> {
     update(writes, keyed.table, |status, last_ms| {
         let (since_ms, count) = status.failure.take().map_or((last_ms, 0), |old| (old.since_ms, old.count));
-        let error = clipped(error.clone());
+        let error = error.clone();
         status.failure = Some(Failure { error, since_ms, last_ms, count: count.saturating_add(1) });
         status.failed_refreshes += 1;
     })

@@ -229,7 +229,7 @@ impl Committer {
         Ok(PendingCommit::new(metadata, updates, totals))
     }
 
-    async fn change_schema(
+    pub(super) async fn change_schema(
         &self,
         metadata: &TableMetadata,
         schema: Schema,

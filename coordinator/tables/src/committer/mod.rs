@@ -28,6 +28,7 @@ mod external_refs;
 mod external_repair;
 mod external_requirements;
 mod files;
+mod follow;
 #[doc(hidden)]
 pub mod gc;
 mod history;
@@ -77,6 +78,8 @@ pub(crate) use external::check_supported;
 #[doc(hidden)]
 pub use external_create::staged_metadata;
 use files::Files;
+#[doc(hidden)]
+pub use follow::Following;
 use futures::{StreamExt, stream};
 #[doc(hidden)]
 pub use history::last_expiry_ms;

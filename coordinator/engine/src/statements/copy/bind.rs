@@ -61,6 +61,7 @@ impl Engine {
         let view = handle.state(&self.replica).await?;
         let (database, _) = qualified(handle, &copy.table);
         let table = self.tables.resolve_table(&*view, handle, &copy.table).await?;
+        stevedore_state::keyed::check_writable(&*view, table.id)?;
         let (mut source, stage) = self.stores.plan(
             &*view,
             &handle.user,

@@ -181,6 +181,7 @@ impl Engine {
         }
         self.access.require_of(&rights, handle, &needs, &mut Entry::default()).map_err(in_rejects)?;
         let Some(table) = table else { return Ok(None) };
+        stevedore_state::keyed::check_writable(&**rights.view(), table.id).map_err(in_rejects)?;
         let field_ids = field_ids(name, &self.tables.schema_of_table(&table).await?)?;
         let Table { id, uuid, schema_id, spec_id, .. } = table;
         Ok(Some(RejectsTable {

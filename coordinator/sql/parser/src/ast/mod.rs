@@ -7,6 +7,7 @@
 mod account;
 mod catalog;
 mod copy;
+mod keyed;
 mod location;
 mod mutation;
 mod pipe;
@@ -31,6 +32,8 @@ pub(crate) use copy::DURATION_UNITS;
 pub use copy::{
     ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode, duration_text,
 };
+#[doc(hidden)]
+pub use keyed::{CreateKeyed, KeyedAction, KeyedOption, KeyedStatement};
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 #[doc(hidden)]
 pub use mutation::Replace;
@@ -168,6 +171,8 @@ pub enum Statement {
     },
     /// CREATE TABLE, with or without AS SELECT.
     CreateTable(Box<CreateTable>),
+    #[doc(hidden)]
+    Keyed(Box<KeyedStatement>),
     DropTable {
         table: ObjectRef,
         if_exists: bool,
@@ -564,6 +569,7 @@ impl Statement {
             Self::Use { .. } => "USE",
             Self::CreateTable(create) if create.as_query.is_some() => "CREATE TABLE AS SELECT",
             Self::CreateTable(_) => "CREATE TABLE",
+            Self::Keyed(statement) => statement.action.name(),
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",

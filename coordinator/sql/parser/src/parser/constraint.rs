@@ -27,7 +27,12 @@ impl Parser<'_> {
             return Err(self.expected("a condition"));
         }
         let tokens = rest.get(..self.pos - from).unwrap_or_default();
-        let check = query::analyze_check(self.text, tokens, self.text_between(from, self.pos))?;
+        let check = query::analyze_check(
+            "the CHECK constraint",
+            self.text,
+            tokens,
+            self.text_between(from, self.pos),
+        )?;
         self.expect_sym(")")?;
         Ok(Some(Check { name, ..check }))
     }

@@ -9,6 +9,7 @@ mod catalog;
 mod constraint;
 mod copy;
 mod insert;
+mod keyed;
 mod kill;
 mod mutation;
 mod notification;

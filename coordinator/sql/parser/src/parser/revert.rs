@@ -2,7 +2,7 @@
 
 use stevedore_types::Result;
 
-use crate::ast::{Deliveries, OnUpdated, Revert, RevertOptions, RevertTarget, Statement};
+use crate::ast::{Deliveries, KeyedAction, OnUpdated, Revert, RevertOptions, RevertTarget, Statement};
 use crate::syntax::Parser;
 
 impl Parser<'_> {
@@ -66,13 +66,16 @@ impl Parser<'_> {
         Ok(RevertTarget::Files(names))
     }
 
-    /// `VERIFY table FROM location [PATTERN = '…']`.
+    /// `VERIFY table [FROM location [PATTERN = '…']]`.
     pub(super) fn verify(&mut self) -> Result<Statement> {
         self.pos += 1;
         if !self.is_kw_at(1, "FROM") {
             self.eat_kw("TABLE");
         }
         let table = self.object_ref("the name of a table")?;
+        if self.at_end() {
+            return Ok(super::keyed::statement(table, false, KeyedAction::Verify));
+        }
         self.expect_kw("FROM")?;
         Ok(Statement::Verify { table, files: self.list_files("VERIFY")? })
     }

@@ -14,7 +14,7 @@ use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::{Parser, read_type, type_extent};
 
-const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
+pub(super) const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
                              CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA, WRITE_MODE, DELETE_MODE, UPDATE_MODE, \
                              MERGE_MODE, DEFER_REWRITES";
@@ -25,13 +25,12 @@ impl<'a> Parser<'a> {
     pub(super) fn create_table(&mut self, or_replace: bool, transient: bool) -> Result<Statement> {
         let mode = self.create_mode(or_replace)?;
         let table = self.object_ref("the name of a table")?;
-        if self.is_kw("FROM") {
+        if self.is_kw("FROM") && self.is_kw_at(1, "ICEBERG") {
             if or_replace || transient {
                 let error = Error::not_supported("OR REPLACE and TRANSIENT with FROM ICEBERG");
                 return Err(self.at_token(error, self.peek()));
             }
-            self.pos += 1;
-            self.expect_kw("ICEBERG")?;
+            self.pos += 2;
             let metadata_location = self.string("the location of a metadata file in quotes")?;
             let if_not_exists = mode == CreateMode::IfNotExists;
             return Ok(Statement::RegisterTable { table, if_not_exists, metadata_location });
@@ -48,6 +47,13 @@ impl<'a> Parser<'a> {
             as_query: None,
             like: None,
         };
+        if self.eat_kw("FROM") {
+            return if self.eat_kw("CHANGES") {
+                self.create_keyed(create)
+            } else {
+                Err(self.expected("ICEBERG or CHANGES"))
+            };
+        }
         if self.eat_kw("LIKE") {
             create.like = Some(self.object_ref("the name of a table")?);
             return Ok(Statement::CreateTable(Box::new(create)));
@@ -61,43 +67,7 @@ impl<'a> Parser<'a> {
             if self.eat_kw("AS") {
                 create.as_query = Some(query::analyze_statement(self.text, self.rest())?);
                 self.skip_rest();
-            } else if self.is_kw("PARTITION") {
-                let token = self.peek();
-                self.pos += 1;
-                self.expect_kw("BY")?;
-                if !create.partition_by.is_empty() {
-                    return Err(self.at_token(Error::invalid("PARTITION BY is given twice"), token));
-                }
-                create.partition_by = self.partition_by(&create.columns)?;
-            } else if self.is_kw("CLUSTER") {
-                self.pos += 1;
-                self.expect_kw("BY")?;
-                if self.is_kw("LINEAR") || self.is_kw("HILBERT") {
-                    self.pos += 1;
-                }
-                create.cluster_by = self.expression_texts()?;
-            } else if self.is_kw("COMMENT") {
-                let token = self.peek();
-                self.pos += 1;
-                self.eat_sym("=");
-                let comment = self.string("a comment in quotes")?;
-                self.once(&mut create.comment, comment, "COMMENT", token)?;
-            } else if self.is_kw("ENGINE") {
-                let token = self.peek();
-                self.pos += 1;
-                self.expect_equals()?;
-                let engine = self.option_value()?.0;
-                let engine =
-                    engine.as_text("ENGINE").map_err(|e| self.at_token(e, token))?.to_ascii_uppercase();
-                if engine != "ICEBERG" && engine != "FUSE" {
-                    let error = Error::invalid(format!("option ENGINE is '{engine}'; allowed: ICEBERG"));
-                    return Err(self.at_token(error, token));
-                }
-            } else if self.option_name().is_some() {
-                let option = self.table_option(&create.options)?;
-                create.options.extend(option);
-                self.eat_sym(",");
-            } else {
+            } else if !self.table_clause(&mut create)? {
                 let what = "PARTITION BY, CLUSTER BY, COMMENT, an option (NAME = value), AS or the end of the statement";
                 return Err(self.expected(what));
             }
@@ -109,6 +79,49 @@ impl<'a> Parser<'a> {
             return Err(self.expected_at("the columns of the table in parentheses, or AS SELECT", after_name));
         }
         Ok(Statement::CreateTable(Box::new(create)))
+    }
+
+    /// Parses PARTITION BY, CLUSTER BY, COMMENT or an option. Returns false if none of them follows.
+    pub(super) fn table_clause(&mut self, create: &mut CreateTable) -> Result<bool> {
+        if self.is_kw("PARTITION") {
+            let token = self.peek();
+            self.pos += 1;
+            self.expect_kw("BY")?;
+            if !create.partition_by.is_empty() {
+                return Err(self.at_token(Error::invalid("PARTITION BY is given twice"), token));
+            }
+            create.partition_by = self.partition_by(&create.columns)?;
+        } else if self.is_kw("CLUSTER") {
+            self.pos += 1;
+            self.expect_kw("BY")?;
+            if self.is_kw("LINEAR") || self.is_kw("HILBERT") {
+                self.pos += 1;
+            }
+            create.cluster_by = self.expression_texts()?;
+        } else if self.is_kw("COMMENT") {
+            let token = self.peek();
+            self.pos += 1;
+            self.eat_sym("=");
+            let comment = self.string("a comment in quotes")?;
+            self.once(&mut create.comment, comment, "COMMENT", token)?;
+        } else if self.is_kw("ENGINE") {
+            let token = self.peek();
+            self.pos += 1;
+            self.expect_equals()?;
+            let engine = self.option_value()?.0;
+            let engine = engine.as_text("ENGINE").map_err(|e| self.at_token(e, token))?.to_ascii_uppercase();
+            if engine != "ICEBERG" && engine != "FUSE" {
+                let error = Error::invalid(format!("option ENGINE is '{engine}'; allowed: ICEBERG"));
+                return Err(self.at_token(error, token));
+            }
+        } else if self.option_name().is_some() {
+            let option = self.table_option(&create.options)?;
+            create.options.extend(option);
+            self.eat_sym(",");
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Parses `(col TYPE …, …)`. Returns a description of an unsupported feature, if it finds one.
@@ -396,6 +409,9 @@ impl<'a> Parser<'a> {
         let constraints = |table, change| {
             Ok(Statement::AlterTableConstraints { table, if_exists, change: Box::new(change) })
         };
+        if let Some(action) = self.keyed_action()? {
+            return Ok(super::keyed::statement(table, if_exists, action));
+        }
         if let Some(change) = self.drop_constraint()? {
             return constraints(table, change);
         }

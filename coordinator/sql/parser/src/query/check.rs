@@ -1,4 +1,5 @@
-//! Analyses the condition of a CHECK constraint. Workers reject the functions that are not deterministic, since they know them all.
+//! Analyses the condition of a CHECK constraint or of DELETE WHEN. Workers reject the functions that are not deterministic,
+//! since they know them all.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -16,9 +17,9 @@ use crate::lexer::{Tok, Token, tokenize};
 use crate::session;
 
 /// Returns an unnamed constraint. `written` is the part of `text` that the tokens cover.
-pub(crate) fn analyze_check(text: &str, tokens: &[Token], written: &str) -> Result<Check> {
+pub(crate) fn analyze_check(clause: &str, text: &str, tokens: &[Token], written: &str) -> Result<Check> {
     let refuse = |what: &str| {
-        let error = Error::invalid(format!("the CHECK constraint contains {what}"))
+        let error = Error::invalid(format!("{clause} contains {what}"))
             .hint("use the columns of one row, constants and deterministic functions");
         Err(at_start(error, tokens))
     };

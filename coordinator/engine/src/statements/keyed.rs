@@ -1,0 +1,136 @@
+//! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
+
+use stevedore_jobs::keyed::{define, guards, refresh, verify};
+use stevedore_parser::ast::{CreateKeyed, CreateMode, KeyedAction, KeyedOption, KeyedStatement};
+use stevedore_state::accounts::Object;
+use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTable, KeyedTarget, RowCounts};
+use stevedore_state::{Command, CommandResult, catalog};
+use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
+use stevedore_tables::locks;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use super::constraints::Relay;
+use super::pipes::kept_settings;
+use crate::columns::statements::{REFRESH, VERIFY_KEYED};
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::names::qualified;
+use crate::session::handle::StatementHandle;
+
+pub(crate) struct KeyedStatements<'a> {
+    pub(crate) engine: &'a Engine,
+    pub(crate) handle: &'a StatementHandle,
+}
+
+impl KeyedStatements<'_> {
+    pub(crate) async fn run(self, statement: &KeyedStatement) -> Result<Execution> {
+        let Self { engine, handle } = self;
+        engine.replica.require_level(3, "a keyed table")?;
+        let context = &engine.context();
+        match (&statement.action, self.existing(statement).await?) {
+            (KeyedAction::Create(create), _) => self.create(create).await,
+            (KeyedAction::Refresh { .. }, None) => Execution::rows(REFRESH, &[]),
+            (_, None) => Ok(Execution::nothing()),
+            (KeyedAction::Refresh { is_full }, Some(keyed)) => {
+                let RowCounts { inserted, updated, deleted } =
+                    refresh(context, keyed.table, *is_full).await?;
+                Execution::rows(REFRESH, &[vec![inserted.into(), updated.into(), deleted.into()]])
+            }
+            (KeyedAction::Verify, Some(keyed)) => {
+                self.require_on_changes(&keyed, Privilege::Select).await?;
+                let found = verify(context, keyed.table, handle.group()?).await?;
+                let counts = [found.rows, found.missing, found.extra, found.different];
+                Execution::rows(VERIFY_KEYED, &[counts.map(Into::into).into()])
+            }
+            (KeyedAction::Set(given), Some(keyed)) => self.set(keyed, given).await,
+            (KeyedAction::Detach, Some(KeyedTable { table, .. })) => {
+                let _lock = locks::after_row_changes(context, table).await?;
+                engine.proposer.command(handle, Command::Keyed(KeyedCommand::Detach { table })).await
+            }
+        }
+    }
+
+    /// Returns `None` for CREATE, and if IF EXISTS finds no table.
+    async fn existing(
+        &self,
+        KeyedStatement { table, if_exists, action }: &KeyedStatement,
+    ) -> Result<Option<KeyedTable>> {
+        let hint = match action {
+            KeyedAction::Create(_) => return Ok(None),
+            KeyedAction::Verify => {
+                format!("to compare it with its files, write VERIFY {} FROM @stage", table.in_sql())
+            }
+            _ => "CREATE TABLE … FROM CHANGES creates one".to_owned(),
+        };
+        let Some(found) = self.engine.table_to_alter(self.handle, table, *if_exists).await? else {
+            return Ok(None);
+        };
+        let error =
+            || Error::invalid(format!("'{table}' is not a keyed table")).about(&table.name).hint(hint);
+        keyed::keyed_table(&*self.engine.replica.local(), found.id)?.map(Some).ok_or_else(error)
+    }
+
+    async fn create(&self, create: &CreateKeyed) -> Result<Execution> {
+        let Self { engine, handle } = *self;
+        let (view, (database, name)) = (engine.replica.read().await?, qualified(handle, &create.table.table));
+        if create.table.mode == CreateMode::IfNotExists && catalog::table(&*view, &database, &name)?.is_some()
+        {
+            return Ok(Execution::nothing());
+        }
+        let changes = engine.tables.resolve_table(&*view, handle, &create.changes).await?;
+        let defaults = KeyedOptions { warehouse: handle.group()?, ..KeyedOptions::default() };
+        let options = self.with_options(defaults, &create.options).await?;
+        let (definition, mut table) =
+            define::bind(&engine.context(), create, &changes, kept_settings(handle), &Relay(engine, handle))
+                .await?;
+        // The owner may lack privileges that the user has through other roles.
+        guards::check_owner(view, handle.asked_by.clone().map(|asked| asked.owner), changes.id, &options)?;
+        let (definition, schema_id) = (Box::new(definition), changes.schema_id);
+        let command =
+            |target| Command::Keyed(KeyedCommand::Create { target, definition, options, schema_id });
+        if table.options.iter().all(|(name, _)| name != WRITE_MODE) {
+            table.options.push((WRITE_MODE.to_owned(), MERGE_ON_READ.to_owned()));
+        }
+        self.build(
+            engine.propose_table(handle, &table, |new| command(KeyedTarget::New(Box::new(new)))).await?,
+        )
+        .await
+    }
+
+    /// Waits for the rows of the table that a CREATE has created.
+    pub(crate) async fn build(&self, created: CommandResult) -> Result<Execution> {
+        if let CommandResult::Table { table, created: true } = created
+            && keyed::status(&*self.engine.replica.read().await?, table)?.last_refresh.is_none()
+        {
+            let built = refresh(&self.engine.context(), table, false).await;
+            built.map_err(|error| error.context("the table was created, but its first refresh failed"))?;
+        }
+        Ok(Execution::nothing())
+    }
+
+    async fn set(&self, keyed: KeyedTable, given: &[KeyedOption]) -> Result<Execution> {
+        if given.iter().any(|option| matches!(option, KeyedOption::ChangeRetention(Some(_)))) {
+            self.require_on_changes(&keyed, Privilege::Delete).await?;
+        }
+        let to = self.with_options(keyed.options.clone(), given).await?;
+        let set = KeyedCommand::SetOptions { table: keyed.table, from: keyed.options, to };
+        self.engine.proposer.command(self.handle, Command::Keyed(set)).await
+    }
+
+    async fn with_options(&self, options: KeyedOptions, given: &[KeyedOption]) -> Result<KeyedOptions> {
+        let options = define::with_options(&*self.engine.replica.local(), options, given)?;
+        self.engine.expect_workers(Some(options.warehouse.as_str())).await?;
+        Ok(options)
+    }
+
+    async fn require_on_changes(&self, keyed: &KeyedTable, privilege: Privilege) -> Result<()> {
+        let (rights, changes) =
+            (self.engine.access.rights(&self.handle.who).await?, keyed.definition.change_table);
+        if rights.may(privilege, &Object::Table(changes))? {
+            return Ok(());
+        }
+        let name = keyed::full_name(&**rights.view(), changes)?;
+        Err(Error::denied(format!("{} has no {privilege} on the change table '{name}'", rights.shown())))
+    }
+}

@@ -1,0 +1,150 @@
+//! Binds CREATE TABLE … FROM CHANGES to the columns of its change table, and renders it again.
+
+use std::collections::BTreeMap;
+
+use stevedore_parser::ast::{CreateKeyed, CreateTable, KeyedOption, duration_text};
+use stevedore_parser::quote::identifier;
+use stevedore_state::catalog::Table;
+use stevedore_state::keyed::{self, DeleteWhen, KeyedDefinition, KeyedOptions, KeyedTable};
+use stevedore_state::tasks;
+use stevedore_state::view::ReadView;
+use stevedore_tables::committer::{NewTable, constraints};
+use stevedore_tables::context::Context;
+use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result, quote};
+
+use super::guards::check_columns;
+use crate::constraints::{RunOnWorker, compile_request};
+
+/// Returns the definition, and the table with its columns.
+pub async fn bind(
+    context: &Context,
+    create: &CreateKeyed,
+    changes: &Table,
+    settings: BTreeMap<String, String>,
+    worker: &dyn RunOnWorker,
+) -> Result<(KeyedDefinition, CreateTable)> {
+    check_change_table(&*context.replica.local(), changes)?;
+    let schema = TableSchema::from_metadata(&*context.committer.load(&changes.metadata_location).await?)?;
+    let condition = |check: &Check| {
+        let fields = field_ids(&schema, "DELETE WHEN", check.columns.iter().map(|column| &column.name))?;
+        Ok::<_, Error>(DeleteWhen {
+            text: check.condition(&schema, identifier),
+            sql: check.sql.clone(),
+            fields,
+        })
+    };
+    let partitions = create.table.partition_by.iter().map(|field| &field.column);
+    let definition = KeyedDefinition {
+        change_table: changes.id,
+        key: field_ids(&schema, "ON", &create.key)?,
+        sequence: field_ids(&schema, "SEQUENCE BY", &create.sequence)?,
+        delete_when: create.delete_when.as_ref().map(condition).transpose()?,
+        with_ties: create.with_ties,
+        partition: field_ids(&schema, "PARTITION BY", partitions)?,
+        settings,
+    };
+    if let Some((name, _)) =
+        create.sequence.iter().zip(&definition.sequence).find(|(_, id)| definition.key.contains(id))
+    {
+        return Err(Error::invalid(format!("column '{name}' is in both ON and SEQUENCE BY")).about(name));
+    }
+    check_columns(&definition, &schema)?;
+    let columns: Vec<_> =
+        schema.columns.into_iter().map(|column| Column { id: 0, default: None, ..column }).collect();
+    if let Some(condition) = &create.delete_when {
+        compile(condition, columns.clone(), worker).await?;
+    }
+    Ok((definition, CreateTable { columns, ..create.table.clone() }))
+}
+
+fn check_change_table(view: &dyn ReadView, table: &Table) -> Result<()> {
+    if table.is_external() {
+        return Err(Error::not_supported("a change table in an external catalog")
+            .hint("load the changes into the default catalog; the keyed table can be external"));
+    }
+    let Some(keyed) = keyed::keyed_table(view, table.id)? else { return Ok(()) };
+    let changes = keyed::sql_name(view, keyed.definition.change_table)?;
+    Err(Error::invalid(format!("'{}' is a keyed table, and cannot be a change table", table.name))
+        .about(&table.name)
+        .hint(format!("several keyed tables can share one: FROM CHANGES {changes}")))
+}
+
+fn field_ids<'a>(
+    schema: &TableSchema,
+    clause: &str,
+    names: impl IntoIterator<Item = &'a String>,
+) -> Result<Vec<i32>> {
+    let id = |name: &String| {
+        let similar =
+            || schema.columns.iter().find(|column| column.name.to_lowercase() == name.to_lowercase());
+        let missing =
+            || Error::invalid(format!("{clause}: the change table has no column '{name}'")).about(name);
+        schema.column(name).or_else(similar).map(|column| column.id).ok_or_else(missing)
+    };
+    names.into_iter().map(id).collect()
+}
+
+/// A worker checks that the condition is boolean and deterministic, as it does for a constraint.
+async fn compile(condition: &Check, columns: Vec<Column>, worker: &dyn RunOnWorker) -> Result<()> {
+    let schema = TableSchema { columns };
+    let mut table =
+        NewTable { location: String::new(), schema, partition_by: Vec::new(), properties: [].into() };
+    let check = Check { name: "delete_when".to_owned(), ..condition.clone() };
+    let request = compile_request(&constraints::add_to_new(&mut table, "", vec![check])?, "")?;
+    let renamed = |text: &str| text.replace("CHECK constraint 'delete_when'", "DELETE WHEN");
+    worker.run(request).await.map_err(|error| error.reworded(renamed))
+}
+
+pub fn with_options(
+    view: &dyn ReadView,
+    mut options: KeyedOptions,
+    given: &[KeyedOption],
+) -> Result<KeyedOptions> {
+    for option in given {
+        match option {
+            KeyedOption::MaxDelay(ms) => options.max_delay_ms = *ms,
+            KeyedOption::ChangeRetention(ms) => options.change_retention_ms = *ms,
+            KeyedOption::ErrorIntegration(name) => {
+                let exists = |name: &str| tasks::integration(view, name).map(|found| found.is_some());
+                options.error_integration = name.as_ref().map(|name| name.resolve(exists)).transpose()?;
+            }
+            KeyedOption::Warehouse(name) => {
+                options.warehouse = WorkerGroup::parse(name).map_err(|error| error.about(name))?;
+            }
+        }
+    }
+    Ok(options)
+}
+
+/// What SHOW CREATE TABLE has in place of the columns.
+pub async fn clauses(
+    context: &Context,
+    KeyedTable { definition, options, .. }: &KeyedTable,
+) -> Result<String> {
+    let changes = keyed::record(&*context.replica.local(), definition.change_table)?;
+    let metadata = context.committer.head(&changes.metadata_location).await?;
+    let list = |clause: &str, ids: &[i32]| {
+        let name = |id: &i32| {
+            let mut schemas = std::iter::once(metadata.current_schema()).chain(metadata.schemas_iter());
+            identifier(schemas.find_map(|schema| schema.name_by_field_id(*id)).unwrap_or("?"))
+        };
+        (!ids.is_empty())
+            .then(|| format!("{clause} ({})", ids.iter().map(name).collect::<Vec<_>>().join(", ")))
+    };
+    let KeyedOptions { max_delay_ms, change_retention_ms, error_integration, warehouse } = options;
+    let clauses = [
+        Some(format!("FROM CHANGES {}", keyed::sql_name(&*context.replica.local(), changes.id)?)),
+        list("ON", &definition.key),
+        list("SEQUENCE BY", &definition.sequence),
+        definition.with_ties.then(|| "WITH TIES".to_owned()),
+        definition.delete_when.as_ref().map(|condition| format!("DELETE WHEN {}", condition.text)),
+        max_delay_ms.map(|ms| format!("MAX_DELAY = {}", duration_text(ms))),
+        change_retention_ms.map(|ms| format!("CHANGE_RETENTION = {}", duration_text(ms))),
+        error_integration.as_ref().map(|name| format!("ERROR_INTEGRATION = {}", identifier(name))),
+        (!warehouse.is_default()).then(|| format!("WAREHOUSE = {}", quote::literal(warehouse.as_str()))),
+    ];
+    Ok(clauses.into_iter().flatten().collect::<Vec<_>>().join(" "))
+}

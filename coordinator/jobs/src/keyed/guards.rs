@@ -1,0 +1,153 @@
+//! What a keyed table needs of its change table and its owner. Statements that would break this are refused, and each refresh
+//! checks it again.
+
+use std::sync::Arc;
+
+use iceberg::spec::TableMetadata;
+use stevedore_state::accounts::{Grantee, Identity, Object, Requester, Rights};
+use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions};
+use stevedore_state::view::ReadView;
+use stevedore_tables::committer::{ExternalPlan, PendingCommit};
+use stevedore_types::ids::TableId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::{CHANGE_COLUMNS, Column, SOURCE_COLUMNS, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+
+fn by_id(schema: &TableSchema, id: i32) -> Option<&Column> {
+    schema.columns.iter().find(|column| column.id == id)
+}
+
+pub(super) fn check_columns(definition: &KeyedDefinition, changes: &TableSchema) -> Result<()> {
+    let mut reserved = CHANGE_COLUMNS.into_iter().chain(SOURCE_COLUMNS);
+    if let Some(Column { name, .. }) = reserved.find_map(|name| changes.column(name)) {
+        let error = Error::invalid(format!("a change table cannot have a column named '{name}'"));
+        return Err(error.about(name).hint("give the column another name"));
+    }
+    if definition.fields().any(|id| by_id(changes, id).is_none()) {
+        return Err(Error::invalid(
+            "the change table has lost a column that the keyed table's definition uses",
+        )
+        .hint("define the keyed table again with CREATE OR REPLACE TABLE … FROM CHANGES"));
+    }
+    for (role, ids) in [("key", &definition.key), ("sequence", &definition.sequence)] {
+        ids.iter()
+            .filter_map(|id| by_id(changes, *id))
+            .try_for_each(|column| check_comparable(role, column))?;
+    }
+    Ok(())
+}
+
+fn check_comparable(role: &str, Column { name, ty, nullable, .. }: &Column) -> Result<()> {
+    use SqlType::{Array, Float32, Float64, Map, Tuple, Variant, Vector};
+    if matches!(ty, Float32 | Float64 | Variant | Array(_) | Map(..) | Tuple(_) | Vector(_)) {
+        return Err(Error::invalid(format!("the {role} column '{name}' cannot be of type {ty}"))
+            .about(name)
+            .hint("use an integer, DECIMAL, VARCHAR, BINARY, BOOLEAN, DATE or TIMESTAMP column"));
+    }
+    if *nullable {
+        return Err(Error::invalid(format!("the {role} column '{name}' must be NOT NULL")).about(name).hint(
+            "declare it NOT NULL in the change table; ON_ERROR then handles the rows that have no value",
+        ));
+    }
+    Ok(())
+}
+
+fn in_use(column: &str) -> Error {
+    Error::invalid(format!("a keyed table's definition uses column '{column}', so it can only be widened"))
+        .about(column)
+        .hint("system.keyed_tables lists the keyed table; drop it first")
+}
+
+fn check_new_version(
+    view: &dyn ReadView,
+    table: TableId,
+    old: &TableMetadata,
+    new: &TableMetadata,
+) -> Result<()> {
+    let (old, new) = (TableSchema::from_metadata(old)?, TableSchema::from_metadata(new)?);
+    // A keyed table that is broken already must not block its change table.
+    let definitions = keyed::keyed_tables_of(view, table)?.into_iter().map(|keyed| keyed.definition);
+    for definition in definitions.filter(|definition| check_columns(definition, &old).is_ok()) {
+        for used in definition.fields().filter_map(|id| by_id(&old, id)) {
+            if !by_id(&new, used.id).is_some_and(|new| new.name == used.name && extends_to(&used.ty, &new.ty))
+            {
+                return Err(in_use(&used.name));
+            }
+        }
+        check_columns(&definition, &new)?;
+    }
+    Ok(())
+}
+
+/// Checks an ALTER TABLE on any table.
+pub fn check_alter(
+    view: &dyn ReadView,
+    table: TableId,
+    base: &TableMetadata,
+    change: &PendingCommit,
+) -> Result<()> {
+    if keyed::keyed_tables_of(view, table)?.is_empty() {
+        return Ok(());
+    }
+    check_new_version(view, table, base, &change.apply(base, None)?.metadata)
+}
+
+/// Checks a MODIFY COLUMN that rewrites these columns of any table.
+pub fn check_conversion(view: &dyn ReadView, table: TableId, columns: &[Column]) -> Result<()> {
+    keyed::check_writable(view, table)?;
+    let dependents = keyed::keyed_tables_of(view, table)?;
+    let is_used =
+        |column: &&Column| dependents.iter().any(|keyed| keyed.definition.fields().any(|id| id == column.id));
+    columns.iter().find(is_used).map_or(Ok(()), |column| Err(in_use(&column.name)))
+}
+
+/// Checks another engine's commit to any table. Tags, statistics, properties and snapshot expiry are always allowed.
+pub fn check_foreign_commit(
+    view: &dyn ReadView,
+    table: TableId,
+    base: &TableMetadata,
+    plan: &ExternalPlan,
+) -> Result<()> {
+    let contents = |of: &TableMetadata| {
+        let layout = (of.format_version(), of.current_schema_id(), of.default_partition_spec_id());
+        (layout, of.current_snapshot_id(), of.last_sequence_number())
+    };
+    if plan.replaces || contents(base) != contents(&plan.metadata) {
+        keyed::check_writable(view, table)?;
+    }
+    if keyed::keyed_tables_of(view, table)?.is_empty() {
+        return Ok(());
+    }
+    // A rewrite drops the sources of rows, which decide ties.
+    if plan.replaces || plan.privileges.contains(&Privilege::Delete) {
+        return Err(Error::invalid("other engines can only append to the change table of a keyed table")
+            .hint("delete, update and compact its rows with Stevedore"));
+    }
+    check_new_version(view, table, base, &plan.metadata)
+}
+
+/// Checks that the owner may read the changes and use the workers, and returns the requester of the table's jobs.
+pub fn check_owner(
+    view: Arc<dyn ReadView>,
+    owner: Option<Grantee>,
+    change_table: TableId,
+    options: &KeyedOptions,
+) -> Result<Option<Requester>> {
+    let name = keyed::full_name(&*view, change_table)?;
+    let rights = Rights::of(view, &Identity::of_owner(owner))?;
+    for (privilege, object, name) in [
+        (Privilege::Select, Object::Table(change_table), name.as_str()),
+        (Privilege::Usage, Object::Warehouse(options.warehouse.clone()), options.warehouse.as_str()),
+    ] {
+        if !rights.may(privilege, &object)? {
+            let (owner, kind) = (rights.shown(), object.kind().as_str());
+            return Err(Error::denied(format!(
+                "the keyed table's owner, {owner}, has no {privilege} on {kind} '{name}'"
+            ))
+            .hint("grant the privilege, or transfer the keyed table with GRANT OWNERSHIP"));
+        }
+    }
+    Ok(rights.asked_by())
+}

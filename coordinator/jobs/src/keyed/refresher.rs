@@ -1,0 +1,166 @@
+//! Runs one refresh of a keyed table, for a statement or for the leader, and records its outcome.
+
+use futures::future::BoxFuture;
+use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_state::Command;
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{self, Job, JobSpec};
+use stevedore_state::keyed::{self, KeyedCommand, KeyedDefinition, KeyedTable, RowCounts};
+use stevedore_state::streams::StreamMove;
+use stevedore_state::view::ReadView;
+use stevedore_tables::context::Context;
+use stevedore_tables::locks;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
+
+use super::columns::FollowColumns;
+use super::guards::{check_columns, check_owner};
+use crate::refresh::{self, Differences, KeyRules};
+
+/// Of a refresh that loses races, to a compaction for example.
+const MAX_RUNS: u32 = 5;
+
+/// Applies all changes that were committed before the call. `is_full` rebuilds the table.
+pub fn refresh(context: &Context, table: TableId, is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
+    Box::pin(async move {
+        let _lock = locks::to_change_rows(context, table).await;
+        let mut runs = 1;
+        let error = loop {
+            match panic_as_error(run(context, table, is_full)).await {
+                Ok(rows) => return Ok(rows),
+                Err(error) if error.is_lost_race() && runs < MAX_RUNS => runs += 1,
+                Err(error) => break error,
+            }
+        };
+        if let Err(error) = context.replica.propose(Command::Keyed(KeyedCommand::failed(table, &error))).await
+        {
+            tracing::debug!(%table, %error, "the failure of a refresh was not recorded");
+        }
+        Err(error)
+    })
+}
+
+/// Compares the table with the changes that it has applied.
+pub fn verify(context: &Context, table: TableId, group: WorkerGroup) -> BoxFuture<'_, Result<Differences>> {
+    Box::pin(async move {
+        let tables = Tables::read(&*context.replica.read().await?, table)?;
+        let changes = context.committer.load(&tables.changes.metadata_location).await?;
+        let has_offset = match tables.offset {
+            Some(offset) => changes.snapshot_by_id(offset).is_some(),
+            None => tables.target.num_rows == 0,
+        };
+        if !has_offset || tables.keyed.followed_schema_id != tables.changes.schema_id {
+            return Err(Error::conflict(format!(
+                "table '{}' cannot be verified before its next refresh",
+                tables.name
+            ))
+            .hint(format!("ALTER TABLE {} REFRESH", tables.sql_name)));
+        }
+        tables.for_planning(group).verify(context, tables.offset).await
+    })
+}
+
+async fn run(context: &Context, table: TableId, is_full: bool) -> Result<RowCounts> {
+    let replica = &context.replica;
+    // Its caller may be gone, and it may lack the latest changes.
+    let running = keyed::status(&*replica.read().await?, table)?.running;
+    if let Some(job) = running {
+        wait(context, job).await?;
+    }
+    let job = JobId::generate();
+    let Some(spec) = plan(context, table, job, is_full).await? else {
+        let status = keyed::status(&*replica.local(), table)?;
+        if status.pending_since_ms.is_some() || status.failure.is_some() {
+            replica.propose(Command::Keyed(KeyedCommand::Unchanged { table })).await?;
+        }
+        return Ok(RowCounts::default());
+    };
+    replica.propose(Command::CreateJob { job, spec }).await?;
+    let job = wait(context, job).await?;
+    if job.phase.is_committed() {
+        return Ok(RowCounts::of(&job));
+    }
+    Err(jobs::job_error(&job).unwrap_or_else(|| Error::cancelled(format!("job {} was cancelled", job.id))))
+}
+
+async fn wait(context: &Context, job: JobId) -> Result<Job> {
+    let job = context.replica.wait_for_job(job).await?;
+    job.doubt().cloned().map_or(Ok(job), Err)
+}
+
+/// Returns `None` if there are no rows to apply.
+async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> Result<Option<JobSpec>> {
+    let replica = &context.replica;
+    let before = Tables::read(&*replica.local(), table)?;
+    let keyed = &before.keyed;
+    let asked_by =
+        check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
+    let changes = context.committer.load(&before.changes.metadata_location).await?;
+    check_columns(&keyed.definition, &TableSchema::from_metadata(&changes)?)?;
+    FollowColumns { context, keyed, changes: &changes }.run().await?;
+
+    let tables = Tables { changes: before.changes, ..Tables::read(&*replica.read().await?, table)? };
+    let (stream, from, to) = (keyed.stream, tables.offset, tables.changes.snapshot_id);
+    if from.is_some() && from != before.offset {
+        return Err(Error::conflict("another refresh has committed").retryable(true));
+    }
+    let is_current = if to.is_some() { !is_full } else { tables.target.snapshot_id.is_none() };
+    if from == to && is_current {
+        return Ok(None);
+    }
+    let since = from.filter(|_| !is_full).map(|from| (stream, from));
+    let spec = tables.for_planning(keyed.options.warehouse.clone()).refresh_job(context, job, since).await?;
+    let statement = format!("ALTER TABLE {} REFRESH{}", tables.sql_name, if is_full { " FULL" } else { "" });
+    Ok(Some(JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec }))
+}
+
+/// A keyed table and its change table at one moment.
+struct Tables {
+    keyed: KeyedTable,
+    target: Table,
+    changes: Table,
+    offset: Option<i64>,
+    name: String,
+    sql_name: String,
+}
+
+impl Tables {
+    fn read(view: &dyn ReadView, table: TableId) -> Result<Self> {
+        let (target, name) = (keyed::record(view, table)?, keyed::full_name(view, table)?);
+        let Some(keyed) = keyed::keyed_table(view, table)?.filter(|_| target.dropped_on_ms.is_none()) else {
+            return Err(Error::conflict(format!("table '{name}' was dropped or detached")));
+        };
+        let changes = keyed::record(view, keyed.definition.change_table)?;
+        let sql_name = keyed::sql_name(view, table)?;
+        if changes.dropped_on_ms.is_some() {
+            let hint = format!(
+                "UNDROP TABLE {}, or ALTER TABLE {sql_name} DETACH CHANGES",
+                keyed::sql_name(view, changes.id)?
+            );
+            return Err(Error::conflict(format!("the change table of '{name}' was dropped")).hint(hint));
+        }
+        Ok(Self { offset: keyed.offset(view)?, keyed, target, changes, name, sql_name })
+    }
+
+    fn for_planning(&self, group: WorkerGroup) -> refresh::KeyedTable<'_> {
+        let KeyedDefinition { key, sequence, delete_when, with_ties, settings, .. } =
+            self.keyed.definition.clone();
+        let rules = KeyRules {
+            keys: key,
+            sequence,
+            delete_when: delete_when.map(|when| when.sql),
+            with_ties,
+            settings,
+        };
+        refresh::KeyedTable {
+            rules,
+            changes: &self.changes,
+            target: &self.target,
+            external: None,
+            name: &self.name,
+            group,
+        }
+    }
+}

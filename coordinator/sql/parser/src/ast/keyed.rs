@@ -1,0 +1,73 @@
+//! Keyed tables.
+
+use stevedore_types::schema::checks::Check;
+
+use super::{CreateTable, GivenName, ObjectRef};
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct KeyedStatement {
+    pub table: ObjectRef,
+    /// ALTER TABLE IF EXISTS.
+    pub if_exists: bool,
+    pub action: KeyedAction,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum KeyedAction {
+    Create(Box<CreateKeyed>),
+    Refresh {
+        is_full: bool,
+    },
+    /// SET and UNSET.
+    Set(Vec<KeyedOption>),
+    Detach,
+    Verify,
+}
+
+/// CREATE TABLE … FROM CHANGES.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CreateKeyed {
+    /// Without columns.
+    pub table: CreateTable,
+    pub changes: ObjectRef,
+    /// Column names as written.
+    pub key: Vec<String>,
+    pub sequence: Vec<String>,
+    pub with_ties: bool,
+    /// It has the same restrictions as the condition of a constraint.
+    pub delete_when: Option<Check>,
+    pub options: Vec<KeyedOption>,
+}
+
+/// `None` restores the default. Durations are in milliseconds.
+#[derive(Debug, Clone, PartialEq)]
+pub enum KeyedOption {
+    MaxDelay(Option<u64>),
+    ChangeRetention(Option<u64>),
+    ErrorIntegration(Option<GivenName>),
+    Warehouse(String),
+}
+
+impl KeyedOption {
+    pub(crate) const NAMES: [&str; 4] = ["MAX_DELAY", "CHANGE_RETENTION", "ERROR_INTEGRATION", "WAREHOUSE"];
+}
+
+impl KeyedAction {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Create(_) => "CREATE TABLE FROM CHANGES",
+            Self::Refresh { .. } => "ALTER TABLE REFRESH",
+            Self::Set(_) => "ALTER TABLE SET",
+            Self::Detach => "ALTER TABLE DETACH CHANGES",
+            Self::Verify => "VERIFY",
+        }
+    }
+
+    pub fn options(&self) -> &[KeyedOption] {
+        match self {
+            Self::Create(create) => &create.options,
+            Self::Set(options) => options,
+            Self::Refresh { .. } | Self::Detach | Self::Verify => &[],
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Gives a keyed table the columns of its change table.
+//!
+//! The same commit records in a property which fields of the change table they are. So a renamed column is never confused with a
+//! dropped and a new one, however many changes lie between two refreshes.
+
+use std::collections::{BTreeMap, HashMap};
+
+use iceberg::spec::{NestedField, NestedFieldRef, Schema, TableMetadata};
+use serde::{Deserialize, Serialize};
+use stevedore_iceberg::name_mapping::after_adding;
+use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::{Column, TableSchema, new_iceberg_field, type_property};
+use stevedore_types::{Error, Result};
+
+use super::alter::check_partition_names;
+use super::alter::widening::{check_widening, widened};
+use super::column_uses::{check_unused, moved_properties};
+use super::{Committer, PendingCommit};
+
+/// Another cluster's catalog accepts this prefix together with a schema.
+const SOURCES: &str = "stevedore.field.sources";
+
+/// A schema of the change table. It refers to the keyed table's fields by name, since a catalog may assign other ids.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Sources {
+    /// Also of nested fields.
+    names: BTreeMap<i32, String>,
+    last_id: i32,
+}
+
+impl Sources {
+    fn of(changes: &TableMetadata) -> Self {
+        let names = changes.current_schema().field_id_to_name_map().clone().into_iter().collect();
+        Self { names, last_id: changes.last_column_id() }
+    }
+
+    /// Whether rows that were applied under this schema are still right. A dropped field may have decided a tie.
+    fn is_extended_by(&self, new: &Schema) -> bool {
+        let is_kept = |(id, name): (&i32, &String)| {
+            new.as_struct().field_by_id(*id).is_some() || new.name_by_field_id(*id) == Some(name)
+        };
+        let was_null = |id: i32| {
+            id > self.last_id && new.field_by_id(id).is_some_and(|field| field.initial_default.is_none())
+        };
+        self.names.iter().all(is_kept)
+            && new.field_id_to_name_map().keys().all(|id| self.names.contains_key(id) || was_null(*id))
+    }
+}
+
+/// A change of a keyed table's columns.
+pub struct Following {
+    schema: Schema,
+    set: HashMap<String, String>,
+    remove: Vec<String>,
+    /// The table's rows are wrong after the change.
+    pub needs_rebuild: bool,
+}
+
+impl Following {
+    /// `identifiers` are field ids of the change table. Returns `None` if there is nothing to change.
+    pub fn of(changes: &TableMetadata, keyed: &TableMetadata, identifiers: &[i32]) -> Result<Option<Self>> {
+        let new = Sources::of(changes);
+        let old: Option<Sources> =
+            keyed.properties().get(SOURCES).and_then(|json| serde_json::from_str(json).ok());
+        let mut fields = Fields::of(keyed)?;
+        let (mut wanted, mut identifier_ids) = (Vec::new(), Vec::new());
+        for column in TableSchema::from_metadata(changes)?.columns {
+            let field = fields.follow(&column, old.as_ref().unwrap_or(&new).names.get(&column.id))?;
+            identifier_ids.extend(identifiers.contains(&column.id).then_some(field.id));
+            wanted.push(field);
+        }
+        let Fields { unused, mut set, mut remove, .. } = fields;
+        if old.as_ref() == Some(&new)
+            && set.is_empty()
+            && wanted == keyed.current_schema().as_struct().fields()
+        {
+            return Ok(None);
+        }
+        for (_, field) in unused.values() {
+            check_unused(keyed, field, "it cannot be dropped")?;
+            remove.extend(moved_properties(keyed, field, None).1);
+        }
+        set.insert(SOURCES.to_owned(), serde_json::json!(new).to_string());
+        set.extend(after_adding(keyed.properties(), &wanted)?);
+        remove.retain(|key| !set.contains_key(key));
+        let schema = Schema::builder().with_fields(wanted).with_identifier_field_ids(identifier_ids).build();
+        let schema =
+            schema.map_err(|e| Error::invalid(format!("the columns are not valid: {}", e.message())))?;
+        let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema()));
+        Ok(Some(Self { schema, set, remove, needs_rebuild: fields.has_lost_values || !is_extended }))
+    }
+
+    pub async fn plan(self, committer: &Committer, keyed: &TableMetadata) -> Result<PendingCommit> {
+        committer.change_schema(keyed, self.schema, self.set, &self.remove).await
+    }
+}
+
+/// Builds the new fields of a keyed table from its current ones.
+struct Fields<'a> {
+    keyed: &'a TableMetadata,
+    /// The current columns that no new field continues, by name.
+    unused: BTreeMap<String, (Column, &'a NestedFieldRef)>,
+    last_id: i32,
+    set: HashMap<String, String>,
+    remove: Vec<String>,
+    /// A column that was followed before has become a new, empty field.
+    has_lost_values: bool,
+}
+
+impl<'a> Fields<'a> {
+    fn of(keyed: &'a TableMetadata) -> Result<Self> {
+        let columns = TableSchema::from_metadata(keyed)?.columns.into_iter();
+        let pairs = columns.zip(keyed.current_schema().as_struct().fields());
+        Ok(Self {
+            keyed,
+            unused: pairs.map(|pair| (pair.0.name.clone(), pair)).collect(),
+            last_id: keyed.last_column_id(),
+            set: HashMap::new(),
+            remove: Vec::new(),
+            has_lost_values: false,
+        })
+    }
+
+    fn follow(&mut self, source: &Column, former_name: Option<&String>) -> Result<NestedFieldRef> {
+        let fits =
+            |name: &&String| self.unused.get(*name).is_some_and(|(old, _)| extends_to(&old.ty, &source.ty));
+        let Some((old, field)) = former_name.filter(fits).and_then(|name| self.unused.remove(name)) else {
+            self.has_lost_values |= former_name.is_some();
+            return self.add(source);
+        };
+        if old.ty != source.ty {
+            check_widening(self.keyed, &old, &source.ty)?;
+            self.set.insert(type_property(old.id), source.ty.to_string());
+        }
+        if old.name != source.name {
+            check_partition_names(self.keyed, Some(old.id), &source.name)?;
+            let (set, remove) = moved_properties(self.keyed, field, Some(&source.name));
+            self.set.extend(set);
+            self.remove.extend(remove);
+        }
+        Ok(NestedFieldRef::new(NestedField {
+            name: source.name.clone(),
+            required: field.required && !source.nullable,
+            doc: source.comment.clone(),
+            ..widened(field, &old.ty, &source.ty, &mut self.last_id)?
+        }))
+    }
+
+    fn add(&mut self, source: &Column) -> Result<NestedFieldRef> {
+        check_partition_names(self.keyed, None, &source.name)?;
+        self.last_id += 1;
+        self.set.insert(type_property(self.last_id), source.ty.to_string());
+        Ok(new_iceberg_field(&Column { nullable: true, ..source.clone() }, self.last_id, &mut self.last_id))
+    }
+}
