@@ -4,6 +4,7 @@ mod adoption;
 mod bad_files;
 mod constraints;
 mod corrections;
+mod keyed;
 mod overwrites;
 mod purge;
 mod reloads;

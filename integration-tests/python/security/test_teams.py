@@ -335,3 +335,23 @@ def test_metrics_can_hide_pipe_names(tmp_path):
         Http(server).data("CREATE PIPE merger AUTO_INGEST = TRUE AS COPY INTO t FROM @~")
         wait_until(lambda: pipe_labels(server) and "stevedore_pipe_listings_total" in server.http("/metrics"))
         assert "merger" not in server.http("/metrics")
+
+
+def test_a_keyed_table_is_refreshed_only_while_its_owner_may_read_the_changes(admin, a, b):
+    create = f"CREATE TABLE {b}.k FROM CHANGES {a}.c ON (id) MAX_DELAY = 0"
+    a.sql(f"CREATE TABLE {a}.c (id INT NOT NULL); GRANT SELECT ON {a}.c TO ROLE {b}")
+    assert "has no ALTER" in b.error(create)
+    a.sql(f"GRANT ALTER ON {a}.c TO ROLE {b}")
+    assert "has no DELETE" in b.error(f"{create} CHANGE_RETENTION = 1 DAY")
+    b.sql(create)
+    assert "has no DELETE" in b.error(f"ALTER TABLE {b}.k SET CHANGE_RETENTION = 1 DAY")
+    assert b.name not in a.error(f"DROP TABLE {a}.c")
+
+    a.sql(f"REVOKE SELECT ON {a}.c FROM ROLE {b}; INSERT INTO {a}.c VALUES (1)")
+    assert f"role '{b}', has no SELECT" in admin.error(f"ALTER TABLE {b}.k REFRESH")
+    assert "has no SELECT" in b.error(f"VERIFY {b}.k")
+    assert "that owner's privileges" in b.error(f"GRANT OWNERSHIP ON {b}.k TO ROLE {a}")
+    assert "it owns a keyed table" in admin.error(f"DROP ROLE {b}")
+    assert b.sql(f"SELECT * FROM {b}.k") == []
+    a.sql(f"GRANT SELECT ON {a}.c TO ROLE {b}")
+    wait_until(lambda: b.sql(f"SELECT * FROM {b}.k"))

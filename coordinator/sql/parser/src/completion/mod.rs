@@ -406,7 +406,7 @@ fn in_pipe(words: &[&str]) -> Option<Expected> {
 /// Returns the suggestions after the object name in a CREATE statement.
 fn created(words: &[&str]) -> Expected {
     match words.iter().find(|word| !matches!(**word, "CREATE" | "OR" | "REPLACE")) {
-        Some(&"TABLE") => Expected::words(&[&["AS", "PARTITION BY"]]),
+        Some(&"TABLE") => Expected::words(&[&["AS", "FROM CHANGES", "PARTITION BY"]]),
         Some(&"STREAM") if words.last() == Some(&"ON") => Expected::words(&[&["TABLE"]]),
         Some(&"STREAM") => Expected::words(&[&["ON TABLE", "APPEND_ONLY", "COMMENT"]]),
         Some(&("STAGE" | "CONNECTION")) => Expected::words(&[words::STORAGE_OPTIONS]),
