@@ -1,5 +1,7 @@
 """What other engines and bulk ingestion may do with a keyed table and its change table."""
 
+from pathlib import Path
+
 import pyarrow as pa
 import pytest
 from pyiceberg.types import LongType
@@ -13,8 +15,8 @@ ROWS = pa.table({"id": [1, 1, 2]}, pa.schema([pa.field("id", pa.int64(), nullabl
 
 @pytest.fixture
 def load(server, connection, database):
-    run(connection, "CREATE TABLE c (id BIGINT NOT NULL)")
-    run(connection, "CREATE TABLE k FROM CHANGES c ON (id)")
+    run(connection, "CREATE TABLE c (id BIGINT NOT NULL) AUTO_OPTIMIZE = FALSE")
+    run(connection, "CREATE TABLE k FROM CHANGES c ON (id) MAX_DELAY = 1 DAY AUTO_OPTIMIZE = FALSE")
     return lambda name: Rest(server).client().load_table(f"{database}.{name}")
 
 
@@ -44,3 +46,21 @@ def test_other_engines_only_add_to_a_change_table(connection, load):
             change()
     run(connection, "ALTER TABLE k REFRESH")
     assert ids(connection, "k WHERE n IS NULL") == [1, 2]
+
+
+def test_a_keyed_table_is_rebuilt_after_files_are_lost(connection, load):
+    def lose_files(table):
+        for task in load(table).scan().plan_files():
+            Path(task.file.file_path.removeprefix("file://")).unlink()
+
+    def apply(*keys):
+        run(connection, f"INSERT INTO c SELECT unnest({list(keys)})")
+        run(connection, "ALTER TABLE k REFRESH")
+        return ids(connection, "k")
+
+    apply(1, 2)
+    lose_files("k")
+    assert apply(2, 3) == [1, 2, 3]
+    lose_files("c")
+    run(connection, "ALTER TABLE c DROP MISSING FILES")
+    assert apply(4) == [4]

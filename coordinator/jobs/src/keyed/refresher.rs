@@ -13,7 +13,7 @@ use stevedore_tables::locks;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::columns::FollowColumns;
 use super::guards::{check_columns, check_owner};
@@ -23,14 +23,17 @@ use crate::refresh::{self, Differences, KeyRules};
 const MAX_RUNS: u32 = 5;
 
 /// Applies all changes that were committed before the call. `is_full` rebuilds the table.
-pub fn refresh(context: &Context, table: TableId, is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
+pub fn refresh(context: &Context, table: TableId, mut is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
     Box::pin(async move {
         let _lock = locks::to_change_rows(context, table).await;
+        let is_own = !keyed::record(&*context.replica.local(), table)?.is_external();
         let mut runs = 1;
         let error = loop {
             match panic_as_error(run(context, table, is_full)).await {
                 Ok(rows) => return Ok(rows),
                 Err(error) if error.is_lost_race() && runs < MAX_RUNS => runs += 1,
+                // A rebuild needs neither the table's files nor those that the change table has given up.
+                Err(error) if error.kind() == ErrorKind::NotFound && is_own && !is_full => is_full = true,
                 Err(error) => break error,
             }
         };
