@@ -22,6 +22,7 @@ impl Code {
     pub const STORE_UNAVAILABLE: Self = Self::new("store_unavailable");
     pub const INCOMPLETE_FILE: Self = Self::new("incomplete_file");
     pub const CHANGED_FILE: Self = Self::new("changed_file");
+    pub const SEALED_FILE: Self = Self::new("sealed_file");
     pub const UNRELATED_FILE: Self = Self::new("unrelated_file");
     pub const TOO_MANY_COLUMNS: Self = Self::new("too_many_columns");
     pub const MISSING_FILE: Self = Self::new("missing_file");
