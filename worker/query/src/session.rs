@@ -60,6 +60,7 @@ use crate::scans::manifests::MetadataReader;
 use crate::scans::origins::Origins;
 use crate::scans::plain_scan;
 use crate::scans::plain_scan::{PlainScan, ScanFilter};
+use crate::scans::positions::ScanScope;
 use crate::scans::readers::{Reader, Readers};
 use crate::scans::relations::Sources;
 use crate::scans::stage_scan::StageReader;
@@ -153,6 +154,13 @@ impl PlannedQuery {
     #[doc(hidden)]
     pub fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
         self.state.config_mut().set_extension(Arc::clone(progress));
+        self
+    }
+
+    /// Limits a query of one numbered table. The scope must not be empty.
+    #[doc(hidden)]
+    pub fn limited_to(mut self, scope: ScanScope) -> Self {
+        self.state.config_mut().set_extension(Arc::new(scope));
         self
     }
 
@@ -260,6 +268,17 @@ impl QueryEngine {
     #[doc(hidden)]
     pub fn memory_used(&self) -> u64 {
         self.memory.reserved() as u64
+    }
+
+    #[doc(hidden)]
+    pub fn memory_limit(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Counts as a query in [`Self::oldest_read`] until the result is dropped.
+    #[doc(hidden)]
+    pub fn begin_read(&self) -> impl Send + use<> {
+        self.readers.begin()
     }
 
     /// How long the oldest query has been reading tables.

@@ -18,6 +18,8 @@ pub mod numbered_scan;
 pub mod origins;
 #[doc(hidden)]
 pub mod plain_scan;
+#[doc(hidden)]
+pub mod positions;
 pub(crate) mod pruning;
 pub(crate) mod readers;
 pub(crate) mod relations;

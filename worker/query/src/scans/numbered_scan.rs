@@ -40,6 +40,7 @@ use stevedore_iceberg::row_lineage;
 
 use super::deletes;
 use super::origins::{Origins, unique_part};
+use super::positions::ScanScope;
 use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::selected_rows::{Runs, runs_between};
@@ -171,6 +172,29 @@ impl NumberedTable {
 
 impl Scan for NumberedTable {
     async fn plan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> ScanResult {
+        let Some(scope) = state.config().get_extension::<ScanScope>() else {
+            return self.plan_files(state, projection, filters, limit).await;
+        };
+        let (table, only, bounds) = match scope.as_ref() {
+            ScanScope::Files(files, bounds) => (self.table.clone(), files.clone(), bounds.as_slice()),
+            ScanScope::Rows(rows) => {
+                (self.table.with_rows(rows).await.map_err(to_datafusion)?, rows.files(), &[][..])
+            }
+        };
+        let limited = Self::new(table, self.numbers.clone(), Arc::clone(&self.origins))
+            .restricted(only, self.sources.clone());
+        limited.plan_files(state, projection, &[filters, bounds].concat(), limit).await
+    }
+}
+
+impl NumberedTable {
+    async fn plan_files(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,

@@ -49,6 +49,16 @@ impl RowSet {
         self.rows.into_iter()
     }
 
+    /// Ascending ranges of consecutive rows.
+    pub(super) fn runs(&self) -> impl Iterator<Item = Range<u64>> + Send + use<> {
+        let blocks =
+            self.rows.bitmaps().map(|(high, rows)| (u64::from(high) << 32, rows.clone().into_iter()));
+        Vec::from_iter(blocks).into_iter().flat_map(|(first, mut rows)| {
+            let runs = std::iter::from_fn(move || rows.next_range());
+            runs.map(move |run| first + u64::from(*run.start())..first + u64::from(*run.end()) + 1)
+        })
+    }
+
     pub fn contains(&self, row: u64) -> bool {
         self.rows.contains(row)
     }

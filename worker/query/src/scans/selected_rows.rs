@@ -61,7 +61,7 @@ impl SelectedRows {
     pub(super) async fn runs(&self) -> Result<Runs> {
         let deleted = match &self.rows {
             Rows::Only(rows) => {
-                return Ok(Box::new(RowSet::clone(rows).into_positions().map(|row| row..row + 1)));
+                return Ok(Box::new(rows.runs()));
             }
             Rows::Except(deleted) => deleted,
             Rows::ExceptFile(delete, read) => {

@@ -50,6 +50,7 @@ use super::converted::{self, TypeChange};
 use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::manifests::{MetadataReader, SnapshotFiles};
+use super::positions::Positions;
 use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::selected_rows::{SelectedRows, SelectingSource};
@@ -123,7 +124,7 @@ impl IcebergTable {
             })?),
         };
         let table_schema = match &snapshot {
-            Some(snapshot) if snapshot_id != 0 => snapshot
+            Some(snapshot) if snapshot_id != 0 && !scan.current_columns => snapshot
                 .schema(&metadata)
                 .map_err(|e| Error::internal(format!("the schema of snapshot {snapshot_id}: {e}")))?,
             _ => Arc::clone(metadata.current_schema()),
@@ -210,6 +211,17 @@ impl IcebergTable {
     #[doc(hidden)]
     pub fn with_files(&self, files: SnapshotFiles) -> Self {
         Self { contents: Contents::Files(Arc::new(files)), ..self.clone() }
+    }
+
+    /// Limits the files that have some of these rows to them. The rows must be live, since delete files are not read.
+    pub(super) async fn with_rows(&self, rows: &Positions) -> Result<Self> {
+        let data = self.live_files().await?.data;
+        let share = self.share(data.clone());
+        let by_location = |(file, rows): (u32, RowSet)| {
+            Some((share.get(file as usize)?.entry.file_path().to_owned(), Arc::new(rows)))
+        };
+        let only_rows = rows.by_file().filter_map(by_location).collect();
+        Ok(self.with_files(SnapshotFiles { data, deletes: Vec::new(), only_rows }))
     }
 
     /// The indexes of the row lineage columns, for `scan_each`.
