@@ -150,6 +150,7 @@ impl FlightService for WorkerFlight {
                 .instrument(span)
                 .await
                 .map_err(status_of)?,
+            None if spec.keyed.is_some() => self.runner.verify_keyed(spec.clone()),
             None => {
                 let query =
                     async { self.engine.execute(self.engine.plan(&spec).await?.counted_in(&progress)).await };

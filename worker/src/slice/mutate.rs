@@ -14,6 +14,7 @@
 //! or source of a row that it copies or changes.
 
 mod finish;
+mod keyed;
 mod row_changes;
 mod sources;
 
@@ -24,7 +25,9 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
 use futures::StreamExt;
 use stevedore_files::write::BatchSink;
-use stevedore_proto::v1::{MutationSource, QuerySpec, SliceSpec, TableScan, TableTarget, relation};
+use stevedore_proto::v1::{
+    KeyedMode, MutationSource, QuerySpec, SliceSpec, TableScan, TableTarget, relation,
+};
 use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
 
@@ -45,6 +48,12 @@ pub(super) struct Mutated {
     pub(super) inserted: u64,
     pub(super) updated: u64,
     pub(super) deleted: u64,
+}
+
+/// Whether the new files can have rows from old ones. A rebuilt keyed table has only new rows.
+pub(super) fn needs_lineage(source: &MutationSource) -> bool {
+    let keyed = source.changes.as_ref().and_then(|query| query.keyed.as_ref());
+    keyed.is_none_or(|keyed| keyed.mode() != KeyedMode::Rebuild)
 }
 
 /// The scan of the table being modified.
@@ -74,6 +83,11 @@ impl SliceRunner {
     ) -> Result<Mutated, SliceFailure> {
         let query = source.changes.as_ref().ok_or_else(|| missing("its query"))?;
         let mut changes = self.row_changes(target_scan(query, &source.target)?, sink).await?;
+        if query.keyed.is_some() {
+            let changes =
+                self.change_by_key(query, changes, keyed::Output { target, table, sink, counters }).await?;
+            return self.finish_changes(changes, spec, table, sink, counters).await;
+        }
         if query.sql.is_empty() || !source.rewritten.is_empty() {
             changes.rewrite(&source.rewritten)?;
             return self.finish_changes(changes, spec, table, sink, counters).await;

@@ -62,12 +62,16 @@ pub(super) struct SourceColumn {
 
 impl SourceColumn {
     pub(super) fn append(&mut self, rows: RecordBatch, sources: Vec<i64>) -> Result<RecordBatch> {
+        self.append_array(rows, Arc::new(Int64Array::from(sources)))
+    }
+
+    pub(super) fn append_array(&mut self, rows: RecordBatch, sources: ArrayRef) -> Result<RecordBatch> {
         let (schema, mut columns, _) = rows.into_parts();
         let schema = self.schema.get_or_insert_with(|| {
             let source = Arc::new(Field::new(row_source::COLUMN, DataType::Int64, true));
             Arc::new(Schema::new(schema.fields().iter().cloned().chain([source]).collect::<Fields>()))
         });
-        columns.push(Arc::new(Int64Array::from(sources)) as ArrayRef);
+        columns.push(sources);
         RecordBatch::try_new(Arc::clone(schema), columns)
             .map_err(|e| Error::internal(format!("adding the source column to rows: {e}")))
     }

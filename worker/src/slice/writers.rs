@@ -17,6 +17,7 @@ use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::{Error, Result};
 
 use super::load_sink::LoadOutput;
+use super::mutate::needs_lineage;
 use super::rejects::{Offsets, RejectsWriter};
 use super::{SliceRunner, TargetTable, attempt_of, missing};
 
@@ -43,7 +44,9 @@ impl SliceRunner {
         let (mut schema, mut rejects) = (parsed.schema.clone(), None);
         match &spec.source {
             // Rows carried over from other files keep their lineage columns.
-            Some(Source::Mutation(_)) => schema = row_lineage::with_lineage(&schema)?,
+            Some(Source::Mutation(source)) if needs_lineage(source) => {
+                schema = row_lineage::with_lineage(&schema)?
+            }
             Some(Source::Copy(CopySource { rejects: Some(table), scan: Some(scan), .. })) => {
                 table.target.iter().try_for_each(check_unconstrained)?;
                 rejects = Some(self.rejects_writer(spec, table, &scan.files)?);

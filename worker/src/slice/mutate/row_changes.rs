@@ -119,19 +119,16 @@ impl RowChanges {
         Ok((BooleanArray::from(brings_new), BooleanArray::from(is_new)))
     }
 
-    /// Removes rows by their file indexes and positions, without counting them.
-    #[allow(dead_code)]
-    pub(super) fn remove(&mut self, files: &Int64Array, rows: &Int64Array) -> Result<()> {
-        for index in 0..files.len() {
-            if !self.mark(files, rows, index)? {
-                return Err(Error::internal("a row is removed twice"));
-            }
+    /// Removes rows of a file that has no other changes, without counting them.
+    pub(super) fn remove(&mut self, file: u32, rows: RowSet) -> Result<()> {
+        self.bytes += rows.bytes();
+        if file as usize >= self.files.len() || self.marks.insert(file, rows).is_some() {
+            return Err(missing("the file of a changed row"));
         }
         self.reserve().map_err(|e| e.context("tracking the changed rows"))
     }
 
     /// Also rewrites small files that have accumulated, for tables that change too often for compaction.
-    #[allow(dead_code)]
     pub(super) fn merge_small_files(&mut self) {
         let mut partitions: HashMap<_, Vec<u32>> = HashMap::new();
         for (index, small) in (0..).zip(&self.files).filter(|(_, file)| file.bytes < SMALL_FILE_BYTES) {

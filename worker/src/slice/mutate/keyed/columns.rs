@@ -1,0 +1,169 @@
+//! The select lists of the scans, and how to read their results. Every result starts with the position and the key.
+
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray};
+use arrow::datatypes::Int64Type;
+use stevedore_proto::v1::KeyedWork;
+use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::positions::Position;
+use stevedore_query::scans::source_columns::SourceColumn;
+use stevedore_types::schema::{CHANGE_COLUMNS, Column, TableSchema};
+use stevedore_types::{Error, Result, quote};
+
+use crate::slice::missing;
+
+/// The file and the row.
+const POSITION_COLUMNS: usize = 2;
+const ZERO: &str = "CAST(0 AS BIGINT)";
+
+pub(super) fn quoted(column: &Column) -> String {
+    quote::name(&column.name.to_lowercase())
+}
+
+pub(super) fn number(number: Number) -> String {
+    quote::name(number.name())
+}
+
+/// A constant replaces an empty list, so that all rows are equal in it.
+fn listed(columns: &[Column]) -> Vec<String> {
+    if columns.is_empty() { vec!["TRUE".to_owned()] } else { columns.iter().map(quoted).collect() }
+}
+
+/// The definition of a keyed table, bound to the columns of its change table.
+pub(super) struct Rules {
+    pub(super) keys: Vec<Column>,
+    pub(super) sequence: Vec<Column>,
+    pub(super) with_ties: bool,
+    is_delete: String,
+    by_field_id: Vec<Column>,
+}
+
+impl Rules {
+    pub(super) fn bind(work: &KeyedWork, changes: &TableSchema) -> Result<Self> {
+        let column = |id: &i32| {
+            let column = changes.columns.iter().find(|column| column.id == *id).cloned();
+            column.ok_or_else(|| {
+                Error::not_found("a key or sequence column of the change table no longer exists")
+            })
+        };
+        let mut by_field_id = changes.columns.clone();
+        by_field_id.sort_by_key(|column| column.id);
+        Ok(Self {
+            keys: work.keys.iter().map(column).collect::<Result<_>>()?,
+            sequence: work.sequence.iter().map(column).collect::<Result<_>>()?,
+            with_ties: work.with_ties,
+            is_delete: match work.delete_when.as_str() {
+                "" => "FALSE".to_owned(),
+                condition => format!("({condition}) IS TRUE"),
+            },
+            by_field_id,
+        })
+    }
+
+    /// The position and the key, then `rest`. Read by [`Self::keyed`].
+    pub(super) fn select_keyed(&self, rest: impl IntoIterator<Item = String>) -> Vec<String> {
+        [Number::File, Number::Row].map(number).into_iter().chain(listed(&self.keys)).chain(rest).collect()
+    }
+
+    /// Read by [`Self::ranked`], like the next two.
+    pub(super) fn select_ranked(&self) -> Vec<String> {
+        self.select_keyed(self.rank().chain([self.is_delete.clone()]))
+    }
+
+    /// Adds the values that decide between changes of equal rank.
+    pub(super) fn select_tied(&self) -> Vec<String> {
+        let values = self.by_field_id.iter().filter(|_| !self.with_ties).map(quoted);
+        self.select_ranked().into_iter().chain(values).collect()
+    }
+
+    /// The rows of a stream have no position, and count as deletes if the change table has lost them.
+    pub(super) fn select_streamed(&self) -> Vec<String> {
+        let is_lost = format!("{} = 'DELETE'", quote::name(CHANGE_COLUMNS[0]));
+        let mut list = self.select_keyed(self.rank().chain([is_lost]));
+        list[..POSITION_COLUMNS].fill(ZERO.to_owned());
+        list
+    }
+
+    fn rank(&self) -> impl Iterator<Item = String> {
+        let [name, record] = [SourceColumn::File, SourceColumn::Row].map(Number::Source).map(number);
+        let source = match (self.with_ties, self.sequence.is_empty()) {
+            (false, _) => [name, record],
+            (true, true) => [name, ZERO.to_owned()],
+            (true, false) => ["''", ZERO].map(str::to_owned),
+        };
+        listed(&self.sequence).into_iter().chain(source)
+    }
+
+    /// The number of columns before [`KeyedRows::rest`].
+    pub(super) fn leading_columns(&self) -> usize {
+        POSITION_COLUMNS + self.keys.len().max(1)
+    }
+
+    pub(super) fn keyed<'a>(&self, batch: &'a RecordBatch) -> Result<KeyedRows<'a>> {
+        let Some(([files, rows, keys @ ..], rest)) = batch.columns().split_at_checked(self.leading_columns())
+        else {
+            return Err(missing("the keys of its rows"));
+        };
+        // An external table may store a key in a wider type than the change table.
+        let mut keys = keys.to_vec();
+        for (values, column) in keys.iter_mut().zip(&self.keys) {
+            *values = arrow::compute::cast(values, &column.ty.to_arrow())?;
+        }
+        Ok(KeyedRows { files: integers(files)?, rows: integers(rows)?, keys, rest })
+    }
+
+    pub(super) fn ranked<'a>(&self, batch: &'a RecordBatch) -> Result<RankedRows<'a>> {
+        let (keyed, lacking) = (self.keyed(batch)?, || missing("the ranks of its rows"));
+        let Some((sequence, [names, records, values @ ..])) =
+            keyed.rest.split_at_checked(self.sequence.len().max(1))
+        else {
+            return Err(lacking());
+        };
+        Ok(RankedRows {
+            keyed,
+            sequence,
+            names: names.as_string_opt().ok_or_else(lacking)?,
+            records: integers(records)?,
+            are_deletes: values.first().and_then(|flags| flags.as_boolean_opt()).ok_or_else(lacking)?,
+            values,
+        })
+    }
+}
+
+pub(super) fn integers(column: &ArrayRef) -> Result<&Int64Array> {
+    column.as_primitive_opt::<Int64Type>().ok_or_else(|| missing("the numbers of its rows"))
+}
+
+pub(super) struct KeyedRows<'a> {
+    pub(super) files: &'a Int64Array,
+    rows: &'a Int64Array,
+    pub(super) keys: Vec<ArrayRef>,
+    pub(super) rest: &'a [ArrayRef],
+}
+
+impl KeyedRows<'_> {
+    #[inline]
+    pub(super) fn position(&self, row: usize) -> Position {
+        Position::new(self.files.value(row) as u32, self.rows.value(row).cast_unsigned())
+    }
+
+    pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
+        (0..self.rows.len()).map(|row| self.position(row))
+    }
+}
+
+pub(super) struct RankedRows<'a> {
+    pub(super) keyed: KeyedRows<'a>,
+    pub(super) sequence: &'a [ArrayRef],
+    pub(super) names: &'a StringArray,
+    records: &'a Int64Array,
+    pub(super) are_deletes: &'a BooleanArray,
+    /// `are_deletes`, then the values if they were selected.
+    pub(super) values: &'a [ArrayRef],
+}
+
+impl RankedRows<'_> {
+    #[inline]
+    pub(super) fn record(&self, row: usize) -> i64 {
+        if self.records.is_valid(row) { self.records.value(row) } else { 0 }
+    }
+}

@@ -1,0 +1,119 @@
+//! Finds the winners of a change table, to refresh or verify a keyed table or to delete the other changes. See
+//! `docs/internals/keyed-tables.md`.
+//!
+//! Winners are chosen as positions, from the key, sequence and source columns, and only then are their values read. Slices
+//! exchange nothing, so the choice must never depend on the order in which rows are read.
+
+mod apply;
+mod bounds;
+mod columns;
+mod encoding;
+mod key_index;
+mod output;
+mod pass;
+mod ranks;
+mod scans;
+mod values;
+mod verify;
+mod winners;
+
+use std::sync::Arc;
+
+use datafusion::execution::memory_pool::MemoryReservation;
+use futures::future::BoxFuture;
+use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
+use stevedore_types::Result;
+
+use self::columns::Rules;
+pub(super) use self::output::Output;
+use self::pass::Tombstones;
+use self::scans::{Table, scan_of};
+use super::row_changes::RowChanges;
+use crate::slice::{SliceRunner, missing};
+
+/// The data files that belong to a slice, by their indexes in the whole table.
+#[derive(Clone, Copy)]
+struct Share {
+    part: u32,
+    parts: u32,
+}
+
+impl Share {
+    fn has(self, file: u32) -> bool {
+        file % self.parts == self.part
+    }
+
+    fn index_of(self, file: u32) -> u32 {
+        file / self.parts
+    }
+}
+
+struct Keyed<'a> {
+    runner: &'a SliceRunner,
+    query: &'a QuerySpec,
+    work: &'a KeyedWork,
+    rules: Arc<Rules>,
+    changes: Table,
+    target: Table,
+    share: Share,
+    pass_memory: MemoryReservation,
+    /// For the positions that outlast a pass.
+    result_memory: MemoryReservation,
+}
+
+impl SliceRunner {
+    /// Writes the new rows, and adds the old ones to `changes`. Boxed to save compile time.
+    pub(super) fn change_by_key<'a>(
+        &'a self,
+        query: &'a QuerySpec,
+        changes: RowChanges,
+        output: Output<'a>,
+    ) -> BoxFuture<'a, Result<RowChanges>> {
+        Box::pin(async move {
+            let keyed = Keyed::open(self, query).await?;
+            match keyed.work.mode() {
+                KeyedMode::Apply => keyed.apply(changes, output).await,
+                KeyedMode::Rebuild => keyed.rebuild(changes, output).await,
+                KeyedMode::DropBeaten => keyed.drop_beaten(changes).await,
+                KeyedMode::Verify | KeyedMode::Unspecified => Err(missing("a known kind of refresh")),
+            }
+        })
+    }
+}
+
+impl<'a> Keyed<'a> {
+    async fn open(runner: &'a SliceRunner, query: &'a QuerySpec) -> Result<Self> {
+        let work = query.keyed.as_ref().ok_or_else(|| missing("the definition of the keyed table"))?;
+        let (changes, target) = futures::try_join!(
+            Table::open(runner, query, &work.changes),
+            Table::open(runner, query, &work.target)
+        )?;
+        let scan = scan_of(query, &work.target)?;
+        Ok(Self {
+            runner,
+            query,
+            work,
+            rules: Arc::new(Rules::bind(work, &changes.schema)?),
+            changes,
+            target,
+            share: Share { part: scan.part, parts: scan.parts.max(1) },
+            pass_memory: runner.engine.reservation("keys of changes"),
+            result_memory: runner.engine.reservation("positions of winning changes"),
+        })
+    }
+
+    async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
+        changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
+        changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
+        let winners = self.own_rows(Tombstones::Omit).await?.winners;
+        let rows = self.new_rows(changes, output.target, output.table).await?;
+        Ok(self.write(rows, winners, None, &mut output).await?.changes)
+    }
+
+    async fn drop_beaten(&self, mut changes: RowChanges) -> Result<RowChanges> {
+        let own = self.own_rows(Tombstones::Keep).await?;
+        let beaten = own.all.without(&own.winners);
+        changes.done.deleted = beaten.count();
+        self.remove(changes, &beaten)
+    }
+}

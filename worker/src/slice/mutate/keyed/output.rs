@@ -1,0 +1,111 @@
+//! Writes winners to the keyed table with their sources, and removes old rows.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::Int64Type;
+use futures::TryStreamExt;
+use stevedore_files::write::BatchSink;
+use stevedore_proto::v1::TableTarget;
+use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::positions::{Positions, ScanScope};
+use stevedore_types::Result;
+use stevedore_types::schema::TableSchema;
+
+use super::Keyed;
+use super::apply::Replaced;
+use super::columns::{Rules, number};
+use super::values::Values;
+use crate::slice::mutate::row_changes::RowChanges;
+use crate::slice::mutate::sources::SourceTranslator;
+use crate::slice::sources::SourceColumn;
+use crate::slice::{SliceCounters, missing};
+
+pub(in crate::slice::mutate) struct Output<'a> {
+    pub target: &'a TableTarget,
+    pub table: &'a TableSchema,
+    pub sink: &'a mut dyn BatchSink,
+    pub counters: &'a SliceCounters,
+}
+
+/// Converts winners to batches for the sink, and counts them.
+pub(super) struct NewRows {
+    pub(super) changes: RowChanges,
+    rules: Arc<Rules>,
+    values: Values,
+    /// The index of the change table's first file in `changes.sources`.
+    first_file: u32,
+    source_column: SourceColumn,
+}
+
+fn sources_of(changes: &mut RowChanges) -> Result<&mut SourceTranslator> {
+    changes.sources.as_mut().ok_or_else(|| missing("the sources of its rows"))
+}
+
+impl NewRows {
+    fn convert(&mut self, batch: &RecordBatch, replaced: Option<&Replaced>) -> Result<RecordBatch> {
+        let (rows, values, count) = (self.rules.keyed(batch)?, self.values.of(batch)?, batch.num_rows());
+        let stored = rows.rest.first().ok_or_else(|| missing("the sources of its rows"))?;
+        let files: ArrayRef =
+            Arc::new(rows.files.unary::<_, Int64Type>(|file| file + i64::from(self.first_file)));
+        let all = BooleanArray::from(BooleanBuffer::new_set(count));
+        let sources = sources_of(&mut self.changes)?.translate(&files, stored, &all)?;
+        let (batch, inserted) = match replaced {
+            Some(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
+            None => (self.source_column.append_array(values, sources)?, count),
+        };
+        self.changes.done.inserted += inserted as u64;
+        self.changes.done.updated += (count - inserted) as u64;
+        Ok(batch)
+    }
+}
+
+impl Keyed<'_> {
+    pub(super) async fn new_rows(
+        &self,
+        mut changes: RowChanges,
+        target: &TableTarget,
+        table: &TableSchema,
+    ) -> Result<NewRows> {
+        let checks = self.runner.checks_of(target, table).await?;
+        Ok(NewRows {
+            first_file: sources_of(&mut changes)?
+                .add_files(self.changes.store.clone(), self.changes.files.clone()),
+            changes,
+            rules: Arc::clone(&self.rules),
+            values: self.values(&self.changes.schema, table)?.with_checks(checks),
+            source_column: SourceColumn::default(),
+        })
+    }
+
+    /// `replaced` is `None` in a rebuild, whose files have no lineage columns.
+    pub(super) async fn write(
+        &self,
+        mut rows: NewRows,
+        winners: Positions,
+        replaced: Option<Arc<Replaced>>,
+        output: &mut Output<'_>,
+    ) -> Result<NewRows> {
+        let files = Vec::from_iter(winners.files().into_iter().map(|file| rows.first_file + file));
+        sources_of(&mut rows.changes)?.read_footers(&files).await?;
+        let list = self
+            .rules
+            .select_keyed([number(Number::StoredSource)].into_iter().chain(rows.values.list.clone()));
+        let (mut batches, _) = self.read(&self.changes, list, ScanScope::Rows(winners)).await?;
+        while let Some(mut batch) = batches.try_next().await? {
+            let replaced = replaced.clone();
+            (rows, batch) = self.on_cpu(rows, move |rows| rows.convert(&batch, replaced.as_deref())).await?;
+            self.runner.take(batch, output.sink, output.counters).await?;
+        }
+        Ok(rows)
+    }
+
+    /// Takes rows of the slice's share of the target.
+    pub(super) fn remove(&self, mut changes: RowChanges, rows: &Positions) -> Result<RowChanges> {
+        for (file, rows) in rows.by_file() {
+            changes.remove(self.share.index_of(file), rows)?;
+        }
+        Ok(changes)
+    }
+}

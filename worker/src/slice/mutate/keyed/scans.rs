@@ -1,0 +1,126 @@
+//! Reads the change table, its stream and the keyed table, and passes their batches to the CPU threads.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use datafusion::logical_expr::Expr;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use stevedore_proto::v1::{QuerySpec, Relation, TableScan, relation};
+use stevedore_query::scans::origins::Origins;
+use stevedore_query::scans::positions::ScanScope;
+use stevedore_query::scans::table_files::ParquetFiles;
+use stevedore_query::scans::table_scan::DataFileInfo;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Result, quote};
+
+use super::Keyed;
+use crate::slice::{SliceRunner, missing};
+
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+pub(super) fn relation_of<'a>(query: &'a QuerySpec, name: &str) -> Result<&'a Relation> {
+    query
+        .relations
+        .iter()
+        .find(|relation| relation.name == name)
+        .ok_or_else(|| missing("one of its relations"))
+}
+
+pub(super) fn scan_of<'a>(query: &'a QuerySpec, name: &str) -> Result<&'a TableScan> {
+    match &relation_of(query, name)?.relation {
+        Some(relation::Relation::Table(scan)) => Ok(scan),
+        _ => Err(missing("one of its tables")),
+    }
+}
+
+/// A numbered scan of a whole table, so that positions mean the same in all slices.
+pub(super) struct Table {
+    relation: Relation,
+    pub(super) schema: TableSchema,
+    pub(super) files: Vec<DataFileInfo>,
+    pub(super) store: ParquetFiles,
+}
+
+impl Table {
+    pub(super) async fn open(runner: &SliceRunner, query: &QuerySpec, name: &str) -> Result<Self> {
+        let scan = scan_of(query, name)?.clone();
+        let scan = TableScan { numbered: true, part: 0, parts: 1, current_columns: true, ..scan };
+        let table = runner.engine.table(&scan).await?;
+        Ok(Self {
+            relation: Relation { name: name.to_owned(), relation: Some(relation::Relation::Table(scan)) },
+            schema: TableSchema::from_metadata(&table.metadata())?,
+            files: table.file_list().await?,
+            store: table.parquet_files(),
+        })
+    }
+
+    pub(super) fn files_where(
+        &self,
+        wanted: impl Fn(u32, &DataFileInfo) -> bool,
+        bounds: Vec<Expr>,
+    ) -> ScanScope {
+        let files = (0..).zip(&self.files).filter(|(index, file)| wanted(*index, file));
+        ScanScope::Files(files.map(|(index, _)| index).collect(), bounds)
+    }
+}
+
+impl Keyed<'_> {
+    /// Also returns the names of the origins in the rows' lineage.
+    pub(super) async fn read(
+        &self,
+        table: &Table,
+        list: Vec<String>,
+        scope: ScanScope,
+    ) -> Result<(Batches, Arc<Origins>)> {
+        if scope.is_empty() {
+            return Ok((futures::stream::empty().boxed(), Arc::default()));
+        }
+        let (engine, query) = (&self.runner.engine, self.select(&table.relation, list));
+        let planned = engine.plan_on(&query, Some(table.store.clone())).await?.limited_to(scope);
+        let origins = planned.origins();
+        Ok((engine.execute(planned).await?.boxed(), origins))
+    }
+
+    pub(super) async fn read_stream(&self) -> Result<Batches> {
+        let query = self.select(relation_of(self.query, &self.work.stream)?, self.rules.select_streamed());
+        Ok(self.runner.engine.query(&query).await?.boxed())
+    }
+
+    fn select(&self, relation: &Relation, list: Vec<String>) -> QuerySpec {
+        let list = list.iter().enumerate().map(|(index, item)| format!("{item} AS \"__column_{index}\""));
+        let mut sql =
+            format!("SELECT {} FROM {}", Vec::from_iter(list).join(", "), quote::name(&relation.name));
+        if !self.work.filter.is_empty() {
+            sql = format!("{sql} WHERE {}", self.work.filter);
+        }
+        QuerySpec {
+            sql,
+            relations: vec![relation.clone()],
+            settings: self.query.settings.clone(),
+            traceparent: self.query.traceparent.clone(),
+            ..QuerySpec::default()
+        }
+    }
+
+    /// Lends `state` to a step on the CPU threads.
+    pub(super) async fn on_cpu<S: Send + 'static, T: Send + 'static>(
+        &self,
+        mut state: S,
+        step: impl FnOnce(&mut S) -> Result<T> + Send + 'static,
+    ) -> Result<(S, T)> {
+        self.runner.resources.cpu.run(move || step(&mut state).map(|result| (state, result))).await
+    }
+
+    pub(super) async fn fold<S: Send + 'static>(
+        &self,
+        mut batches: Batches,
+        mut state: S,
+        add: impl Fn(&mut S, &RecordBatch) -> Result<()> + Copy + Send + 'static,
+    ) -> Result<S> {
+        while let Some(batch) = batches.try_next().await? {
+            (state, ()) = self.on_cpu(state, move |state| add(state, &batch)).await?;
+        }
+        Ok(state)
+    }
+}

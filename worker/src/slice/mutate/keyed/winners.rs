@@ -1,0 +1,130 @@
+//! The scans of a pass, and how much memory it takes.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use datafusion::execution::memory_pool::MemoryReservation;
+use futures::TryStreamExt;
+use stevedore_compute::error::from_datafusion;
+use stevedore_query::scans::positions::{Position, Positions, ScanScope};
+use stevedore_query::scans::table_scan::DataFileInfo;
+use stevedore_types::Result;
+
+use super::Keyed;
+use super::pass::{Pass, Tombstones};
+use super::scans::{Batches, Table};
+
+/// A pass takes more keys until this fraction of the query memory is in use, by anything.
+const SHARED_MEMORY_DIVISOR: usize = 3;
+/// This fraction of a thread's share of the query memory is used even if the worker is busy.
+const OWN_MEMORY_DIVISOR: usize = 6;
+/// Keeps the numbers of keys within 32 bits.
+const MAX_KEYS: usize = 1 << 30;
+
+pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
+    memory.try_resize(bytes).map_err(|e| from_datafusion(&e).context("comparing changes by key"))
+}
+
+/// The rows of the slice's share of the change table.
+#[derive(Default)]
+pub(super) struct OwnRows {
+    pub(super) all: Positions,
+    pub(super) winners: Positions,
+}
+
+impl Keyed<'_> {
+    pub(super) fn own_memory(&self) -> usize {
+        self.runner.engine.memory_limit() / OWN_MEMORY_DIVISOR / self.runner.resources.cpu.threads().max(1)
+    }
+
+    fn is_full(&self, pass: &Pass) -> bool {
+        let engine = &self.runner.engine;
+        let is_busy = engine.memory_used() as usize > engine.memory_limit() / SHARED_MEMORY_DIVISOR;
+        is_busy && pass.bytes() > self.own_memory() || pass.keys.len() > MAX_KEYS
+    }
+
+    /// Starts a pass with as many batches as fit. Also returns whether it took the last one.
+    pub(super) async fn start_pass(
+        &self,
+        batches: &mut Batches,
+        tombstones: Tombstones,
+        add: fn(&mut Pass, &RecordBatch) -> Result<()>,
+    ) -> Result<(Pass, bool)> {
+        let mut pass = Pass::new(Arc::clone(&self.rules), tombstones)?;
+        while let Some(batch) = batches.try_next().await? {
+            (pass, ()) = self.on_cpu(pass, move |pass| add(pass, &batch)).await?;
+            reserve(&self.pass_memory, pass.bytes())?;
+            if self.is_full(&pass) {
+                return Ok((pass, false));
+            }
+        }
+        Ok((pass, true))
+    }
+
+    /// Compares all other changes of the pass's keys, and returns the winners.
+    pub(super) async fn finish_pass(&self, mut pass: Pass) -> Result<(Pass, Positions)> {
+        let (changes, max_bytes) = (&self.changes, self.own_memory());
+        tracing::debug!(keys = pass.keys.len(), bytes = pass.bytes(), "comparing changes by key");
+        let bounds = pass.winner_conditions(&changes.schema);
+        let has_others = |index, file: &DataFileInfo| {
+            !pass.own_rows.covers(Position::new(index, 0), Position::new(index, file.rows.saturating_sub(1)))
+        };
+        let scope = changes.files_where(has_others, bounds);
+        let (pass, rivals) = self.search(pass, changes, scope, |_, _| true).await?;
+        let (rivals, _) = self.read(changes, self.rules.select_ranked(), ScanScope::Rows(rivals)).await?;
+        let mut pass = self.fold(rivals, pass, Pass::add_rivals).await?;
+        while let Some(tied) = pass.take_tied() {
+            let (tied, _) = self.read(changes, self.rules.select_tied(), ScanScope::Rows(tied)).await?;
+            pass = self.fold(tied, pass, move |pass, batch| pass.settle(batch, max_bytes)).await?;
+            reserve(&self.pass_memory, pass.bytes())?;
+        }
+        self.on_cpu(pass, |pass| Ok(pass.winners())).await
+    }
+
+    /// Finds the rows that have a wanted key of the pass, other than its own. Reads only the key columns.
+    pub(super) async fn search(
+        &self,
+        pass: Pass,
+        table: &Table,
+        scope: ScanScope,
+        is_wanted: fn(&Pass, usize) -> bool,
+    ) -> Result<(Pass, Positions)> {
+        if !(0..pass.keys.len()).any(|key| is_wanted(&pass, key)) {
+            return Ok((pass, Positions::default()));
+        }
+        let add = move |(pass, found): &mut (Pass, Positions), batch: &RecordBatch| {
+            let rows = pass.rules.keyed(batch)?;
+            let range = || rows.positions().min().zip(rows.positions().max());
+            if pass.own_rows.is_empty()
+                || range().is_some_and(|(first, last)| !pass.own_rows.covers(first, last))
+            {
+                let matches =
+                    pass.keys.find(&rows.keys)?.into_iter().filter(|(_, key)| is_wanted(pass, *key));
+                found.extend(matches.map(|(row, _)| rows.position(row)));
+            }
+            Ok(())
+        };
+        let (keys, _) = self.read(table, self.rules.select_keyed([]), scope).await?;
+        let (pass, found) = self.fold(keys, (pass, Positions::default()), add).await?;
+        reserve(&self.pass_memory, pass.bytes() + found.bytes())?;
+        let found = found.without(&pass.own_rows);
+        Ok((pass, found))
+    }
+
+    pub(super) async fn own_rows(&self, tombstones: Tombstones) -> Result<OwnRows> {
+        let scope = self.changes.files_where(|index, _| self.share.has(index), Vec::new());
+        let (mut batches, _) = self.read(&self.changes, self.rules.select_ranked(), scope).await?;
+        let mut own = OwnRows::default();
+        loop {
+            let (pass, is_last) = self.start_pass(&mut batches, tombstones, Pass::add_own).await?;
+            let (pass, winners) = self.finish_pass(pass).await?;
+            own.winners.add(&winners.within(&pass.own_rows));
+            own.all.add(&pass.own_rows);
+            self.pass_memory.free();
+            reserve(&self.result_memory, own.all.bytes() + own.winners.bytes())?;
+            if is_last {
+                return Ok(own);
+            }
+        }
+    }
+}
