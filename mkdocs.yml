@@ -151,6 +151,7 @@ nav:
           - internals/corrections.md
           - internals/replication.md
           - internals/tables.md
+          - internals/keyed-tables.md
           - internals/loading.md
           - internals/parquet.md
           - internals/queries.md
