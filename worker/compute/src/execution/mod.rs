@@ -8,4 +8,5 @@ pub mod progress;
 pub mod repeated_values;
 pub mod runtime;
 pub mod window_partitions;
+pub mod window_ranks;
 pub mod wrapped_exec;

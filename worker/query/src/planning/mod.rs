@@ -49,7 +49,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::execution::control::Control;
 use stevedore_compute::execution::interrupts::interruptible;
-use stevedore_compute::execution::{repeated_values, window_partitions};
+use stevedore_compute::execution::{repeated_values, window_partitions, window_ranks};
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_schema;
@@ -193,7 +193,8 @@ pub(crate) async fn run(
             true => repeated_values::with_batch_rows(operator, max),
             false => repeated_values::with_split_inputs(operator, memory_bytes)?,
         };
-        interruptible(window_partitions::by_partition(operator, memory_bytes), control).map(Transformed::yes)
+        let operator = window_ranks::by_batch(window_partitions::by_partition(operator, memory_bytes));
+        interruptible(operator, control).map(Transformed::yes)
     })?;
     let config = state.config().clone().with_batch_size(rows);
     // Omit the session's functions, which would be copied. A physical plan already holds the ones that it calls.
