@@ -30,6 +30,7 @@ pub(super) fn check_supported<'a>(
         | Statement::AlterTableRenameColumn { .. }
         | Statement::AlterTableModifyColumns { .. }
         | Statement::AlterTableSetOptions { .. }
+        | Statement::Keyed(_)
         | Statement::Pipe(_)
         | Statement::Catalog(_) => true,
         _ => false,

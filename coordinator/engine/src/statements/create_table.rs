@@ -78,7 +78,7 @@ pub(super) fn definition(
 }
 
 /// Applies IF NOT EXISTS to the result of creating an external table.
-fn unless_existing<T>(created: Result<T>, create: &CreateTable) -> Result<Option<T>> {
+pub(super) fn unless_existing<T>(created: Result<T>, create: &CreateTable) -> Result<Option<T>> {
     match created {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && create.mode == CreateMode::IfNotExists => {
             Ok(None)

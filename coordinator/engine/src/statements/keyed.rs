@@ -15,6 +15,7 @@ use super::pipes::kept_settings;
 use crate::columns::statements::{REFRESH, VERIFY_KEYED};
 use crate::core::Engine;
 use crate::execution::Execution;
+use crate::external::external_name;
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 
@@ -63,12 +64,22 @@ impl KeyedStatements<'_> {
             }
             _ => "CREATE TABLE … FROM CHANGES creates one".to_owned(),
         };
+        if matches!(action, KeyedAction::Detach)
+            && let Some(keyed) = self.last_known_as(table).await?
+        {
+            return Ok(Some(keyed));
+        }
         let Some(found) = self.engine.table_to_alter(self.handle, table, *if_exists).await? else {
             return Ok(None);
         };
         let error =
             || Error::invalid(format!("'{table}' is not a keyed table")).about(&table.name).hint(hint);
-        keyed::keyed_table(&*self.engine.replica.local(), found.id)?.map(Some).ok_or_else(error)
+        let keyed = keyed::keyed_table(&*self.engine.replica.local(), found.id)?.ok_or_else(error)?;
+        if let (KeyedAction::Refresh { .. }, Some(external)) = (action, &found.external) {
+            // Its owner may have renamed it.
+            self.engine.tables.link(external).await?;
+        }
+        Ok(Some(keyed))
     }
 
     async fn create(&self, create: &CreateKeyed) -> Result<Execution> {
@@ -78,6 +89,7 @@ impl KeyedStatements<'_> {
         {
             return Ok(Execution::nothing());
         }
+        let external = external_name(&*view, handle, &create.table.table)?;
         let changes = engine.tables.resolve_table(&*view, handle, &create.changes).await?;
         let defaults = KeyedOptions { warehouse: handle.group()?, ..KeyedOptions::default() };
         let options = self.with_options(defaults, &create.options).await?;
@@ -89,6 +101,12 @@ impl KeyedStatements<'_> {
         let (definition, schema_id) = (Box::new(definition), changes.schema_id);
         let command =
             |target| Command::Keyed(KeyedCommand::Create { target, definition, options, schema_id });
+        if let Some(name) = external {
+            let Some(id) = self.create_external(name, &table).await? else { return Ok(Execution::nothing()) };
+            return self
+                .build(engine.proposer.propose_once(handle, command(KeyedTarget::Linked(id))).await?)
+                .await;
+        }
         if table.options.iter().all(|(name, _)| name != WRITE_MODE) {
             table.options.push((WRITE_MODE.to_owned(), MERGE_ON_READ.to_owned()));
         }

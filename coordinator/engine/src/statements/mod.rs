@@ -15,6 +15,7 @@ mod files;
 pub(crate) mod ingest;
 mod insert;
 pub(crate) mod keyed;
+mod keyed_external;
 mod modify_columns;
 mod mutate;
 pub(crate) mod notifications;

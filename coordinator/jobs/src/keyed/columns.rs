@@ -8,6 +8,7 @@ use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::committer::{Committer, Following, PendingCommit};
 use stevedore_tables::context::Context;
+use stevedore_tables::external::ExternalTable;
 use stevedore_types::{Error, Result};
 
 pub(super) struct FollowColumns<'a> {
@@ -17,15 +18,27 @@ pub(super) struct FollowColumns<'a> {
 }
 
 impl FollowColumns<'_> {
-    pub(super) async fn run(mut self) -> Result<()> {
+    pub(super) async fn run(mut self, external: Option<&ExternalTable>) -> Result<()> {
         let (context, table, schema_id) = (self.context, self.keyed.table, self.changes.current_schema_id());
-        let record = keyed::record(&*context.replica.local(), table)?;
-        let finished = CommitRunner::new(context, Locking::AfterConflict).run(&mut self).await?;
-        finished.or_conflict(&record.name).map(drop)?;
+        if let Some(external) = external {
+            self.alter(external).await?;
+        } else {
+            let record = keyed::record(&*context.replica.local(), table)?;
+            let finished = CommitRunner::new(context, Locking::AfterConflict).run(&mut self).await?;
+            finished.or_conflict(&record.name).map(drop)?;
+        }
         if self.keyed.followed_schema_id != schema_id {
             context.replica.propose(Command::Keyed(KeyedCommand::Followed { table, schema_id })).await?;
         }
         Ok(())
+    }
+
+    async fn alter(&self, table: &ExternalTable) -> Result<()> {
+        let committer = table.committer(&self.context.stores, &self.context.committer).await?;
+        let Some(pending) = self.prepare(&committer, table.metadata()).await? else { return Ok(()) };
+        let lost_race =
+            |_| Error::conflict(format!("table '{}' changes too often", table.name)).retryable(true);
+        table.alter(pending).await?.map(drop).map_err(lost_race)
     }
 
     /// A rebuild that the change needs is recorded first, so that no crash can skip it.

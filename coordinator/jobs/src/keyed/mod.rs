@@ -6,6 +6,7 @@
 mod columns;
 pub mod define;
 pub mod driver;
+mod external;
 pub mod guards;
 mod refresher;
 

@@ -8,7 +8,9 @@ use stevedore_state::jobs::{self, Job, JobSpec};
 use stevedore_state::keyed::{self, KeyedCommand, KeyedDefinition, KeyedTable, RowCounts};
 use stevedore_state::streams::StreamMove;
 use stevedore_state::view::ReadView;
+use stevedore_tables::catalog::require_link;
 use stevedore_tables::context::Context;
+use stevedore_tables::external::{ExternalTable, LastRefresh};
 use stevedore_tables::locks;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::schema::TableSchema;
@@ -16,6 +18,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::columns::FollowColumns;
+use super::external;
 use super::guards::{check_columns, check_owner};
 use crate::refresh::{self, Differences, KeyRules};
 
@@ -48,12 +51,14 @@ pub fn refresh(context: &Context, table: TableId, mut is_full: bool) -> BoxFutur
 /// Compares the table with the changes that it has applied.
 pub fn verify(context: &Context, table: TableId, group: WorkerGroup) -> BoxFuture<'_, Result<Differences>> {
     Box::pin(async move {
-        let tables = Tables::read(&*context.replica.read().await?, table)?;
+        let tables = Tables::load(context, table).await?;
         let changes = context.committer.load(&tables.changes.metadata_location).await?;
         let has_offset = match tables.offset {
             Some(offset) => changes.snapshot_by_id(offset).is_some(),
             None => tables.target.num_rows == 0,
         };
+        let is_at_offset = |table: &ExternalTable| LastRefresh::of(table.metadata()).offset == tables.offset;
+        let has_offset = has_offset && tables.external.as_ref().is_none_or(is_at_offset);
         if !has_offset || tables.keyed.followed_schema_id != tables.changes.schema_id {
             return Err(Error::conflict(format!(
                 "table '{}' cannot be verified before its next refresh",
@@ -96,15 +101,18 @@ async fn wait(context: &Context, job: JobId) -> Result<Job> {
 /// Returns `None` if there are no rows to apply.
 async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> Result<Option<JobSpec>> {
     let replica = &context.replica;
-    let before = Tables::read(&*replica.local(), table)?;
+    let before = Tables::load(context, table).await?;
+    // Fails before any column is changed.
+    before.needs_rebuild(is_full)?;
     let keyed = &before.keyed;
     let asked_by =
         check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
     let changes = context.committer.load(&before.changes.metadata_location).await?;
     check_columns(&keyed.definition, &TableSchema::from_metadata(&changes)?)?;
-    FollowColumns { context, keyed, changes: &changes }.run().await?;
+    FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
 
-    let tables = Tables { changes: before.changes, ..Tables::read(&*replica.read().await?, table)? };
+    let tables = Tables { changes: before.changes, ..Tables::load(context, table).await? };
+    let is_full = tables.needs_rebuild(is_full)?;
     let (stream, from, to) = (keyed.stream, tables.offset, tables.changes.snapshot_id);
     if from.is_some() && from != before.offset {
         return Err(Error::conflict("another refresh has committed").retryable(true));
@@ -123,6 +131,7 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
 struct Tables {
     keyed: KeyedTable,
     target: Table,
+    external: Option<ExternalTable>,
     changes: Table,
     offset: Option<i64>,
     name: String,
@@ -130,6 +139,30 @@ struct Tables {
 }
 
 impl Tables {
+    async fn load(context: &Context, table: TableId) -> Result<Self> {
+        let known = Self::read(&*context.replica.read().await?, table)?;
+        if !known.target.is_external() {
+            return Ok(known);
+        }
+        for _ in 0..MAX_RUNS {
+            let observed = external::observe(context, &known.target, &known.sql_name).await?;
+            let view = context.replica.local();
+            // Otherwise the offset is that of a later version.
+            if require_link(&*view, table)?.0.number == observed.link.number {
+                let mut tables = Self::read(&*view, table)?;
+                tables.target.snapshot_id = observed.table.metadata().current_snapshot_id();
+                return Ok(Self { external: Some(observed.table), ..tables });
+            }
+        }
+        Err(Error::conflict(format!("table '{}' changes too often", known.name)).retryable(true))
+    }
+
+    fn needs_rebuild(&self, is_full: bool) -> Result<bool> {
+        let Some(table) = &self.external else { return Ok(is_full) };
+        external::check_writable(table)?;
+        Ok(is_full || external::needs_rebuild(table, self.offset, &self.sql_name)?)
+    }
+
     fn read(view: &dyn ReadView, table: TableId) -> Result<Self> {
         let (target, name) = (keyed::record(view, table)?, keyed::full_name(view, table)?);
         let Some(keyed) = keyed::keyed_table(view, table)?.filter(|_| target.dropped_on_ms.is_none()) else {
@@ -144,7 +177,7 @@ impl Tables {
             );
             return Err(Error::conflict(format!("the change table of '{name}' was dropped")).hint(hint));
         }
-        Ok(Self { offset: keyed.offset(view)?, keyed, target, changes, name, sql_name })
+        Ok(Self { offset: keyed.offset(view)?, keyed, target, external: None, changes, name, sql_name })
     }
 
     fn for_planning(&self, group: WorkerGroup) -> refresh::KeyedTable<'_> {
@@ -161,7 +194,7 @@ impl Tables {
             rules,
             changes: &self.changes,
             target: &self.target,
-            external: None,
+            external: self.external.as_ref(),
             name: &self.name,
             group,
         }

@@ -83,7 +83,9 @@ async fn catch_up(
 async fn write_if_outdated(context: &Context, table: TableId, hinted: &mut Option<String>) -> Result<bool> {
     let current = || -> Result<Option<String>> {
         let table = catalog::table_by_id(&*context.replica.local(), table)?;
-        Ok(table.filter(|table| table.dropped_on_ms.is_none()).map(|table| table.metadata_location))
+        Ok(table
+            .filter(|table| table.dropped_on_ms.is_none() && !table.is_external())
+            .map(|table| table.metadata_location))
     };
     if current()? == *hinted {
         return Ok(false);

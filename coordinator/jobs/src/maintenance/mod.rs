@@ -186,7 +186,8 @@ impl TableMaintenance {
     /// Does the work that is due for a table. Returns whether more will be due soon.
     async fn check_table(&self, id: TableId, moment: Moment) -> Result<bool> {
         let view = self.context.replica.local();
-        let Some(table) = catalog::table_by_id(&*view, id)? else {
+        // An external keyed table also reports changes, but its catalog's owner maintains it.
+        let Some(table) = catalog::table_by_id(&*view, id)?.filter(|table| !table.is_external()) else {
             self.seen.lock().remove(&id);
             return Ok(false);
         };

@@ -22,7 +22,8 @@ use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::job_change::JobChange;
+use super::external_refresh::Refresh;
+use super::job_change::{JobChange, WriteMode};
 use super::{columns, rejected_files};
 
 /// Failures in a row on a table that does not change, after which attempts give way to a fence, and a fence to doubt.
@@ -105,6 +106,7 @@ async fn run(context: &Context, job: JobId, table: TableId) -> Result<()> {
         job,
         table,
         appends: HashMap::new(),
+        refreshes: HashMap::new(),
         base: None,
         stalled: 0,
         is_fencing: false,
@@ -119,6 +121,8 @@ struct JobGroup<'a> {
     job: JobId,
     table: Table,
     appends: HashMap<JobId, Append>,
+    /// A keyed table admits one job at a time, so these are never in a group.
+    refreshes: HashMap<JobId, Refresh>,
     /// What the previous request was based on.
     base: Option<TableMetadataRef>,
     /// Requests in a row that failed although the table did not change.
@@ -217,6 +221,16 @@ impl JobGroup<'_> {
                 Err(error) => self.abort(id, error).await?,
             }
         }
+        if let Some(refresh) = jobs.iter().find_map(|job| self.refreshes.get(job)) {
+            let ([job], [append]) = (&jobs[..], &appends[..]) else {
+                return Err(Error::internal("a refresh shares its commit with another job"));
+            };
+            return match refresh.plan(observed, append).await {
+                Ok(pending) => Ok((Some(pending), jobs)),
+                Err(error) if error.is_transient() && !error.is_lost_race() => Err(error),
+                Err(error) => self.abort(*job, error).await.map(|()| (None, Vec::new())),
+            };
+        }
         let group = observed.committer.plan_group_append(observed.table.metadata(), &appends).await?;
         // From the end, so that the other indexes stay valid.
         for (index, error) in group.rejected.into_iter().rev() {
@@ -282,6 +296,9 @@ impl JobGroup<'_> {
         };
         let change = JobChange::of(self.context, &job, &spec, columns).await?;
         super::external_rejects::check(self.context, &change).await?;
+        if let WriteMode::Rewrite(removed, base, _) = change.mode {
+            self.refreshes.insert(id, Refresh::new(&spec, removed, base)?);
+        }
         let append = change.append;
         // The new columns are already committed, and the load record is written to the cluster's own warehouse.
         let append = Append { schema_id, evolution: None, loads: Loads::None, ..append };

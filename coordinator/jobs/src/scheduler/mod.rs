@@ -15,6 +15,7 @@ pub mod decide;
 mod deliveries;
 #[doc(hidden)]
 pub mod external_commits;
+mod external_refresh;
 mod external_rejects;
 mod external_upkeep;
 mod helpers;

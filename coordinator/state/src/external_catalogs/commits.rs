@@ -15,9 +15,9 @@ use crate::changes::JobEnding;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort_by_id, clipped, end_loading};
 use crate::jobs::{self, Job, JobPhase};
-use crate::keys;
 use crate::restore::{RestoredLoad, put_loads};
 use crate::write_set::{Outcome, WriteSet, refuse};
+use crate::{keyed, keys, streams};
 
 pub(super) fn run(writes: &mut WriteSet<'_>, table: TableId, number: u64, step: &CommitStep) -> Outcome<()> {
     let Some(mut link) = super::link(writes.view(), table)? else {
@@ -75,6 +75,9 @@ pub(super) fn run(writes: &mut WriteSet<'_>, table: TableId, number: u64, step: 
         ) => {
             return refuse(moved_on(&link));
         }
+    }
+    if matches!(step, CommitStep::Accept { .. } | CommitStep::Settle(Settlement::Resolved { .. })) {
+        keyed::check_again(writes, table)?;
     }
     Ok(writes.put(keys::link(table), &link)?)
 }
@@ -159,6 +162,8 @@ fn settle(writes: &mut WriteSet<'_>, link: &mut Link, open: &OpenCommit, how: &S
 fn commit_all(writes: &mut WriteSet<'_>, open: &OpenCommit, snapshot_id: Option<i64>) -> Outcome<()> {
     for id in &open.jobs {
         let (mut job, spec) = (require(writes, *id)?, require_spec(writes, *id)?);
+        // Only a refresh has a stream, which nothing else can move or drop while it runs.
+        streams::define::consume(writes, &spec.consumes)?;
         jobs::commit::finish(writes, &mut job, &spec, snapshot_id)?;
     }
     Ok(())

@@ -13,7 +13,7 @@ use crate::catalog::{self, Table, tables};
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{jobs, keys, sealing};
+use crate::{jobs, keyed, keys, sealing};
 
 pub(crate) fn require(writes: &WriteSet<'_>, name: &str) -> Outcome<ExternalCatalog> {
     super::catalog(writes.view(), name)?.map_or_else(|| refuse(missing("catalog", name)), Ok)
@@ -67,6 +67,14 @@ pub(super) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     }
     require(writes, name)?;
     for link in super::links(writes.view())?.iter().filter(|link| link.name.catalog == name) {
+        if keyed::keyed_table(writes.view(), link.table)?.is_some() {
+            let error = Error::conflict(format!("catalog '{name}' cannot be dropped: it has a keyed table"));
+            return refuse(
+                error.hint(
+                    "system.keyed_tables lists it; stop its refreshes with ALTER TABLE … DETACH CHANGES",
+                ),
+            );
+        }
         check_idle(writes, link)
             .map_err(|stop| stop.context(format!("catalog '{name}' cannot be dropped")))?;
     }

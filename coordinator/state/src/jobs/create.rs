@@ -192,7 +192,9 @@ fn check_target(writes: &WriteSet<'_>, spec: &JobSpec) -> Outcome<u64> {
         );
     };
     if let Some(link) = external_catalogs::link(writes.view(), id)? {
-        if spec.transaction.is_some() || !spec.consumes.is_empty() {
+        let is_refresh =
+            crate::keyed::keyed_table(writes.view(), id)?.is_some_and(|keyed| keyed.is_refreshed_by(spec));
+        if spec.transaction.is_some() || !(spec.consumes.is_empty() || is_refresh) {
             let what = format!("transactions and streams with the external table '{}'", link.name);
             return refuse(Error::not_supported(what));
         }

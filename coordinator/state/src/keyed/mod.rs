@@ -21,7 +21,7 @@ pub(crate) use self::command::{remove, restore, run};
 pub use self::guards::check_writable;
 pub(crate) use self::guards::{check_drop, check_job};
 pub use self::status::{Failure, KeyedStatus, Refresh, RowCounts, status};
-pub(crate) use self::status::{after_job, before_table_change};
+pub(crate) use self::status::{after_job, before_table_change, check_again};
 use crate::accounts::{self, Grantee, Object};
 use crate::catalog::{self, Table};
 use crate::jobs::JobSpec;

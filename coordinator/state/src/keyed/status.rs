@@ -127,6 +127,11 @@ pub(crate) fn before_table_change(writes: &mut WriteSet<'_>, table: &Table) -> R
     Ok(())
 }
 
+/// Called when the outcome of commits to any external table is assumed. A refresh then compares the table with its offset.
+pub(crate) fn check_again(writes: &mut WriteSet<'_>, table: TableId) -> Result<()> {
+    keyed_table(writes.view(), table)?.map_or(Ok(()), |_| mark_pending(writes, table))
+}
+
 /// Called when any job commits or fails. The caller of a refresh reports its failure, since it may first try again.
 pub(crate) fn after_job(writes: &mut WriteSet<'_>, job: &Job) -> Result<()> {
     let keyed = job.table.map(|table| keyed_table(writes.view(), table)).transpose()?.flatten();

@@ -221,12 +221,8 @@ impl<'a> RestCatalog<'a> {
         let [pending] = &changes.pending[..] else {
             return Err(Error::internal("a commit has several versions"));
         };
-        let snapshot_id = pending.updates.iter().find_map(|update| match update {
-            TableUpdate::AddSnapshot { snapshot } => Some(snapshot.snapshot_id()),
-            _ => None,
-        });
         let is_attempt = matches!(effects, Effects::Jobs { .. });
-        let (id, step) = match (effects, snapshot_id) {
+        let (id, step) = match (effects, pending.snapshot_id()) {
             (Effects::Jobs { jobs, .. }, Some(snapshot_id)) => {
                 (snapshot_id, CommitStep::Attempt { jobs, snapshot_id })
             }
@@ -234,7 +230,7 @@ impl<'a> RestCatalog<'a> {
                 let token = link.open.as_ref().and_then(|open| open.fence).unwrap_or(snapshot_id);
                 (token, CommitStep::Fence { token })
             }
-            _ => return Err(Error::internal("only appends can be committed to an external catalog")),
+            _ => return Err(Error::internal("only snapshots can be committed to an external catalog")),
         };
         let marker = Marker { number: link.number + 1, id };
         if let CommitStep::Attempt { jobs, .. } = &step {

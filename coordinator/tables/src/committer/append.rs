@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use iceberg::spec::{ManifestFile, NestedField, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
 use iceberg::{TableRequirement, TableUpdate};
+use stevedore_iceberg::row_lineage::ROW_LINEAGE;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
@@ -16,7 +17,8 @@ use super::load_record::{Loads, NewRecord};
 use super::pending::apply_updates;
 use super::snapshot::{Change, NewSnapshot, Totals};
 use super::{
-    COMMIT_ID, Committer, EXTERNAL_JOB_IDS, FENCE, JOB_ID, JOB_IDS, PendingCommit, check_writable, failed,
+    COMMIT_ID, Committer, EXTERNAL_JOB_IDS, FENCE, INSERTED_ROWS, JOB_ID, JOB_IDS, PendingCommit,
+    check_writable, failed,
 };
 
 /// Rows to add.
@@ -185,7 +187,8 @@ impl Committer {
         let mut summary = snapshot.summary(operation, &change, &totals, appends);
         if self.is_external {
             let properties = &mut summary.additional_properties;
-            let [one, several, _] = [JOB_ID, JOB_IDS, COMMIT_ID].map(|key| properties.remove(key));
+            let [one, several, ..] =
+                [JOB_ID, JOB_IDS, COMMIT_ID, INSERTED_ROWS, ROW_LINEAGE].map(|key| properties.remove(key));
             let key = if properties.contains_key(FENCE) { FENCE } else { EXTERNAL_JOB_IDS };
             properties.extend(one.or(several).map(|jobs| (key.to_owned(), jobs)));
         }

@@ -36,6 +36,14 @@ impl PendingCommit {
         Self { requirements, updates, written: Vec::new(), totals }
     }
 
+    /// The snapshot that the updates add.
+    pub(crate) fn snapshot_id(&self) -> Option<i64> {
+        self.updates.iter().find_map(|update| match update {
+            TableUpdate::AddSnapshot { snapshot } => Some(snapshot.snapshot_id()),
+            _ => None,
+        })
+    }
+
     /// The metadata after the updates. `location` is that of `base`, for the metadata log.
     ///
     /// # Errors

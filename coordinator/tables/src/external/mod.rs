@@ -2,6 +2,7 @@
 
 mod definition;
 mod encryption;
+mod last_refresh;
 mod scope;
 mod storage;
 
@@ -25,6 +26,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use self::encryption::Encryption;
+pub use self::last_refresh::{Drift, LastRefresh};
 use crate::committer::options::OPTION_PREFIX;
 use crate::committer::{Committer, check_supported};
 use crate::rest_client::{Failure, LoadedTable, RestClient};

@@ -1,0 +1,99 @@
+//! Finds out what other engines have done to an external keyed table since its last refresh.
+//!
+//! Each refresh describes itself in a table property, in the commit of its rows. So the description stays true if the catalog or
+//! the cluster is restored, or RESOLVE JOB states the wrong outcome.
+
+use iceberg::TableUpdate;
+use iceberg::spec::{Operation, Summary, TableMetadata};
+use serde::{Deserialize, Serialize};
+use stevedore_types::{Error, Result};
+
+use crate::committer::PendingCommit;
+
+/// Another cluster's catalog accepts this prefix.
+const PROPERTY: &str = "stevedore.commit.refresh";
+
+/// Whether a table still has the rows of an earlier version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drift {
+    None,
+    /// Rows were added or removed, or the table was rolled back.
+    RowsChanged,
+    /// The metadata does not prove either.
+    Unknown,
+}
+
+impl Drift {
+    /// Compares the table with a snapshot, or with its state before the first one.
+    pub fn since(table: &TableMetadata, snapshot: Option<i64>) -> Self {
+        let mut next = table.current_snapshot_id();
+        if next.is_none() && snapshot.is_some() {
+            return Self::RowsChanged;
+        }
+        // Damaged metadata could contain a cycle.
+        for _ in 0..=table.snapshots().len() {
+            if next == snapshot {
+                return Self::None;
+            }
+            match next.and_then(|id| table.snapshot_by_id(id)) {
+                Some(later) if keeps_rows(later.summary()) => next = later.parent_snapshot_id(),
+                Some(_) => return Self::RowsChanged,
+                None => break,
+            }
+        }
+        Self::Unknown
+    }
+}
+
+/// True of a compaction, and of an empty append such as a fence.
+fn keeps_rows(summary: &Summary) -> bool {
+    let count = |key: &str| summary.additional_properties.get(key);
+    match summary.operation {
+        Operation::Replace => true,
+        // Some engines omit all counts.
+        Operation::Append => {
+            count("total-records").is_some() && count("added-records").is_none_or(|added| added == "0")
+        }
+        Operation::Overwrite | Operation::Delete => false,
+    }
+}
+
+/// The default describes a new table.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct LastRefresh {
+    /// The snapshot of the change table that the rows reflect.
+    pub offset: Option<i64>,
+    snapshot: Option<i64>,
+    schema: Option<i32>,
+}
+
+impl LastRefresh {
+    pub fn of(table: &TableMetadata) -> Self {
+        table.properties().get(PROPERTY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+
+    /// Adds the property to the commit of a refresh that wrote with this schema.
+    pub fn record(pending: &mut PendingCommit, offset: Option<i64>, schema: i32) -> Result<()> {
+        let refresh = Self { offset, snapshot: pending.snapshot_id(), schema: Some(schema) };
+        let json = serde_json::to_string(&refresh)
+            .map_err(|e| Error::internal(format!("a refresh cannot be encoded: {e}")))?;
+        pending.updates.push(TableUpdate::SetProperties { updates: [(PROPERTY.to_owned(), json)].into() });
+        Ok(())
+    }
+
+    pub fn drift(&self, table: &TableMetadata) -> Drift {
+        match Drift::since(table, self.snapshot) {
+            Drift::None if !self.has_same_fields(table) => Drift::Unknown,
+            drift => drift,
+        }
+    }
+
+    /// A column that was dropped and added again has lost its values without a snapshot.
+    fn has_same_fields(&self, table: &TableMetadata) -> bool {
+        let Some(schema) = self.schema else { return true };
+        let is_same = |(id, name): (&i32, &String)| {
+            table.current_schema().field_id_by_name(name).is_none_or(|current| current == *id)
+        };
+        table.schema_by_id(schema).is_some_and(|written| written.field_id_to_name_map().iter().all(is_same))
+    }
+}
