@@ -24,16 +24,17 @@ use self::operations::Script;
 use self::oracle::Rule;
 
 const FIXED_SEEDS: u64 = 7;
+const FIXED_KEYED_SEEDS: u64 = 1;
 
 /// Shrinks the first failure of each rule, and returns all failed seeds.
-async fn run_seeds() -> BTreeMap<Rule, Vec<u64>> {
+async fn run_seeds(draw: fn(u64) -> Script, fixed_seeds: u64) -> BTreeMap<Rule, Vec<u64>> {
     let (first, seconds, started) = (seed(), number("STEVEDORE_MODEL_SECONDS", 0), Instant::now());
-    let count = number("STEVEDORE_MODEL_SEEDS", if seconds == 0 { FIXED_SEEDS } else { u64::MAX });
+    let count = number("STEVEDORE_MODEL_SEEDS", if seconds == 0 { fixed_seeds } else { u64::MAX });
     let mut failed: BTreeMap<Rule, Vec<u64>> = BTreeMap::new();
     let (mut histories, mut steps) = (0, 0);
     while histories < count && (seconds == 0 || started.elapsed().as_secs() < seconds) {
         let seed = first + histories;
-        let mut script = generator::script(seed);
+        let mut script = draw(seed);
         if let Err(failure) = driver::run(&script, false).await {
             script.0.truncate(failure.steps);
             println!("seed {seed} fails: {}\n{script}", failure.violation);
@@ -58,13 +59,23 @@ async fn every_delivered_row_is_accounted_for() {
         let script = Script::parse(&std::fs::read_to_string(path).unwrap());
         return driver::run(&script, true).await.unwrap_or_else(|failure| panic!("{}", failure.violation));
     }
-    let failed = run_seeds().await;
+    let failed = run_seeds(generator::script, FIXED_SEEDS).await;
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn keyed_tables_depend_only_on_the_loaded_files() {
+    // The test above replays any script.
+    if std::env::var("STEVEDORE_MODEL_SCRIPT").is_err() {
+        let failed = run_seeds(generator::keyed::script, FIXED_KEYED_SEEDS).await;
+        assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    }
 }
 
 #[test]
 fn printed_scripts_can_be_replayed() {
-    for script in (0..100).map(generator::script) {
+    for script in (0..100).flat_map(|seed| [generator::script(seed), generator::keyed::script(seed)]) {
         assert_eq!(Script::parse(&script.to_string()), script);
     }
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use stevedore::client::Client;
+use stevedore_coordinator::config::Scheduling;
 use stevedore_proto::v1;
 use stevedore_server::timer::TestClock;
 use stevedore_types::Result;
@@ -38,7 +39,7 @@ pub struct Site {
     pub clock: TestClock,
     server: Mutex<Option<Server>>,
     data: PathBuf,
-    lane_bytes: u64,
+    scheduling: Scheduling,
     alerts: Arc<Mutex<Vec<String>>>,
     webhook: JoinHandle<()>,
     root: TempDir,
@@ -53,11 +54,10 @@ pub fn connection(endpoint: &str) -> String {
 
 impl Site {
     pub async fn start() -> Self {
-        Self::with_lane_bytes(0).await
+        Self::with_scheduling(Scheduling::default()).await
     }
 
-    /// The worker reads files in parts of eight times `lane_bytes`. 0 means the default.
-    pub async fn with_lane_bytes(lane_bytes: u64) -> Self {
+    pub async fn with_scheduling(scheduling: Scheduling) -> Self {
         stevedore_server::telemetry::install_crypto_provider();
         // Writes to the Raft log are much faster in memory.
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -68,7 +68,7 @@ impl Site {
         let receive = move |body: String| async move { received.lock().unwrap().push(body) };
         let (address, webhook) = listen(Router::new().fallback(receive)).await;
         let site =
-            Self { s3, store, clock, server: Mutex::default(), data, lane_bytes, alerts, webhook, root };
+            Self { s3, store, clock, server: Mutex::default(), data, scheduling, alerts, webhook, root };
         site.start_server().await;
         let integration = "CREATE NOTIFICATION INTEGRATION";
         for sql in [
@@ -180,7 +180,7 @@ impl Site {
     }
 
     async fn start_server(&self) {
-        let server = Box::pin(Server::start(&self.data, &self.s3, &self.clock, self.lane_bytes)).await;
+        let server = Box::pin(Server::start(&self.data, &self.s3, &self.clock, &self.scheduling)).await;
         *self.server.lock().unwrap() = Some(server);
     }
 }

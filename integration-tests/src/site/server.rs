@@ -12,7 +12,7 @@ use stevedore::client::Client;
 use stevedore::instance::{DEFAULT_MEMORY, no_metrics};
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::cluster::restore::{BackupSource, Options, Progress, restore_with};
-use stevedore_coordinator::config::{CoordinatorConfig, Peer};
+use stevedore_coordinator::config::{CoordinatorConfig, Peer, Scheduling};
 use stevedore_server::timer::TestClock;
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
@@ -117,9 +117,14 @@ async fn launch(config: CoordinatorConfig, clock: TestClock) -> Result<Coordinat
 }
 
 impl Server {
-    pub(super) async fn start(data: &Path, s3: &S3Server, clock: &TestClock, lane_bytes: u64) -> Self {
+    pub(super) async fn start(
+        data: &Path,
+        s3: &S3Server,
+        clock: &TestClock,
+        scheduling: &Scheduling,
+    ) -> Self {
         let mut config = config(data, s3);
-        config.scheduling.lane_bytes = lane_bytes;
+        config.scheduling.clone_from(scheduling);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .thread_stack_size(8 << 20)

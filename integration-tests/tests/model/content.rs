@@ -29,9 +29,10 @@ pub fn delivery_of(id: u32) -> usize {
     id as usize / 10
 }
 
-/// The value of `v` as it is delivered.
+/// The value of `v` as it is delivered. It is unrelated to the order of the deliveries, and may repeat within one.
 pub fn value(id: u32) -> &'static str {
-    if id.is_multiple_of(10) { "first" } else { "other" }
+    let others = ["early", "later", "other", "small"];
+    if id.is_multiple_of(10) { "first" } else { others[(id * id % 23) as usize % others.len()] }
 }
 
 /// An invalid number, or one that violates a CHECK constraint.
@@ -52,6 +53,11 @@ impl Content {
             Self::Truncated | Self::Archive => 3,
             _ => 4,
         }
+    }
+
+    /// The position of a row among the records of its file.
+    pub fn record_of(self, id: u32) -> u32 {
+        id % 10 + u32::from(self == Self::BadRow && id % 10 == 3)
     }
 
     pub fn is_complete(self) -> bool {

@@ -24,6 +24,15 @@ pub enum Op {
     AddNoise,
     /// Applies to the whole history, which must have no archives: files are read in parts of about two rows.
     SplitFiles,
+    /// Applies to the whole history: a job on a few data files has several slices.
+    SmallSlices,
+    /// Applies to the whole history: row changes write delete files, however small the data files are.
+    MergeOnRead,
+    /// Applies to the whole history: a keyed table follows the table.
+    Key(Keying),
+    /// Refreshes the keyed tables.
+    ApplyChanges,
+    CompactKeyed,
     /// Validates a copy of every staged delivery, which must be a duplicate exactly if the delivery is loaded.
     SendCopies,
 
@@ -92,8 +101,35 @@ impl Op {
                 | Self::EnableVersioning
                 | Self::AddNoise
                 | Self::SplitFiles
+                | Self::SmallSlices
+                | Self::MergeOnRead
+                | Self::Key(_)
         )
     }
+
+    pub fn applies_changes(&self) -> bool {
+        match self {
+            Self::During(_, held, others) => {
+                held.applies_changes() || others.iter().any(Self::applies_changes)
+            }
+            Self::Failing(.., op) => op.applies_changes(),
+            _ => *self == Self::ApplyChanges,
+        }
+    }
+}
+
+/// The definition of a keyed table.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Keying {
+    pub table: String,
+    pub key: Vec<String>,
+    pub sequence: Vec<String>,
+    pub with_ties: bool,
+    /// A row whose id is a multiple of 3 deletes its key.
+    pub deletes: bool,
+    /// Otherwise changes accumulate until [`Op::ApplyChanges`].
+    pub is_automatic: bool,
+    pub options: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -195,6 +231,13 @@ pub enum Refusal {
 pub struct Script(pub Vec<Op>);
 
 impl Script {
+    pub fn keyings(&self) -> Vec<Keying> {
+        self.0
+            .iter()
+            .filter_map(|op| if let Op::Key(keying) = op { Some(keying.clone()) } else { None })
+            .collect()
+    }
+
     pub fn parse(text: &str) -> Self {
         Self(serde_json::Deserializer::from_str(text).into_iter().map(Result::unwrap).collect())
     }

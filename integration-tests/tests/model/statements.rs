@@ -3,7 +3,7 @@
 use stevedore_integration_tests::site::{STAGE, create_pipe};
 use uuid::Uuid;
 
-use super::operations::{Dml, Op, Opt, Options, Reversal, rescues, skips_deliveries};
+use super::operations::{Dml, Keying, Op, Opt, Options, Reversal, rescues, skips_deliveries};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
@@ -19,6 +19,11 @@ const WARNINGS: &str = "(unmatched_fields, incomplete_file, duplicate_content, e
 pub const START_STREAM: [&str; 2] = [
     "CREATE OR REPLACE STREAM changes ON TABLE t APPEND_ONLY = FALSE",
     "CREATE OR REPLACE TABLE mirror AS SELECT token, v, 1::INT AS weight FROM t",
+];
+
+pub const MERGE_ON_READ: [&str; 2] = [
+    "ALTER TABLE t SET OPTIONS (WRITE_MODE = MERGE_ON_READ, DEFER_REWRITES = TRUE)",
+    "ALTER TABLE mirror SET OPTIONS (WRITE_MODE = MERGE_ON_READ, DEFER_REWRITES = TRUE)",
 ];
 
 pub fn unique_name() -> String {
@@ -123,6 +128,38 @@ pub fn of(intent: &Intent) -> String {
 
 pub fn create_table() -> String {
     format!("CREATE OR REPLACE TABLE t {COLUMNS}")
+}
+
+/// Keys and sequences must be NOT NULL. `day` comes from a file's directory.
+pub fn create_change_table() -> String {
+    create_table()
+        .replace("id INT", "id INT NOT NULL DEFAULT 0")
+        .replace("v VARCHAR", "v VARCHAR NOT NULL DEFAULT '', day INT NOT NULL DEFAULT 0")
+}
+
+pub fn create_keyed_table(keying: &Keying) -> String {
+    let list = |clause: &str, columns: &[String]| match columns {
+        [] => String::new(),
+        _ => format!("{clause} ({})", columns.join(", ")),
+    };
+    format!(
+        "CREATE TABLE {} FROM CHANGES t {} {} {} {} MAX_DELAY = {} {}",
+        keying.table,
+        list("ON", &keying.key),
+        list("SEQUENCE BY", &keying.sequence),
+        if keying.with_ties { "WITH TIES" } else { "" },
+        if keying.deletes { "DELETE WHEN id % 3 = 0" } else { "" },
+        if keying.is_automatic { "0" } else { "24 HOUR" },
+        keying.options,
+    )
+}
+
+pub fn read(table: &str) -> String {
+    format!("SELECT *, source$job AS job FROM {table}")
+}
+
+pub fn refresh(keying: &Keying) -> String {
+    format!("ALTER TABLE {} REFRESH", keying.table)
 }
 
 pub fn create_formats(has_titles: bool, splits: bool) -> [String; 2] {

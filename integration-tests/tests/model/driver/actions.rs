@@ -35,7 +35,17 @@ impl Driver {
             Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),
             Op::LoseEvents => self.events.borrow_mut().clear(),
             Op::EnableVersioning => site.store.enable_versioning(),
-            Op::AddNoise | Op::SplitFiles => {}
+            Op::AddNoise | Op::SplitFiles | Op::SmallSlices | Op::MergeOnRead | Op::Key(_) => {}
+            Op::ApplyChanges => {
+                for keying in &self.keyings {
+                    self.run_sql(&statements::refresh(keying)).await?;
+                }
+            }
+            Op::CompactKeyed => {
+                for keying in &self.keyings {
+                    self.run_sql(&format!("OPTIMIZE TABLE {} ALL", keying.table)).await?;
+                }
+            }
             Op::Poll => {
                 self.send_events().await;
                 site.list_and_load().await;

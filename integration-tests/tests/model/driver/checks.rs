@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::model::oracle::{Check, Setting};
-use crate::model::statements::{START_STREAM, unique_name, validate_copies};
+use crate::model::statements::{MERGE_ON_READ, START_STREAM, read, unique_name, validate_copies};
 
 /// How many listings a pipe gets to load or report a file. States and alerts follow their causes asynchronously.
 const MAX_ROUNDS: u32 = 12;
@@ -13,7 +13,7 @@ impl Driver {
     pub(super) async fn observe(&self) -> Check {
         // A file that is purged by now must be in the table that is read next.
         self.oracle.borrow_mut().see_purges(|version| self.site.store.was_deleted(version));
-        let rows = self.site.run("SELECT *, source$job AS job FROM t").await;
+        let rows = self.site.run(&read("t")).await;
         self.trace(format_args!(
             "  ids: {}",
             rows.iter().map(|row| row["id"].as_str()).collect::<Vec<_>>().join(" ")
@@ -81,7 +81,9 @@ impl Driver {
 
     pub(super) async fn start_stream(&self) {
         if self.oracle.borrow_mut().start_stream() {
-            for sql in START_STREAM {
+            for sql in
+                START_STREAM.into_iter().chain(MERGE_ON_READ.into_iter().filter(|_| self.merges_on_read))
+            {
                 self.site.run(sql).await;
             }
         }
@@ -104,7 +106,13 @@ impl Driver {
     }
 
     pub(super) async fn trace_state(&self) {
-        let reports = ["SHOW PIPES", "SELECT * FROM system.pipe_files", "SHOW JOBS", "VERIFY t FROM @s"];
+        let reports = [
+            "SHOW PIPES",
+            "SELECT * FROM system.pipe_files",
+            "SHOW JOBS",
+            "VERIFY t FROM @s",
+            "SELECT * FROM system.keyed_tables",
+        ];
         for sql in reports.into_iter().filter(|_| self.is_verbose) {
             self.trace(sql);
             for mut row in self.site.try_run(sql).await.unwrap_or_default() {

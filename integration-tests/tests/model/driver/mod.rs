@@ -4,18 +4,20 @@
 
 mod actions;
 mod checks;
+mod keyed;
 
 use std::cell::{Cell, RefCell};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::FutureExt;
+use stevedore_coordinator::config::Scheduling;
 use stevedore_integration_tests::objectstore::{Operation, S3Error};
 use stevedore_integration_tests::site::{STAGE, Site};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::operations::{Op, Refusal, Request, Script};
+use super::operations::{Keying, Op, Refusal, Request, Script};
 use super::oracle::{Check, Oracle, Outcome, Rule, Setting, Violation};
 use super::statements;
 
@@ -34,22 +36,42 @@ struct Driver {
     events: RefCell<Vec<String>>,
     endpoints: RefCell<Vec<String>>,
     crash: Notify,
+    keyings: Vec<Keying>,
+    merges_on_read: bool,
     has_noise: bool,
     is_verbose: bool,
 }
 
-pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
-    let splits = script.0.contains(&Op::SplitFiles);
-    let site = Site::with_lane_bytes(if splits { 2 } else { 0 }).await;
-    let has_noise = script.0.contains(&Op::AddNoise);
-    let [feed, two_fields] = statements::create_formats(has_noise, splits);
-    for sql in [&feed, &two_fields, "DROP TABLE t", &statements::create_table(), &statements::create_stage()]
-    {
+async fn start_site(script: &Script) -> Site {
+    let (has, keyings) = (|op| script.0.contains(&op), script.keyings());
+    let mut scheduling = Scheduling::default();
+    if has(Op::SplitFiles) {
+        // A part has eight times as many.
+        scheduling.lane_bytes = 2;
+    }
+    if has(Op::SmallSlices) {
+        scheduling.slice_bytes = 2 << 10;
+    }
+    let site = Site::with_scheduling(scheduling).await;
+    let [feed, two_fields] = statements::create_formats(has(Op::AddNoise), has(Op::SplitFiles));
+    let table =
+        if keyings.is_empty() { statements::create_table() } else { statements::create_change_table() };
+    for sql in [&feed, &two_fields, "DROP TABLE t", &table, &statements::create_stage()] {
         site.run(sql).await;
     }
+    for keying in &keyings {
+        site.run(&statements::create_keyed_table(keying)).await;
+    }
     site.back_up().await;
+    site
+}
+
+pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
+    let (site, keyings) = (start_site(script).await, script.keyings());
+    let [merges_on_read, has_noise] = [Op::MergeOnRead, Op::AddNoise].map(|op| script.0.contains(&op));
     let (endpoints, (oracle, events, crash)) = (RefCell::new(vec![site.s3.endpoint()]), Default::default());
-    let driver = Driver { site, oracle, events, endpoints, crash, has_noise, is_verbose };
+    let driver =
+        Driver { site, oracle, events, endpoints, crash, keyings, merges_on_read, has_noise, is_verbose };
     for (index, op) in script.0.iter().enumerate() {
         let step = AssertUnwindSafe(driver.step(op).boxed_local()).catch_unwind();
         let result = match timeout(STEP_DEADLINE, step).await {
@@ -103,7 +125,8 @@ impl Driver {
                 _ => {}
             },
         }
-        self.settle_and_check().await
+        self.settle_and_check().await?;
+        self.check_keyed_tables(op).await
     }
 
     /// Returns `None` if the operation does not apply, such as ALTER PIPE without a pipe.

@@ -7,6 +7,7 @@ mod copies;
 mod delivery;
 mod directories;
 mod effects;
+mod keyed;
 mod reports;
 mod table;
 
@@ -38,6 +39,7 @@ pub enum Rule {
     VerifyFails,
     WrongRejects,
     WrongStream,
+    WrongKeyedTable,
     UnexpectedError,
     Hang,
 }
@@ -138,6 +140,10 @@ pub struct Oracle {
 impl Oracle {
     pub fn pipe(&self) -> Option<&Options> {
         self.catalog.pipe.as_ref()
+    }
+
+    pub fn tokens(&self) -> Vec<String> {
+        self.rows.keys().cloned().collect()
     }
 
     pub fn may_run_task(&self) -> bool {

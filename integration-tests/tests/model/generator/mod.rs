@@ -1,5 +1,7 @@
 //! Draws a history from a seed. Each history uses only some kinds of operations and files, so that those meet often.
 
+pub mod keyed;
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -11,20 +13,20 @@ const ROUNDS: usize = 10;
 
 type Draw = fn(&mut Generator) -> Op;
 
+const CHANGE: Draw =
+    |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge, Dml::Replace]), g.pick(&[0, 1, 2, 3]));
+const OVERWRITE: Draw = |g| g.pick(&[Op::Deduplicate, Op::Change(Dml::Overwrite, 1)]);
+const REVERT: Draw = |g| {
+    Op::Revert(
+        g.used_name(),
+        g.pick(&[Reversal::File, Reversal::Forget, Reversal::AllDeliveries, Reversal::Job]),
+    )
+};
+const REWRITE: Draw = |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::RewriteColumn, Op::NumberColumn]);
+const CONSUME: Draw = |g| g.pick(&[Op::Consume, Op::Consume, Op::SumChanges]);
+
 /// Single statements that write to the store, where they can be held or rejected.
-const WRITERS: &[Draw] = &[
-    |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge, Dml::Replace]), g.pick(&[0, 1, 2, 3])),
-    |g| g.pick(&[Op::Deduplicate, Op::Change(Dml::Overwrite, 1)]),
-    |g| {
-        Op::Revert(
-            g.used_name(),
-            g.pick(&[Reversal::File, Reversal::Forget, Reversal::AllDeliveries, Reversal::Job]),
-        )
-    },
-    |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::RewriteColumn, Op::NumberColumn]),
-    |g| g.pick(&[Op::Consume, Op::Consume, Op::SumChanges]),
-    |_| Op::Rebuild,
-];
+const WRITERS: &[Draw] = &[CHANGE, OVERWRITE, REVERT, REWRITE, CONSUME, |_| Op::Rebuild];
 
 const OTHERS: &[Draw] = &[
     |g| g.pipe(),
@@ -70,7 +72,11 @@ pub fn script(seed: u64) -> Script {
         1 if !generator.contents.contains(&Archive) => Some(Op::SplitFiles),
         _ => None,
     };
-    Script(setting.into_iter().chain(generator.history()).collect())
+    let merges_on_read = seed.is_multiple_of(2).then_some(Op::MergeOnRead);
+    if merges_on_read.is_some() {
+        generator.writers.extend([CHANGE, CHANGE, CONSUME]);
+    }
+    Script(setting.into_iter().chain(merges_on_read).chain(generator.history()).collect())
 }
 
 impl Generator {

@@ -1,0 +1,115 @@
+//! Histories in which the table is the change table of two keyed tables, so that it cannot be dropped or replaced.
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::{CHANGE, Draw, Generator, OVERWRITE, REVERT};
+use crate::model::content::Content;
+use crate::model::operations::{Keying, Op, Opt, Request, Route, Script};
+
+/// Keys and sequences. `day` and `v` have few values, so sequences are often equal.
+const ORDERS: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("v day", ""), ("v", "day id"), ("id", "")];
+const ORDERS_WITH_TIES: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("", "day"), ("", "v")];
+
+const OPTIONS: &[&str] =
+    &["PARTITION BY (day) DEFER_REWRITES = TRUE", "", "WRITE_MODE = COPY_ON_WRITE", "DEFER_REWRITES = TRUE"];
+
+/// The columns of a change table can be promoted, but not converted.
+const REWRITE: Draw = |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::NumberColumn]);
+
+const OTHERS: &[Draw] = &[
+    |g| g.pick(&[Op::RenameAndBack, Op::AddColumn, Op::Truncate]),
+    |g| g.pick(&[Op::Restart, Op::Backup]),
+    |_| Op::CompactKeyed,
+    |_| Op::ApplyChanges,
+];
+
+pub fn script(seed: u64) -> Script {
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut generator = Generator {
+        writers: vec![REVERT, CHANGE, *[REWRITE, REWRITE, OVERWRITE].choose(&mut random).unwrap()],
+        others: OTHERS.to_vec(),
+        contents: vec![Content::Good, Content::Good, Content::Wide, Content::BadRow],
+        routes: vec![Route::Copy, Route::Upload],
+        reuse: 0.2,
+        has_markers: false,
+        has_pipe: false,
+        names: Vec::new(),
+        random,
+    };
+    Script(generator.keyed_history())
+}
+
+fn load_with(on_change: Opt) -> Op {
+    Op::Load(Route::Copy, vec![Opt::Continue, on_change])
+}
+
+impl Generator {
+    fn keying(&mut self, table: &str, with_ties: bool) -> Op {
+        let (key, sequence) = self.pick(if with_ties { ORDERS_WITH_TIES } else { ORDERS });
+        let [key, sequence] =
+            [key, sequence].map(|list| list.split_whitespace().map(str::to_owned).collect());
+        Op::Key(Keying {
+            table: table.to_owned(),
+            key,
+            sequence,
+            with_ties,
+            deletes: self.chance(if with_ties { 0.3 } else { 0.8 }),
+            is_automatic: self.chance(0.3),
+            options: self.pick(OPTIONS).to_owned(),
+        })
+    }
+
+    fn keyed_history(&mut self) -> Vec<Op> {
+        let mut ops = vec![Op::SmallSlices, Op::MergeOnRead, Op::EnableEvolution];
+        ops.retain(|_| self.chance(0.5));
+        let mut tables = [self.keying("latest", false), self.keying("tied", true)];
+        // The refresh of the first is the one that is held.
+        tables.shuffle(&mut self.random);
+        ops.extend(tables);
+        if self.chance(0.3) {
+            ops.extend([self.pipe(), Op::Backup]);
+        }
+        ops.extend((0..3).flat_map(|_| self.deliveries(&Op::Poll)));
+        ops.extend([load_with(Opt::Replace), Op::ApplyChanges]);
+        let (mut changes, mut refreshes) = ([0, 1, 2, 3, 4, 5, 6], [0, 1, 2, 3, 4, 5, 6]);
+        changes.shuffle(&mut self.random);
+        refreshes.shuffle(&mut self.random);
+        for (change, refresh) in changes.into_iter().zip(refreshes) {
+            ops.extend(self.change(change));
+            ops.extend(self.refresh(refresh));
+        }
+        ops.extend([Op::Consume, Op::ApplyChanges]);
+        ops
+    }
+
+    /// Every history has each kind.
+    fn change(&mut self, kind: u32) -> Vec<Op> {
+        match kind {
+            0 => vec![Op::Deliver(self.used_name(), Content::Good), load_with(Opt::Replace)],
+            // The names and record numbers of the two versions are equal.
+            1 if self.chance(0.7) => {
+                vec![Op::Deliver(self.used_name(), Content::Good), load_with(Opt::Append)]
+            }
+            // Loads every file a second time.
+            1 => vec![Op::ChangeEndpoint { alias: false }, load_with(Opt::Append)],
+            2 => vec![REVERT(self)],
+            3 => vec![self.writer(), self.statement()],
+            4 => self.with_deliveries(load_with(Opt::Replace)),
+            _ => self.round().into_iter().filter(|op| *op != Op::Swap).collect(),
+        }
+    }
+
+    fn refresh(&mut self, kind: u32) -> Option<Op> {
+        let (request, apply) = (self.pick(&[Request::Write, Request::Commit]), Op::ApplyChanges);
+        Some(match kind {
+            0 => Op::During(request, apply.into(), vec![Op::Restart]),
+            1 => Op::During(request, apply.into(), vec![Op::Restore]),
+            2 => Op::During(request, apply.into(), self.interruption()),
+            3 => Op::Failing(request, self.refusal(request), apply.into()),
+            4 => return None,
+            _ => apply,
+        })
+    }
+}
