@@ -104,6 +104,7 @@ nav:
           - guide/value-formats.md
       - SQL:
           - guide/tables.md
+          - guide/keyed-tables.md
           - guide/data-types.md
           - guide/queries-and-preview.md
           - guide/functions.md

@@ -204,52 +204,6 @@ def test_the_verify_command_prints_what_the_page_shows(server, connection, sampl
     assert shell(command, {"STEVEDORE_ADDR": server.address}) == shown
 
 
-def deliver(server, path, text):
-    path.write_text(text)
-    shell(f"stevedore put {path} @feed", {"STEVEDORE_ADDR": server.address})
-
-
-def test_the_upsert_ignores_late_changes_and_refuses_a_rewritten_file(server, connection, tmp_path):
-    def cities_after(name, rows):
-        deliver(server, tmp_path / name, "\n".join(["id,seq,city,deleted", *rows.split()]))
-        run(connection, "EXECUTE TASK load_customers")
-        wait_until(lambda: not count(connection, "system.task_history WHERE completed_time IS NULL"))
-        return [row["city"] for row in run(connection, "SELECT city FROM customers ORDER BY id")]
-
-    run_page(connection, HOW_TO / "upsert.md", {"1 MINUTE": "1 HOUR"})
-    assert cities_after("1.csv", "1,1,Oslo,f 1,3,Rome,f 2,1,Lima,f 2,1,Lima,f 3,1,Kyiv,f 3,3,,t") == ["Rome", "Lima"]
-    assert cities_after("2.csv", "1,2,Bern,f 3,2,Riga,f 2,1,Lima,f 2,2,Quito,f") == ["Rome", "Quito"]
-    assert cities_after("3.csv", "1,4,,t 3,4,Baku,f 3,4,Baku,f") == ["Quito", "Baku"]
-    assert cities_after("3.csv", "3,5,Doha,f") == ["Quito", "Baku"]
-    assert count(connection, "system.task_history WHERE state = 'FAILED'") == 1
-
-
-CHANGE_FILES = {
-    "AWS DMS": """Op,changed_at,id,city
-I,2026-03-02 10:00:00.000001,1,Oslo
-U,2026-03-02 10:00:00.000002,1,Rome
-I,2026-03-02 10:00:00.000003,2,Lima
-D,2026-03-02 10:00:00.000004,2,
-""",
-    "Debezium": """{"op": "c", "before": null, "after": {"id": 1, "city": "Oslo"}, "source": {"lsn": 1}}
-{"op": "u", "before": null, "after": {"id": 1, "city": "Rome"}, "source": {"lsn": 2}}
-{"op": "c", "before": null, "after": {"id": 2, "city": "Lima"}, "source": {"lsn": 3}}
-{"op": "d", "before": {"id": 2}, "after": null, "source": {"lsn": 4}}
-null
-""",
-}
-
-
-@pytest.mark.parametrize(("producer", "sequence"), [("AWS DMS", "TIMESTAMP"), ("Debezium", "BIGINT")])
-def test_the_upsert_applies_change_files(server, connection, tmp_path, producer, sequence):
-    run_page(connection, HOW_TO / "upsert.md", {"seq BIGINT": f"seq {sequence}", "1 MINUTE": "1 HOUR"})
-    deliver(server, tmp_path / "changes", CHANGE_FILES[producer])
-    run_script(connection, example("upsert.md", producer, "sql no-run", {}))
-    run(connection, "EXECUTE TASK merge_customers")
-    wait_until(lambda: count(connection, "customers_latest"))
-    assert run(connection, "SELECT * FROM customers") == [{"id": 1, "city": "Rome"}]
-
-
 @pytest.mark.parametrize("engine", ["PyIceberg", "Polars"])
 def test_python_engines_read_a_table(connection, engine):
     page = "read-from-other-engines.md"

@@ -29,7 +29,7 @@ def test_the_feed_refuses_a_bad_file_and_follows_corrections_and_reverts(server,
 
     with serving(slack.respond) as receiver:
         values = {"<webhook URL>": receiver.url, "<access key>": "key", "<secret key>": "secret"}
-        faster = {"10 SECOND": "1 SECOND", "AUTO_INGEST = TRUE": "AUTO_INGEST = TRUE MAX_DELAY = 0"}
+        faster = {"10 SECOND": "0", "AUTO_INGEST = TRUE": "AUTO_INGEST = TRUE MAX_DELAY = 0"}
         run_page(connection, HOW_TO / page, on_emulator(s3_endpoint) | values | faster, ("s3",))
         follow("6. Deliver files", "tuesday.csv", [10, 20])
         follow("7. Correct them", "recovered", [25, 30, 10])
