@@ -149,7 +149,7 @@ def measure(load: Input, workers: int, folder: Path) -> tuple[float, str]:
     """Returns the seconds, and the other figures as text."""
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
-        address, pids = start_cluster(stack, home, Load(workers=workers, cores_each=1))
+        address, (_, *pids) = start_cluster(stack, home, Load(workers=workers, cores_each=1))
         connection = stack.enter_context(connect(address))
         run(connection, create_table("t", LINEITEM, load.partition))
         options = f"FILE_FORMAT = (TYPE = {FORMATS[load.kind]}) {load.options}"

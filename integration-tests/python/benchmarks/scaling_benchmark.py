@@ -104,7 +104,7 @@ def slow_store(folder: Path, delay_ms: int) -> Iterator[str]:
 
 
 def start_cluster(stack: contextlib.ExitStack, home: Path, load: Load) -> tuple[str, list[int]]:
-    """The address for clients, and the processes of the workers."""
+    """The address for clients, and the processes: the coordinator, then the workers."""
 
     def address() -> str:
         return f"127.0.0.1:{free_port()}"
@@ -116,7 +116,7 @@ def start_cluster(stack: contextlib.ExitStack, home: Path, load: Load) -> tuple[
         return process.pid
 
     clients, cluster, workers = address(), address(), []
-    start(
+    coordinator = start(
         *(binary(), "coordinator", "--bootstrap", f"--data-dir={home}/coordinator", f"--warehouse={home}/warehouse"),
         *(f"--listen={clients}", f"--cluster-listen={cluster}", f"--allow-fs={home.parent}/in"),
         *("--allow-private-network", f"--sealing-key={base64.b64encode(os.urandom(32)).decode()}"),
@@ -130,7 +130,7 @@ def start_cluster(stack: contextlib.ExitStack, home: Path, load: Load) -> tuple[
         time.sleep(0.3)
         with contextlib.suppress(adbc_driver_manager.Error), connect(clients) as connection:
             if len(run(connection, "SELECT * FROM system.workers")) == load.workers:
-                return clients, workers
+                return clients, [coordinator, *workers]
     raise SystemExit("the cluster did not start")
 
 
@@ -151,7 +151,7 @@ def measure(load: Load, folder: Path, runs: int) -> Iterator[tuple[float, int, i
     for _ in range(runs):
         with contextlib.ExitStack() as stack:
             home = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
-            address, workers = start_cluster(stack, home, load)
+            address, (_, *workers) = start_cluster(stack, home, load)
             connection = stack.enter_context(connect(address))
             buckets = f"bucket({load.partitions}, {next(iter(columns))})"
             run(connection, create_table("t", columns, buckets if load.partitions else None))
