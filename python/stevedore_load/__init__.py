@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Sequence
 
 from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Result, Sources, connect
 from ._errors import StevedoreError
@@ -51,6 +52,10 @@ def load(
     on_change: str | None = None,
     force: bool = False,
     name: str | None = None,
+    key: str | Sequence[str] | None = None,
+    sequence_by: str | Sequence[str] | None = None,
+    delete_when: str | None = None,
+    with_ties: bool = False,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -66,6 +71,10 @@ def load(
         on_change=on_change,
         force=force,
         name=name,
+        key=key,
+        sequence_by=sequence_by,
+        delete_when=delete_when,
+        with_ties=with_ties,
     )
 
 

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import tempfile
+import time
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -108,6 +109,10 @@ class Connection:
         on_change: str | None = None,
         force: bool = False,
         name: str | None = None,
+        key: str | Sequence[str] | None = None,
+        sequence_by: str | Sequence[str] | None = None,
+        delete_when: str | None = None,
+        with_ties: bool = False,
     ) -> Loaded:
         """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
 
@@ -117,11 +122,16 @@ class Connection:
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
         rows replace those that were loaded under the name.
+
+        With `key` or `with_ties`, `into` is a keyed table, which holds only the latest rows. The files load into its
+        change table, and the call waits for the refresh.
         """
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
         options |= {"--on-change": on_change, "--rejects": None if rejects is None else os.fspath(rejects)}
-        options["--exclude"] = exclude
+        options |= {"--exclude": exclude, "--delete-when": delete_when}
+        options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
         flags = ["--force"] if force else []
+        flags += ["--with-ties"] if with_ties else []
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
         if header is not None:
             options["--header"] = "yes" if header else "no"
@@ -135,7 +145,8 @@ class Connection:
             raise ValueError("on_change needs name, which identifies the earlier version of a data frame")
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
-        options |= {"--format": "parquet", "--name": name or f"frame-{uuid.uuid4()}"}
+        # Names break ties in a keyed table, so a later frame gets a greater one.
+        options |= {"--format": "parquet", "--name": name or f"frame-{time.time_ns()}-{uuid.uuid4()}"}
         with as_parquet(files, identify=name is not None) as (file, content_ids):
             flags += [f"--content-id={content_id}" for content_id in content_ids]
             return self._run_load(options, flags, ["-"], file)
@@ -224,6 +235,10 @@ def connect(
         adbc = adbc_driver_flightsql.dbapi.connect(address, db_kwargs=options, autocommit=True)
     load_command = [os.fspath(_server.program()), "load", "--addr", address]
     return Connection(adbc, load_command, environment, follows_password=password is None)
+
+
+def _columns(names: str | Sequence[str] | None) -> str | None:
+    return names if names is None or isinstance(names, str) else ",".join(names)
 
 
 def _paths(files: object) -> list[str]:

@@ -12,7 +12,7 @@ use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::load::watch::{self, Watch};
-use crate::load::{self, Header, Load};
+use crate::load::{self, Header, KeyOptions, Load};
 use crate::shell::Options;
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -39,6 +39,19 @@ pub(super) struct LoadArgs {
     /// The partitioning of a new table, such as 'day(placed)' or 'country, month(at)'.
     #[arg(long, value_name = "COLUMNS")]
     partition_by: Option<String>,
+    /// Keep only the latest row for each value of these columns, such as id or region,id. The files load into TABLE_changes,
+    /// from which TABLE is refreshed. Later loads need only --into.
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', value_parser = column_name)]
+    key: Vec<String>,
+    /// The columns that order a key's changes, such as a version or log position [default: file name, then record number]
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', value_parser = column_name)]
+    sequence_by: Vec<String>,
+    /// The SQL condition that marks a change as a delete, such as "op = 'D'".
+    #[arg(long, value_name = "CONDITION")]
+    delete_when: Option<String>,
+    /// Keep all rows that have a key's greatest sequence. Without --key, keep only the newest snapshot.
+    #[arg(long)]
+    with_ties: bool,
     /// Print the table definition, the files to load and their first bad rows, without changing anything.
     #[arg(long)]
     dry_run: bool,
@@ -117,6 +130,11 @@ fn format_kind(name: &str) -> std::result::Result<FormatKind, String> {
     FormatKind::parse("--format", name).map_err(|error| error.message().to_owned())
 }
 
+fn column_name(text: &str) -> std::result::Result<String, &'static str> {
+    let name = text.trim().trim_matches('"');
+    (!name.is_empty()).then(|| name.to_owned()).ok_or("expected a column name")
+}
+
 fn digest(text: &str) -> std::result::Result<[u8; 32], hex::FromHexError> {
     hex::FromHex::from_hex(text)
 }
@@ -161,6 +179,12 @@ impl LoadArgs {
     }
 
     fn load(&self) -> Load {
+        let key = KeyOptions {
+            key: self.key.clone(),
+            sequence_by: self.sequence_by.clone(),
+            delete_when: self.delete_when.clone(),
+            with_ties: self.with_ties,
+        };
         Load {
             sources: self.sources.clone(),
             name: self.name.clone(),
@@ -188,6 +212,7 @@ impl LoadArgs {
             on_warning: self.on_warning.clone(),
             rescued_data_column: self.rescued_data_column.clone(),
             allow_unrelated_files: self.allow_unrelated_files,
+            key: (key != KeyOptions::default()).then_some(key),
         }
     }
 }

@@ -14,6 +14,7 @@ mod hints;
 mod input;
 mod interrupt;
 mod job;
+mod keyed;
 mod links;
 mod loaded_files;
 mod manifest;
@@ -36,6 +37,9 @@ use std::path::{Path, PathBuf};
 
 use arrow::array::RecordBatch;
 use interrupt::Interrupt;
+#[doc(hidden)]
+pub use keyed::KeyOptions;
+use keyed::Keyed;
 pub(crate) use report::counted;
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
@@ -104,6 +108,8 @@ pub struct Load {
     pub rescued_data_column: Option<String>,
     #[doc(hidden)]
     pub allow_unrelated_files: bool,
+    #[doc(hidden)]
+    pub key: Option<KeyOptions>,
 }
 
 impl Load {
@@ -145,6 +151,7 @@ impl Load {
         let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
         let load =
             load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
+        let load = load.replace(", key: None", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }
@@ -205,7 +212,8 @@ pub fn local_folders(sources: &[String], current: &Path) -> Result<Vec<PathBuf>>
 ///
 /// # Errors
 /// Outcome unknown, if the connection to the server is lost. After an error in the request, the files or their rows, nothing
-/// was loaded. A storage error may report that the load committed, but its rejected rows were not saved.
+/// was loaded. A storage error may report that the load committed, but its rejected rows were not saved. An error may
+/// also report that the files are loaded, but their keyed table is not refreshed.
 pub async fn run(
     client: &Client,
     load: &Load,
@@ -213,10 +221,12 @@ pub async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     load.check()?;
+    let (load, keyed) = &Keyed::resolve(client, load).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let interrupt = Interrupt::listen();
-    let work = Work::new(client, load, &table, options, &scratch, &uploads, &interrupt);
+    let work =
+        Work::new(client, load, &table, options, &scratch, &uploads, &interrupt).feeding(keyed.as_ref());
     let result = work.run(out).await;
     work.clean_up().await;
     result

@@ -8,6 +8,11 @@ pub(super) fn lacks_planner(error: &Error) -> bool {
     error.kind() == ErrorKind::InvalidInput && error.message() == "unknown table function 'plan_load'"
 }
 
+/// Up to 0.3.0.
+pub(super) fn lacks_keyed_tables(error: &Error) -> bool {
+    error.kind() == ErrorKind::InvalidInput && error.message().contains("expected ICEBERG")
+}
+
 /// Whether a server, or a member of its cluster, is too old for an option or a value.
 pub(super) fn lacks(error: &Error, word: &str) -> bool {
     error.has_code(&Code::FEATURE_LEVEL)

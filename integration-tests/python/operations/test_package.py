@@ -99,6 +99,18 @@ print(json.dumps([
     assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
 
 
+def test_a_later_frame_updates_a_keyed_table(script):
+    rows = script("""
+import pyarrow
+first, second = ({"id": [1, 2], "city": cities} for cities in (["Oslo", "Rome"], ["Lima", None]))
+stevedore_load.load(pyarrow.table(first), "t", key=["id"], delete_when="city IS NULL")
+stevedore_load.load(pyarrow.table(second), "t")
+stevedore_load.load("orders.csv", "newest", sequence_by="id", with_ties=True)
+print(json.dumps([stevedore_load.sql(f"SELECT * FROM {table}").rows() for table in ("t", "newest")]))
+""")
+    assert rows == [[{"id": 1, "city": "Lima"}], [{"id": 2, "customer": "Grace"}]]
+
+
 def test_a_statement_returns_its_own_notes(script):
     created, copied, selected = script("""
 statements = "CREATE TABLE t (id INT)", "COPY INTO t FROM @~/typo/ FILE_FORMAT = (TYPE = CSV)", "SELECT 1"

@@ -24,6 +24,7 @@ use tracker::Tracker;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
+use super::keyed::Keyed;
 use super::loaded_files::LoadedFiles;
 use super::scratch::Scratch;
 use super::selection::Exclusions;
@@ -64,6 +65,7 @@ pub(crate) async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     check_options(load)?;
+    let (load, keyed) = &Keyed::resolve(client, load).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (settle_time, arguments, rejects) = (watch.settle_time, load.sources.clone(), load.rejects.clone());
     let exclusions = Exclusions::parse(&load.exclude)?;
@@ -78,13 +80,15 @@ pub(crate) async fn run(
     match client.query(&format!("DESC TABLE {table}")).await {
         Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(error.without_position()),
         Err(_) if !load.create => return Err(load.missing_table()),
+        Ok(_) if let Some(keyed) = keyed => keyed.create().await?,
         _ => {}
     }
     // Appending each version of a growing file would repeat its rows.
     let rule = ChangeRule { on_change: load.on_change.or(Some(OnChange::Skip)), force: false };
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, rule));
     let interrupt = Interrupt::listen_for_stop()?;
-    let work = Work::new(client, load, &table, options, &scratch, &uploads, &interrupt);
+    let work =
+        Work::new(client, load, &table, options, &scratch, &uploads, &interrupt).feeding(keyed.as_ref());
     let mut watcher = Watcher {
         work,
         directory,

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use super::dry_run::DryRun;
 use super::input::Input;
 use super::interrupt::Interrupt;
+use super::keyed::Keyed;
 use super::rejects::Rejects;
 use super::remote::Remote;
 use super::report::{Report, print_all};
@@ -53,6 +54,8 @@ pub(super) struct Work<'a> {
     pub(super) load: &'a Load,
     /// The table, as a SQL name.
     pub(super) table: &'a str,
+    /// The keyed table whose change table `table` is.
+    keyed: Option<&'a Keyed<'a>>,
     options: &'a Options,
     scratch: &'a Scratch<'a>,
     uploads: &'a Uploads<'a>,
@@ -92,6 +95,7 @@ impl<'a> Work<'a> {
             client,
             load,
             table,
+            keyed: None,
             options,
             scratch,
             uploads,
@@ -105,21 +109,34 @@ impl<'a> Work<'a> {
         }
     }
 
+    pub(super) fn feeding(self, keyed: Option<&'a Keyed<'a>>) -> Self {
+        Self { keyed, ..self }
+    }
+
     /// A new load with the same settings, for [`Self::run_batch`].
     pub(super) fn for_batch(&self, settled: &'a [LocalFile]) -> Self {
-        let Self { client, load, table, options, scratch, uploads, interrupt, .. } = *self;
-        Self { settled, ..Self::new(client, load, table, options, scratch, uploads, interrupt) }
+        let Self { client, load, table, keyed, options, scratch, uploads, interrupt, .. } = *self;
+        Self { settled, keyed, ..Self::new(client, load, table, options, scratch, uploads, interrupt) }
     }
 
     /// Loads the files that the arguments name.
     pub(super) async fn run(&self, out: &mut (dyn Write + Send)) -> Result<()> {
-        self.undo_if_failed(self.load_sources(out).await).await
+        self.undo_if_failed(self.load_sources(out).await).await?;
+        self.refresh(out).await
     }
 
     /// Loads the settled files of a watched source.
     pub(super) async fn run_batch(&self, source: &FileSource, out: &mut (dyn Write + Send)) -> Result<()> {
         let sources = Sources::Local(LocalSources::of_settled(source, self.settled)?);
-        self.undo_if_failed(self.attempts(&sources, None, out).await).await
+        self.undo_if_failed(self.attempts(&sources, None, out).await).await?;
+        if self.committed.get().is_some() { self.refresh(out).await } else { Ok(()) }
+    }
+
+    async fn refresh(&self, out: &mut (dyn Write + Send)) -> Result<()> {
+        match self.keyed {
+            Some(keyed) if !self.load.dry_run => keyed.refresh(self.interrupt, self.options, out).await,
+            _ => Ok(()),
+        }
     }
 
     async fn undo_if_failed(&self, result: Result<()>) -> Result<()> {
@@ -254,7 +271,10 @@ impl<'a> Work<'a> {
         // A load that tolerates bad rows or has an idempotency key runs only once, and a table of an external catalog cannot be
         // dropped and created again. So the types must fit all rows.
         let is_external = is_external(self.table)?;
-        let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some() || is_external;
+        let has_one_try = self.load.tolerates_errors()
+            || self.load.idempotency_key.is_some()
+            || is_external
+            || self.keyed.is_some_and(Keyed::is_external);
         let request = LoadRequest {
             new_table: known.is_none(),
             all_records: has_one_try && !self.load.dry_run,
@@ -267,7 +287,7 @@ impl<'a> Work<'a> {
         plan::print(&plan, self.load.dry_run);
         let create_table = plan.create_table(Layout::OneLine);
         if self.load.dry_run {
-            if let Some(sql) = create_table {
+            for sql in create_table.into_iter().chain(self.keyed.and_then(Keyed::pending_statement)) {
                 writeln!(out, "{sql};")?;
             }
             let dry_run = DryRun {
@@ -384,16 +404,21 @@ impl<'a> Work<'a> {
     /// Its errors name the user's arguments, not the temporary stage.
     async fn plan(&self, request: &LoadRequest) -> Result<Plan> {
         let (files, shown) = (&request.files, self.load.display_sources());
-        self.unless_interrupted(plan::fetch(&self.server(), request)).await.map_err(|error| {
-            if error.kind() == ErrorKind::NotFound
-                && !error.has_code(&Code::MISSING_BUCKET)
-                && !error.has_code(&Code::MISSING_TABLE)
-            {
-                return nothing_found(&files.choice, &shown);
-            }
-            hints::error_with_flags(error)
-                .reworded(|text| text.replace(&format!("'{}'", files.location), &format!("'{shown}'")))
-        })
+        let mut plan =
+            self.unless_interrupted(plan::fetch(&self.server(), request)).await.map_err(|error| {
+                if error.kind() == ErrorKind::NotFound
+                    && !error.has_code(&Code::MISSING_BUCKET)
+                    && !error.has_code(&Code::MISSING_TABLE)
+                {
+                    return nothing_found(&files.choice, &shown);
+                }
+                hints::error_with_flags(error)
+                    .reworded(|text| text.replace(&format!("'{}'", files.location), &format!("'{shown}'")))
+            })?;
+        if let Some(keyed) = self.keyed {
+            keyed.require_columns(&mut plan)?;
+        }
+        Ok(plan)
     }
 
     fn may_have_side_files(&self, files: &Files) -> bool {
@@ -422,6 +447,9 @@ impl<'a> Work<'a> {
         });
         if let Some(rejects) = &rejects {
             rejects.check_server().await?;
+        }
+        if let Some(keyed) = self.keyed {
+            keyed.create().await?;
         }
         self.uploads.confirm(ready, self.table).await?;
         self.check_settled().await?;
@@ -537,6 +565,11 @@ impl<'a> Work<'a> {
                 return error
                     .context(format!("table {} was created and has not been dropped", self.load.table));
             }
+        }
+        if let Some(keyed) = self.keyed
+            && keyed.drop_table().await.is_err()
+        {
+            return error.context("both tables were created and are empty");
         }
         match self.client.query(&format!("DROP TABLE {}", self.table)).await {
             Ok(_) => error,

@@ -1,0 +1,301 @@
+//! Loads into a keyed table: the files go into its change table, and a refresh follows.
+
+use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use indicatif::HumanCount;
+use stevedore_sql::ast::{CreateKeyed, KeyedAction, ObjectRef};
+use stevedore_sql::load::plan::Plan;
+use stevedore_sql::{Statement, quote};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::interrupt::Interrupt;
+use super::{Column, Load, counted, older_servers, print_message, print_note, rows_of, table_name};
+use crate::client::Client;
+use crate::shell::{Format, Options};
+
+/// The flags that define a keyed table.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct KeyOptions {
+    pub key: Vec<String>,
+    pub sequence_by: Vec<String>,
+    pub delete_when: Option<String>,
+    pub with_ties: bool,
+}
+
+impl KeyOptions {
+    fn clauses(&self) -> String {
+        let list = |word, names: &[String]| {
+            let names: Vec<_> = names.iter().map(|name| quote::identifier(name)).collect();
+            (!names.is_empty()).then(|| format!("{word} ({})", names.join(", ")))
+        };
+        let clauses = [
+            list("ON", &self.key),
+            list("SEQUENCE BY", &self.sequence_by),
+            self.with_ties.then(|| "WITH TIES".to_owned()),
+            self.delete_when.as_ref().map(|condition| format!("DELETE WHEN {condition}")),
+        ];
+        clauses.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+
+    /// The delete condition in a form that ignores spacing and the case of names.
+    fn condition(&self) -> Result<Option<String>> {
+        let Some(text) = &self.delete_when else { return Ok(None) };
+        let parsed = parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
+            .map_err(|error| error.without_position().context("--delete-when"))?;
+        Ok(parsed.and_then(|table| table.delete_when).map(|check| check.sql))
+    }
+
+    /// The first flag that contradicts a table's definition. A flag that is omitted contradicts nothing.
+    fn conflict(&self, table: &CreateKeyed) -> Result<Option<&'static str>> {
+        let lower = |names: &[String]| names.iter().map(|name| name.to_lowercase()).collect::<Vec<_>>();
+        let mut keys = [lower(&self.key), lower(&table.key)];
+        keys.iter_mut().for_each(|key| key.sort());
+        let condition = table.delete_when.as_ref().map(|check| &check.sql);
+        let flags = [
+            ("--key", !self.key.is_empty() && keys[0] != keys[1]),
+            (
+                "--sequence-by",
+                !self.sequence_by.is_empty() && lower(&self.sequence_by) != lower(&table.sequence),
+            ),
+            ("--delete-when", self.condition()?.is_some_and(|own| Some(&own) != condition)),
+            ("--with-ties", self.with_ties && !table.with_ties),
+        ];
+        Ok(flags.into_iter().find_map(|(flag, differs)| differs.then_some(flag)))
+    }
+}
+
+/// The keyed table that `--into` names, which may not exist yet.
+pub(super) struct Keyed<'a> {
+    client: &'a Client,
+    load: &'a Load,
+    flags: KeyOptions,
+    /// The SQL names of both tables.
+    table: String,
+    changes: String,
+    exists: AtomicBool,
+}
+
+impl<'a> Keyed<'a> {
+    /// Returns the load to run, and the keyed table if the load is redirected to a change table.
+    pub(super) async fn resolve(client: &'a Client, load: &'a Load) -> Result<(Load, Option<Self>)> {
+        let table = table_name(&load.table, load.database.as_deref())?;
+        let sql = show_create(client, &table).await;
+        // An ordinary load finds and reports its own errors.
+        if load.key.is_none() && !sql.as_ref().is_ok_and(|sql| matches!(parse(sql), Ok(Some(_)))) {
+            return Ok((load.clone(), None));
+        }
+        let flags = load.key.clone().unwrap_or_default();
+        let changes = short_name(&new_change_table(&stevedore_sql::parse_table_name(&table)?));
+        let mut keyed = Self { client, load, flags, table, changes, exists: AtomicBool::new(sql.is_ok()) };
+        let definition = match sql {
+            Ok(sql) => keyed.check_existing(&sql)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => keyed.check_new()?,
+            Err(error) => return Err(error),
+        };
+        keyed.changes = short_name(&definition.changes);
+        Ok((keyed.redirected(&definition)?, Some(keyed)))
+    }
+
+    fn check_existing(&self, sql: &str) -> Result<CreateKeyed> {
+        let name = &self.load.table;
+        let Some(definition) = parse(sql)? else {
+            return Err(Error::invalid(format!("table '{name}' already exists, and is not a keyed table"))
+                .hint("give --into the name of a new table"));
+        };
+        if let Some(flag) = self.flags.conflict(&definition)? {
+            return Err(Error::invalid(format!("{flag} differs from the definition of '{name}': {sql}"))
+                .hint(format!("omit {flag}, or change the definition with CREATE OR REPLACE TABLE")));
+        }
+        if self.load.partition_by.is_some() {
+            print_note(&format!("table {name} already exists; --partition-by applies only to a new table"));
+        }
+        Ok(definition)
+    }
+
+    fn check_new(&self) -> Result<CreateKeyed> {
+        if !self.load.create {
+            return Err(self.load.missing_table());
+        }
+        if self.flags.key.is_empty() && !self.flags.with_ties {
+            return Err(Error::invalid("a new keyed table needs --key or --with-ties").hint(
+                "--key names the columns that identify a row; --with-ties alone keeps the newest snapshot",
+            ));
+        }
+        self.flags.condition()?;
+        parse(&self.create_statement())
+            .map_err(Error::without_position)?
+            .ok_or_else(|| Error::internal("the statement creates no keyed table"))
+    }
+
+    fn redirected(&self, definition: &CreateKeyed) -> Result<Load> {
+        let load = self.load;
+        let (is_unnamed, is_by_name) =
+            (load.sources == ["-"] && load.name.is_none(), definition.sequence.is_empty());
+        if is_unnamed && is_by_name {
+            return Err(Error::invalid(format!(
+                "table '{}' orders changes by file name, and standard input has none",
+                load.table
+            ))
+            .hint("use --name, or --sequence-by for a new table"));
+        }
+        // Two versions of an upload would tie, and the table would get rows of both.
+        let skips_changed = (is_by_name || definition.with_ties) && !is_unnamed && !load.force;
+        Ok(Load {
+            table: self.changes.clone(),
+            database: None,
+            partition_by: None,
+            on_change: load.on_change.or(skips_changed.then_some(OnChange::Skip)),
+            ..load.clone()
+        })
+    }
+
+    fn create_statement(&self) -> String {
+        let partitioning = self.load.partition_by.as_ref().map(|fields| format!(" PARTITION BY ({fields})"));
+        let clauses = self.flags.clauses() + &partitioning.unwrap_or_default();
+        format!("CREATE TABLE {} FROM CHANGES {} {clauses}", self.table, self.changes)
+    }
+
+    /// The statement that creates the table, unless it exists.
+    pub(super) fn pending_statement(&self) -> Option<String> {
+        (!self.exists.load(Ordering::Relaxed)).then(|| self.create_statement())
+    }
+
+    pub(super) fn is_external(&self) -> bool {
+        super::is_external(&self.table).unwrap_or(false)
+    }
+
+    /// Makes the key and sequence columns of a new change table NOT NULL.
+    pub(super) fn require_columns(&self, plan: &mut Plan) -> Result<()> {
+        let Some(columns) = &mut plan.new_columns else { return Ok(()) };
+        let names = || self.flags.key.iter().chain(&self.flags.sequence_by);
+        if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
+            return Err(Error::invalid(format!("the files have no column '{name}'"))
+                .hint(format!("their columns are {}", Column::in_sql(columns))));
+        }
+        for column in columns.iter_mut().filter(|column| names().any(|name| column.has_name(name))) {
+            if matches!(column.ty.as_str(), "FLOAT" | "DOUBLE") {
+                let Column { name, ty } = column;
+                return Err(Error::invalid(format!(
+                    "column '{name}' is {ty}, so it cannot be a key or sequence"
+                ))
+                .hint(format!("give it an exact type, such as --types '{name}=DECIMAL(38,9)'")));
+            }
+            if column.ty == "VARCHAR" && self.flags.sequence_by.iter().any(|name| column.has_name(name)) {
+                print_note(&format!(
+                    "sequence column '{}' is VARCHAR, in which 10 sorts before 9; --types sets another type",
+                    column.name
+                ));
+            }
+            column.ty.push_str(" NOT NULL");
+        }
+        Ok(())
+    }
+
+    /// Creates the table, unless it exists. This precedes the load, so that a wrong definition loads nothing.
+    pub(super) async fn create(&self) -> Result<()> {
+        let Some(sql) = self.pending_statement() else { return Ok(()) };
+        match self.client.query(&sql).await.map_err(Error::without_position) {
+            Ok(_) => self.announce(),
+            // Another load created the table first.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                let definition = self.check_existing(&show_create(self.client, &self.table).await?)?;
+                if short_name(&definition.changes) != self.changes {
+                    return Err(error);
+                }
+            }
+            Err(error) if older_servers::lacks_keyed_tables(&error) => {
+                return Err(Error::new(ErrorKind::Unsupported, "the server is too old for keyed tables"));
+            }
+            Err(error) => return Err(error),
+        }
+        self.exists.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn announce(&self) {
+        let (table, changes) = (&self.load.table, &self.changes);
+        print_message(&format!("created table {table} FROM CHANGES {changes} {}", self.flags.clauses()));
+        if self.flags.sequence_by.is_empty() {
+            print_note("without --sequence-by, the file whose name sorts last has the latest rows");
+        }
+    }
+
+    /// Drops the table, so that a change table that this load has created can be dropped.
+    pub(super) async fn drop_table(&self) -> Result<()> {
+        if self.exists.load(Ordering::Relaxed) {
+            self.client.query(&format!("DROP TABLE {}", self.table)).await?;
+            self.exists.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Waits until the table has all loaded changes.
+    pub(super) async fn refresh(
+        &self,
+        interrupt: &Interrupt,
+        options: &Options,
+        out: &mut (dyn Write + Send),
+    ) -> Result<()> {
+        // If no file was new, no job has needed the table.
+        self.create().await?;
+        let (name, sql) = (&self.load.table, format!("ALTER TABLE {} REFRESH", self.table));
+        let result = tokio::select! {
+            result = self.client.query(&sql) => result.map_err(Error::without_position),
+            () = interrupt.asked() => Err(Error::cancelled("interrupted")),
+        };
+        let batches = result.map_err(|error| {
+            error.context(format!(
+                "the files are loaded into {}, but {name} is not refreshed yet",
+                self.changes
+            ))
+        })?;
+        let counts: Vec<u64> = rows_of(&batches)?.concat().iter().filter_map(|n| n.parse().ok()).collect();
+        let changes = match counts[..] {
+            [inserted, updated, deleted, ..] if inserted + updated + deleted > 0 => format!(
+                ": {} inserted, {} updated, {} deleted",
+                counted(inserted, "row"),
+                HumanCount(updated),
+                HumanCount(deleted)
+            ),
+            _ => String::new(),
+        };
+        if options.format == Format::Table {
+            // A closed pipe must not fail a load that has committed.
+            let _ = writeln!(out, "{name} is up to date{changes}");
+        }
+        Ok(())
+    }
+}
+
+async fn show_create(client: &Client, table: &str) -> Result<String> {
+    let batches =
+        client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(Error::without_position)?;
+    Ok(rows_of(&batches)?.concat().pop().unwrap_or_default())
+}
+
+/// Returns `None` unless the statement creates a keyed table.
+fn parse(sql: &str) -> Result<Option<CreateKeyed>> {
+    let Statement::Keyed(statement) = stevedore_sql::parse(sql)? else { return Ok(None) };
+    let KeyedAction::Create(create) = statement.action else { return Ok(None) };
+    Ok(Some(*create))
+}
+
+/// A change table must be in the cluster's own catalog.
+fn new_change_table(table: &ObjectRef) -> ObjectRef {
+    match &table.database {
+        Some(external) if external.contains('.') => {
+            ObjectRef { database: None, name: format!("{table}_changes").replace('.', "_") }
+        }
+        database => ObjectRef { database: database.clone(), name: format!("{}_changes", table.name) },
+    }
+}
+
+/// One spelling for each table, because the name is part of the request that an idempotency key identifies.
+fn short_name(table: &ObjectRef) -> String {
+    match table.database.as_deref() {
+        None | Some("default") => quote::identifier(&table.name),
+        Some(database) => quote::table_name(database, &table.name),
+    }
+}

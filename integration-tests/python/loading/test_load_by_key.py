@@ -1,0 +1,102 @@
+"""`stevedore load --key`."""
+
+import subprocess
+
+import pytest
+
+from catalog.test_catalog_engines import catalog_url
+from loading.test_how_to import wait_until
+from stevedore_server import Server, binary, run
+
+KEY = ["--key", "id", "--sequence-by", "lsn", "--delete-when", "op = 'D'"]
+FIRST = "ID,lsn,op\n1,1,I\n2,2,I\n1,3,U\n"
+SECOND = "ID,lsn,op\n2,4,D\n1,2,U\n"
+
+
+def test_later_loads_follow_the_definition(loads):
+    loads.write({"1.csv": FIRST})
+    first = [*KEY, "--partition-by", "op", "--idempotency-key", "first"]
+    planned = loads.load(*first, "--dry-run").stdout
+    assert '"lsn" BIGINT NOT NULL' in planned and "FROM CHANGES" in planned and not loads.sql("SHOW TABLES")
+    for _ in range(2):
+        loads.loaded(*first)
+        assert loads.rows() == [(1, 3, "U"), (2, 2, "I")]
+    assert "PARTITION BY" in loads.sql("SHOW CREATE TABLE t")[0][-1]
+    loads.write({"2.csv": SECOND})
+    for flag in (["--key", "id,lsn"], ["--sequence-by", "id"], ["--delete-when", "op = 'd'"], ["--with-ties"]):
+        assert f"{flag[0]} differs from the definition" in loads.refused(*flag)
+    assert "t is up to date" in loads.load().stdout
+    assert loads.rows() == [(1, 3, "U")]
+    loads.write({"2.csv": "ID,lsn,op\n1,4,D\n,5,I\n3,5,I\n"})
+    loads.loaded("--delete-when", "OP='D'", "--on-change", "replace", "--on-error", "continue")
+    assert loads.rows() == [(2, 2, "I"), (3, 5, "I")]
+    loads.sql("DROP TABLE t")
+    loads.loaded("--sequence-by", "lsn", "--with-ties")
+    assert loads.rows() == [(3, 5, "I")]
+
+
+@pytest.mark.parametrize(
+    ("flags", "row", "message"),
+    [
+        (["--key", "sku"], "", "no column 'sku'"),
+        (["--sequence-by", "lsn"], "", "needs --key"),
+        (["--key", "id", "--delete-when", "op ="], "", "--delete-when"),
+        (["--key", "id", "--delete-when", "gone"], "", "gone"),
+        ([*KEY, "--no-create"], "", "does not exist"),
+        (KEY, "3,1.5,I\n", "--types"),
+        (KEY, ",4,I\n", "line 5"),
+    ],
+)
+def test_a_failed_first_load_leaves_no_table(loads, flags, row, message):
+    loads.write({"1.csv": FIRST + row})
+    assert message in loads.failed(*flags)
+    assert not loads.sql("SHOW TABLES")
+
+
+def test_an_ordinary_table_takes_no_key(loads):
+    loads.write({"1.csv": FIRST})
+    loads.create("id INT")
+    assert "not a keyed table" in loads.refused(*KEY)
+
+
+def test_a_late_type_recreates_both_tables(loads):
+    loads.write({"1.csv": "id,lsn,op\n" + f"1,1,{'x' * 600}\n" * 2000 + "1,2,U\nA7,3,I\n"})
+    assert "recreated" in loads.loaded(*KEY)
+    assert loads.rows() == [("1", 2, "U"), ("A7", 3, "I")]
+
+
+def test_without_a_sequence_the_names_of_uploads_decide(loads):
+    def send(city, *flags):
+        command = [binary(), "load", "-", "--addr", loads.server.address, "--into", loads.table, "--key=id", *flags]
+        return subprocess.run(command, input=f"id,city\n1,{city}\n", text=True, capture_output=True, timeout=120).stderr
+
+    assert "use --name" in send("Oslo")
+    send("Lima", "--name=2.csv")
+    send("Oslo", "--name=1.csv")
+    assert "--on-change replace" in send("Rome", "--name=2.csv")
+    assert loads.rows() == [(1, "Lima")]
+    send("Bern", "--name=2.csv", "--on-change=replace")
+    assert loads.rows() == [(1, "Bern")]
+
+
+def test_watch(loads):
+    command = [binary(), "load", loads.folder, "--addr", loads.server.address, "--into", loads.table, *KEY]
+    loads.write({"1.csv": FIRST, "2.part": SECOND})
+    with subprocess.Popen([*command, "--watch", "--settle-time=0"]) as watch:
+        try:
+            wait_until(lambda: len(loads.sql("SHOW TABLES")) == 2 and loads.rows())
+            (loads.folder / "2.part").rename(loads.folder / "2.csv")
+            wait_until(lambda: loads.rows() == [(1, 3, "U")])
+        finally:
+            watch.terminate()
+    assert watch.returncode == 0
+
+
+def test_an_external_table(loads, server, database, tmp_path):
+    with Server(tmp_path / "data", [server.data_dir / "warehouse"], True) as loader, loader.connect() as connection:
+        run(connection, f"CREATE CATALOG lake TYPE = ICEBERG CONNECTION = (ADDRESS = '{catalog_url(server)}')")
+        for files, flags in [({"1.csv": FIRST}, KEY), ({"2.csv": SECOND}, [])]:
+            loads.write(files)
+            result = loader.load(loads.folder, "--into", f"lake.{loads.table}", *flags)
+            assert result.returncode == 0 and f"into lake_{database}_t_changes" in result.stdout, result.stderr
+    assert loads.rows() == [(1, 3, "U")]
