@@ -13,10 +13,12 @@ import polars
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from pyiceberg.table import StaticTable
 
 from catalog import test_table_layouts
 from stevedore_server import Server, arrow, run
 from support.data.encoded_rows import ROWS, SELECT
+from support.programs.engine_process import embedded_engine
 from support.programs.spark_session import Spark
 from support.spark_history import History
 from warehouse.test_other_engines import OtherEngine, add_columns, change_schema
@@ -100,6 +102,30 @@ def test_every_type(connection, check, policy):
         run(connection, f"INSERT INTO t SELECT value, {', '.join(TYPES.values())} FROM ({numbers})")
     run(connection, "INSERT INTO t (id) VALUES (-1)")
     assert check("t", ["c9 = -7 AND c10 < 0 AND c12 < 0 AND c16 = '城市 2'"]) > 10_000
+
+
+def test_three_engines_apply_the_position_deletes_of_a_keyed_table(server, connection, database, check, tmp_path):
+    run(connection, "CREATE TABLE changes (id BIGINT NOT NULL, seq INT NOT NULL, region INT)")
+    run(
+        connection,
+        """CREATE TABLE t FROM CHANGES changes ON (id) SEQUENCE BY (seq) DELETE WHEN region IS NULL
+        PARTITION BY (region) DEFER_REWRITES = TRUE AUTO_OPTIMIZE = FALSE""",
+    )
+    # Rows move to another partition, and then files that already have deletes lose more.
+    for seq, (step, region) in enumerate([(1, "value % 2"), (5, "2"), (7, "NULL")]):
+        run(connection, f"INSERT INTO changes SELECT value, {seq}, {region} FROM range(0, 1000, {step})")
+        run(connection, "ALTER TABLE t REFRESH")
+    expected = [[n, 0, n % 2] if n % 5 else [n, 1, 2] for n in range(1000) if n % 7]
+    assert [list(row.values()) for row in run(connection, "SELECT * FROM t ORDER BY id")] == expected
+    check("t", ["region = 1 AND id > 500"])
+
+    location = server.newest_metadata(database, "t")
+    table = StaticTable.from_metadata(location)
+    assert table.schema().identifier_field_names() == {"id"}
+    assert all(task.delete_files for task in table.scan().plan_files())
+    assert sorted(list(row.values()) for row in table.scan().to_arrow().to_pylist()) == expected
+    with embedded_engine("duckdb", tmp_path) as engine:
+        assert engine.rows(f"SELECT * FROM iceberg_scan('{location}') ORDER BY id") == expected
 
 
 def test_every_encoding_before_and_after_rows_change(connection, check):
