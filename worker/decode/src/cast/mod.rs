@@ -95,7 +95,8 @@ pub fn cast_with_faults(
     sort_and_dedup_rejects(&mut rejects);
     let to = if rejects.is_empty() { String::new() } else { to.to_string() };
     let typed = |reject: Reject| {
-        let mut fault = Fault::invalid_value(&reject.value, &to, &reject.reason);
+        let mut fault = Fault::invalid_value(&reject.value, &to, "");
+        fault.reason = reject.reason.into_owned();
         fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
         fault.option = reject.option;
 

@@ -5,7 +5,9 @@ use stevedore_types::file_format::{
 };
 use stevedore_types::sql_type::SqlType;
 
-use super::amount::{AMBIGUOUS, Currency, NOT_GROUPED, currency_in, implies_decimal_point, with_plain};
+use super::amount::{
+    AMBIGUOUS, Amount, Currency, NOT_GROUPED, currency_in, implies_decimal_point, with_plain,
+};
 use super::binary::parse_binary;
 use super::datetime::{INVALID_DATE, INVALID_TIMESTAMP};
 use super::epoch::DAYS as RECENT_DAYS;
@@ -98,8 +100,16 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
             None,
         ));
     }
+    // No separator explains a letter, and trying them all costs far more than loading a row.
+    let digits = Amount::split(text.as_bytes(), base.currency.as_bytes()).digits;
+    if digits.iter().any(|byte| byte.is_ascii_alphabetic() && !byte.eq_ignore_ascii_case(&b'e')) {
+        return None;
+    }
     // Returns the options that differ from those in use, and the value that they give.
     let reading = |notation: Notation| {
+        if !notation.is_number(text.as_bytes()) {
+            return None;
+        }
         let value =
             with_plain(text.as_bytes(), &notation, |plain| String::from_utf8_lossy(plain).into_owned())?;
         let thousands = notation.thousands.map(String::from).unwrap_or_default();
@@ -112,7 +122,7 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
         let options: Option<Vec<String>> = changed
             .map(|(name, value, _)| allows(used, name).then(|| format!("{name} = {}", quoted(value))))
             .collect();
-        Some((options?.join(" "), value)).filter(|_| notation.is_number(text.as_bytes()))
+        Some((options?.join(" "), value))
     };
     if used.separator == DecimalSeparator::Comma {
         let with_point =
@@ -157,6 +167,8 @@ mod tests {
                 "1,234",
                 "use THOUSANDS_SEPARATOR = ',' to read it as 1234, or DECIMAL_SEPARATOR = ',' to read it as 1.234",
             ),
+            ("1,5E3", "use DECIMAL_SEPARATOR = ',' to read it"),
+            ("5 USD", "use CURRENCY_SYMBOL = 'USD' to read it"),
             ("x", ""),
             ("x,y", ""),
             ("5 kg", ""),
