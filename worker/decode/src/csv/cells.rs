@@ -247,6 +247,7 @@ impl Cells for CsvCells<'_> {
         let empty_is_null = self.is_null(b"") || matches!(self.empty(rules.empty), Cell::Null);
         let (field, quote) =
             (tokens.column(self.position, dialect.delimiter.len()), dialect.quote.unwrap_or(0));
+        let has_plain_quotes = dialect.quote.is_some() && !tokens.some_escapes;
         #[inline(always)]
         move |row| {
             let (start, end) = field(row);
@@ -254,6 +255,14 @@ impl Cells for CsvCells<'_> {
                 Some([]) if empty_is_null => PeekedField::Null,
                 Some([first, ..]) if *first != quote && !is_special[usize::from(*first)] => {
                     PeekedField::Text(Padded::new(bytes, start..end as usize))
+                }
+                Some(&[open, first, .., close])
+                    if has_plain_quotes
+                        && open == quote
+                        && close == quote
+                        && !is_special[usize::from(first)] =>
+                {
+                    PeekedField::Text(Padded::new(bytes, start + 1..end as usize - 1))
                 }
                 _ => PeekedField::Other,
             }

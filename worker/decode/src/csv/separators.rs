@@ -82,9 +82,9 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
             let separators = delimiters | ends;
             if quotes | self.in_quotes | self.after_closing != 0 {
                 let inside = prefix_xor(quotes) ^ self.in_quotes;
-                unusual |= quotes
-                    & inside
-                    & !(separators << 1 | self.after_separator | quotes << 1 | self.after_quote);
+                let (opening, after_quote) = (quotes & inside, quotes << 1 | self.after_quote);
+                unusual |= opening & !(separators << 1 | self.after_separator | after_quote);
+                *some_escapes |= opening & after_quote != 0;
                 let closing = quotes & !inside;
                 let mut behind = (closing << 1 | self.after_closing) & !(separators | quotes) & valid;
                 self.after_closing = closing >> 63;

@@ -99,7 +99,7 @@ pub(crate) struct Tokens {
     pub(crate) lines: Vec<u64>,
     /// Records with an error that affects the whole record.
     pub(crate) problems: Vec<(usize, Problem)>,
-    /// Whether any field may contain a backslash escape.
+    /// Whether any field may contain a backslash escape or a doubled quote.
     pub(crate) some_escapes: bool,
     /// The range of the first comment that has as many fields as a record.
     pub(crate) comment_like_row: Option<Range<usize>>,
@@ -486,6 +486,8 @@ mod tests {
     use stevedore_types::file_format::{FileFormat, FormatKind};
 
     use super::*;
+    use crate::cells::{Cell, Cells, PeekedField};
+    use crate::csv::cells::{CsvCells, FieldRules};
     use crate::csv::dialect::CarriageReturn;
 
     type Rows = Vec<(u64, Vec<(usize, u32)>)>;
@@ -588,6 +590,33 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn peeking_and_resolving_a_field_agree(
+            fields in proptest::collection::vec((
+                proptest::sample::select(vec![
+                    "", "a", "\"a\"", "\"\"", "\" a,\nb \"", "\"NA\"", "\"longer text without any\"", "\"q\"\"r\"", "\"\\\\\"",
+                    "\"a\" ", "\"a\"b\"", "\0a\0",
+                ]),
+                proptest::sample::select(vec![",", "\n", "\r\n"]),
+            ), 0..8),
+            offset in 0usize..64, escape: bool, unquoted: bool, trim: bool, quoted_nulls: bool,
+        ) {
+            let mut text = "x".repeat(offset) + ",";
+            text.extend(fields.into_iter().flat_map(<[&str; 2]>::from));
+            let mut format = FileFormat::defaults(FormatKind::Csv);
+            (format.escape, format.quoting_disabled, format.trim_space) = (escape.then_some('\\'), unquoted, trim);
+            (format.null_if, format.allow_quoted_nulls) = (vec!["NA".to_owned()], quoted_nulls);
+            let (bytes, dialect, rules) = (text.as_bytes(), &Dialect::new(&format), &FieldRules::new(&format));
+            let mut tokens = Tokens::new(2, None, 9);
+            Tokeniser::new(dialect, bytes, 1, true).fill(&mut tokens, 9);
+            for (row, position) in (0..tokens.rows()).flat_map(|row| [(row, 0), (row, 1)]) {
+                let cells = CsvCells { bytes, tokens: &tokens, dialect, rules, position, is_string: true };
+                if let PeekedField::Text(peeked) = cells.peek()(row) {
+                    prop_assert!(matches!(cells.text(row, &mut Vec::new()), Cell::Text(text) if text == peeked.bytes()));
+                }
+            }
+        }
+
         #[test]
         fn even_runs_and_walking_agree(
             fields in proptest::collection::vec(proptest::sample::select(vec![
