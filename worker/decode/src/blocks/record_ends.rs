@@ -5,11 +5,15 @@
 //! the quote mask there, like the tokenizer. Records with unusual quoting are walked one by one. So are all records if there
 //! may be comments, because quotes in comments have no meaning.
 
+use std::hint::select_unpredictable;
 use std::ops::Range;
 
 use super::blank_lines;
 use crate::bits::{chunk_at, prefix_xor};
 use crate::csv::dialect::{CarriageReturn, Dialect, Ending};
+
+/// After this many chunks without a quote, the search jumps to the next one. A short jump costs more than it saves.
+const CHUNKS_BEFORE_JUMP: usize = 8;
 
 /// The state of the search in one buffer.
 #[derive(Debug)]
@@ -90,12 +94,14 @@ impl RecordEnds {
         let Some(quote) = dialect.quote else { return };
         let (delimiter, record_end) = (dialect.delimiter[0], dialect.record_end);
         let required = dialect.carriage_return == CarriageReturn::Required;
+        let mut unquoted_chunks = CHUNKS_BEFORE_JUMP;
         // A partial chunk waits for more input, so that no byte is scanned twice.
         while self.scanned + 64 <= text.len() {
             let base = self.scanned;
             let (chunk, _) = chunk_at(text, base);
             let quotes = chunk.eq(quote);
-            if quotes == 0 && !self.in_quotes && dialect.escape.is_none() {
+            unquoted_chunks = select_unpredictable(quotes == 0, unquoted_chunks + 1, 0);
+            if unquoted_chunks > CHUNKS_BEFORE_JUMP && !self.in_quotes && dialect.escape.is_none() {
                 let next_quote = memchr::memchr(quote, &text[base + 64..]);
                 self.scanned = next_quote.map_or(text.len(), |at| base + 64 + at);
                 self.last_end = last_end_in(dialect, text, base..self.scanned).unwrap_or(self.last_end);
@@ -128,9 +134,8 @@ impl RecordEnds {
             } else {
                 self.in_quotes = inside >> 63 == 1;
             }
-            if ends != 0 {
-                self.last_end = base + 64 - ends.leading_zeros() as usize;
-            }
+            let end = base + 64 - ends.leading_zeros() as usize;
+            self.last_end = select_unpredictable(ends != 0, end, self.last_end);
             if unusual == 0 {
                 self.scanned = base + 64;
                 continue;
