@@ -25,6 +25,8 @@ const CHUNKS_A_CHOICE: usize = 16;
 /// abandoned automatically if it grows large. Numbers are as short as dictionary indexes.
 const DISTINCT_STRINGS: usize = 80;
 const DISTINCT_NUMBERS: usize = 25;
+/// Ascending numbers, such as the key of a flattened record, do not recur after their run, so their dictionary keeps growing.
+const DISTINCT_ASCENDING: usize = 5;
 
 /// Delta encoding is used if it takes at most this percentage of the plain size.
 const DELTA_BYTES: usize = 75;
@@ -146,19 +148,28 @@ fn repeat<T: Hash + Eq>(mut values: impl ExactSizeIterator<Item = T>, percent: u
 fn of_numbers<T: Number>(sample: &[ArrayRef], may_be_deltas: bool) -> LeafEncoding {
     let mut values: Vec<T> = Vec::new();
     sample.iter().for_each(|array| gather(array.as_ref(), 0..array.len(), &mut values));
-    if repeat(values.iter().map(|value| value.bits()), DISTINCT_NUMBERS) {
-        return LeafEncoding::Dictionary;
-    }
-    if !may_be_deltas || values.len() <= GROUP {
-        return LeafEncoding::Plain;
-    }
-    let mut deltas = Vec::new();
-    T::write_deltas(&values, &mut deltas);
-    if deltas.len() * 100 <= size_of_val(values.as_slice()) * DELTA_BYTES {
+    let repeats = |percent| repeat(values.iter().map(|value| value.bits()), percent);
+    let suits_deltas = || may_be_deltas && values.len() > GROUP && has_small_deltas(&values);
+    if !repeats(DISTINCT_NUMBERS) {
+        if suits_deltas() { LeafEncoding::Delta } else { LeafEncoding::Plain }
+    } else if ascends_in_runs(&values) && !repeats(DISTINCT_ASCENDING) && suits_deltas() {
         LeafEncoding::Delta
     } else {
-        LeafEncoding::Plain
+        LeafEncoding::Dictionary
     }
+}
+
+/// Allows a few descents, because the batches of several files may alternate.
+fn ascends_in_runs<T: Number>(values: &[T]) -> bool {
+    let ascents = values.windows(2).filter(|pair| pair[0] < pair[1]).count();
+    let descents = values.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    8 * descents < ascents && 2 * ascents < values.len()
+}
+
+fn has_small_deltas<T: Number>(values: &[T]) -> bool {
+    let mut deltas = Vec::new();
+    T::write_deltas(values, &mut deltas);
+    deltas.len() * 100 <= size_of_val(values) * DELTA_BYTES
 }
 
 #[cfg(test)]
@@ -230,6 +241,8 @@ mod tests {
                 )),
             ),
             ("nothing", Arc::new(Int64Array::new_null(20_000))),
+            ("parent", Arc::new(Int64Array::from_iter_values(rows.clone().map(|n| n / 6)))),
+            ("hour", Arc::new(Int64Array::from_iter_values(rows.clone().map(|n| n / 500)))),
         ];
         let in_four = |column: &ArrayRef| [0, 1, 2, 3].map(|n| column.slice(n * 5000, 5000));
         let encodings: Vec<LeafEncoding> =
@@ -238,7 +251,7 @@ mod tests {
             encodings,
             [
                 Delta, Dictionary, Plain, Delta, Delta, Dictionary, Plain, Plain, Dictionary, Dictionary,
-                Dictionary
+                Dictionary, Delta, Dictionary
             ]
         );
     }
