@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, Int64Array, ListArray, RecordBatch, RecordBatchOptions, StringArray,
-    UInt32Array,
+    Array, ArrayRef, AsArray, Int64Array, Int64Builder, ListArray, RecordBatch, RecordBatchOptions,
+    StringArray, UInt32Array,
 };
 use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, SchemaRef};
@@ -126,16 +126,18 @@ impl Expander {
         let outputs = self.expansion.outputs.iter();
         match &mut self.elements {
             Elements::Json(_, walk) => {
-                let indexes = walk.indexes.finish();
+                let indexes = walk.indexes.as_mut().map(Int64Builder::finish);
                 let paths = walk.paths.as_mut().map_or(Ok(Vec::new()), PathColumns::finish)?;
                 let seq = |row: &u32| self.numbers[*row as usize].cast_signed() + 1;
                 columns.extend(outputs.map(|output| -> ArrayRef {
                     if let ElementColumn::ValuePath(path) = output {
                         return Arc::clone(&paths[*path]);
                     }
+                    if let (ElementColumn::Index, Some(indexes)) = (output, &indexes) {
+                        return Arc::new(indexes.clone());
+                    }
                     match walk.texts.iter_mut().find(|(column, _)| column == output) {
                         Some((_, texts)) => Arc::new(texts.finish()),
-                        None if *output == ElementColumn::Index => Arc::new(indexes.clone()),
                         None => Arc::new(Int64Array::from_iter_values(parents.iter().map(seq))),
                     }
                 }));

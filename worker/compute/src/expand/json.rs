@@ -21,7 +21,7 @@ pub(super) struct JsonWalk {
     path: String,
     /// The text columns that are produced, in order.
     pub(super) texts: Vec<(ElementColumn, StringBuilder)>,
-    pub(super) indexes: Int64Builder,
+    pub(super) indexes: Option<Int64Builder>,
     pub(super) paths: Option<PathColumns>,
 }
 
@@ -45,7 +45,7 @@ impl JsonWalk {
             open: Vec::new(),
             path: options.path.clone(),
             texts: texts.map(|output| (*output, StringBuilder::new())).collect(),
-            indexes: Int64Builder::new(),
+            indexes: outputs.contains(&ElementColumn::Index).then(Int64Builder::new),
             paths: options.value_paths.as_ref().map(|paths| PathColumns::new(paths, 0)),
         })
     }
@@ -97,7 +97,9 @@ impl JsonWalk {
             bytes += text.map_or(0, str::len);
             builder.append_option(text);
         }
-        self.indexes.append_option(container.index);
+        if let Some(indexes) = &mut self.indexes {
+            indexes.append_option(container.index);
+        }
         container.index = container.index.map(|index| index + 1);
         if self.options.recursive {
             self.enter(json, value);
@@ -107,7 +109,7 @@ impl JsonWalk {
 
     pub(super) fn append_nulls(&mut self) {
         self.texts.iter_mut().for_each(|(_, builder)| builder.append_null());
-        self.indexes.append_null();
+        self.indexes.iter_mut().for_each(Int64Builder::append_null);
         self.paths.iter_mut().for_each(PathColumns::append_null);
     }
 }
