@@ -1,6 +1,7 @@
 //! Finds the local files that match a path, directory or glob.
 
 use std::collections::BTreeSet;
+use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -130,18 +131,20 @@ pub(crate) fn find_where(
             }
             continue;
         }
-        let paths =
-            std::fs::read_dir(&at).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-        for path in paths.or_else(|error| on_error(about(&at)(error)).map(|()| Vec::<PathBuf>::new()))? {
+        let entries = std::fs::read_dir(&at).and_then(Iterator::collect);
+        for entry in entries.or_else(|error| on_error(about(&at)(error)).map(|()| Vec::<DirEntry>::new()))? {
+            let path = entry.path();
             let Some(below) = path.strip_prefix(folder).ok().and_then(Path::to_str) else {
                 // Never fatal, because the source may not match the name.
                 let _ = on_error(Error::invalid(format!("'{}': the name is not UTF-8", path.display())));
                 continue;
             };
             // Skip links to directories, which could form a cycle, and dangling links.
-            let wanted = match std::fs::metadata(&path) {
-                Ok(metadata) if metadata.is_dir() => deep && !path.is_symlink(),
-                Ok(metadata) => metadata.is_file() && pattern.is_match(below),
+            let wanted = match entry.file_type() {
+                Ok(kind) if kind.is_dir() => deep,
+                Ok(kind) => {
+                    (kind.is_file() || kind.is_symlink() && path.is_file()) && pattern.is_match(below)
+                }
                 Err(_) => false,
             } && may(below)?;
             if wanted {

@@ -207,7 +207,7 @@ pub(crate) fn header(files: &[FileReport], table: Option<&[String]>) -> HeaderCh
 
 /// Picks the most typical file: preferably not a side file, with a header, and with a column name that many others share.
 fn reference<'f>(files: &[&'f FileReport], table: &HashSet<String>) -> Option<&'f FileReport> {
-    let mut counts: HashMap<String, usize> = HashMap::new();
+    let mut counts: HashMap<&String, usize> = HashMap::new();
     for name in files.iter().flat_map(|file| file.names()) {
         *counts.entry(name).or_default() += 1;
     }
@@ -232,18 +232,20 @@ fn unrelated<'f>(
     reference: &FileReport,
     table: &HashSet<String>,
 ) -> Vec<&'f FileReport> {
-    let mut related: HashSet<String> = table.iter().cloned().chain(reference.names()).collect();
+    let mut related: HashSet<&String> = table.iter().chain(reference.names()).collect();
     let mut others = files.to_vec();
     loop {
         let before = others.len();
         others.retain(|file| {
+            if file.first_record == reference.first_record {
+                return false;
+            }
             let names = file.names();
             let is_certain = !file.format.kind.is_delimited() || has_certain_header(file, table);
             let needed =
                 if is_certain { 1 } else { names.len().min(reference.field_count).div_ceil(2).max(1) };
             // In a very wide file, the shared column may be among those that were not reported.
             let is_related = names.iter().filter(|name| related.contains(*name)).count() >= needed
-                || file.first_record == reference.first_record
                 || is_certain && file.field_count > file.first_record.len();
             if is_related {
                 related.extend(names);

@@ -247,7 +247,7 @@ impl<'a, S: Source> Detector<'a, S> {
         let key = detected.get("RECORD_PATH").and_then(|path| path.trim_matches('\'').split('.').next());
         let Some((key, known)) = key.zip(self.known.as_deref()) else { return detected };
         let is_column = |key: &str| known.iter().any(|name| name.to_lowercase() == key.to_lowercase());
-        let inner: Vec<String> = files.iter().flat_map(FileReport::names).collect();
+        let inner: Vec<String> = files.iter().flat_map(FileReport::names).cloned().collect();
         // A single VARIANT column takes any record.
         let fits_inner = known.len() == 1 || inner.is_empty() || inner.iter().any(|key| is_column(key));
         let fits_outer = is_column(key) && !inner.contains(&key.to_lowercase());

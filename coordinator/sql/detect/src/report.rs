@@ -32,6 +32,8 @@ pub struct FileReport {
     required: FormatOptions,
     /// The first fields of the first record that is not skipped; for JSON, the keys.
     pub first_record: Vec<String>,
+    /// Those that are not empty, normalized for comparison with column names.
+    names: Vec<String>,
     /// The total number of fields, or 0 for a file without records.
     pub(crate) field_count: usize,
     /// Why the file is not tabular, with a remedy.
@@ -61,6 +63,8 @@ impl FileReport {
         let problem = notes.extract_if(.., |note| note.diagnostic.code == Code::NOT_TABULAR).next();
         let required = notes.extract_if(.., |note| note.diagnostic.code == Code::REQUIRED_OPTION);
         let required: Vec<String> = required.filter_map(|note| note.diagnostic.option).collect();
+        let first_record: Vec<String> = serde_json::from_str(&first_record).unwrap_or_default();
+        let names = first_record.iter().map(|name| name.trim().to_lowercase());
         Ok(Self {
             name,
             confidence,
@@ -73,7 +77,8 @@ impl FileReport {
                 _ => FoundHeader::No,
             },
             notes,
-            first_record: serde_json::from_str(&first_record).unwrap_or_default(),
+            names: names.filter(|name| !name.is_empty()).collect(),
+            first_record,
             field_count: field_count.parse().unwrap_or_default(),
             problem,
         })
@@ -100,10 +105,8 @@ impl FileReport {
         split_upload_path(path).map_or_else(|| path.rsplit('/').next().unwrap_or_default(), |(_, name)| name)
     }
 
-    /// The fields of the first record, normalized for comparison with column names.
-    pub(crate) fn names(&self) -> Vec<String> {
-        let names = self.first_record.iter().map(|name| name.trim().to_lowercase());
-        names.filter(|name| !name.is_empty()).collect()
+    pub(crate) fn names(&self) -> &[String] {
+        &self.names
     }
 
     /// The first record, formatted for a message.

@@ -20,15 +20,12 @@ pub(super) struct Cell<'a> {
     quote: Option<char>,
     /// Whether the whole field is quoted.
     is_quoted: bool,
+    has_inner_quotes: bool,
     class: Class,
 }
 
 /// Inner quotes must be doubled or escaped. Any other quote means that the field ended earlier.
-fn is_enclosed(raw: &str, quote: char, has_escapes: bool) -> bool {
-    let Some(inner) = raw.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) else { return false };
-    if !inner.contains(quote) {
-        return true;
-    }
+fn is_enclosed(inner: &str, quote: char, has_escapes: bool) -> bool {
     let mut lone = inner.replace(&format!("{quote}{quote}"), "");
     if has_escapes {
         lone = lone.replace(&format!("\\{quote}"), "");
@@ -39,11 +36,12 @@ fn is_enclosed(raw: &str, quote: char, has_escapes: bool) -> bool {
 impl<'a> Cell<'a> {
     fn new(raw: &'a str, quote: Option<char>, has_escapes: bool) -> Self {
         let raw = raw.trim_ascii();
-        let is_quoted = raw
-            .chars()
-            .next()
-            .is_some_and(|first| Some(first) == quote && is_enclosed(raw, first, has_escapes));
-        let cell = Self { raw, quote, is_quoted, class: Class::Empty };
+        let mut cell = Self { raw, quote, is_quoted: false, has_inner_quotes: false, class: Class::Empty };
+        let mut inner = raw.chars();
+        if let Some(quote) = quote.filter(|_| inner.next() == quote && inner.next_back() == quote) {
+            cell.has_inner_quotes = inner.as_str().contains(quote);
+            cell.is_quoted = !cell.has_inner_quotes || is_enclosed(inner.as_str(), quote, has_escapes);
+        }
         Self { class: class(&cell.text()), ..cell }
     }
 
@@ -68,9 +66,10 @@ impl<'a> Cell<'a> {
     }
 
     /// The content without quotes.
+    #[inline]
     pub(super) fn text(self) -> Cow<'a, str> {
         match (self.inner(), self.quote) {
-            (Some(inner), Some(quote)) if inner.contains(quote) => {
+            (Some(inner), Some(quote)) if self.has_inner_quotes => {
                 Cow::Owned(inner.replace(&format!("{quote}{quote}"), &quote.to_string()))
             }
             (Some(inner), _) => Cow::Borrowed(inner),
