@@ -4,7 +4,8 @@ use std::io::Write;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use console::measure_text_width;
+use comfy_table::presets::UTF8_FULL_CONDENSED;
+use comfy_table::{Cell, CellAlignment, ContentArrangement, Table};
 use stevedore_types::Result;
 
 use super::cells::{cells, printable};
@@ -53,47 +54,26 @@ impl TableText {
                 *cell = cut(cell, WIDEST_CELL);
             }
         }
-        let (fields, printed) = (self.schema.fields(), self.rows.len() as u64);
-        self.rows.insert(0, fields.iter().map(|field| field.name().clone()).collect());
-        for cell in self.rows.iter_mut().flatten() {
-            *cell = printable(cell, many);
+        let mut table = Table::new();
+        table.load_preset(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Disabled);
+        table.set_header(self.schema.fields().iter().map(|field| Cell::new(printable(field.name(), many))));
+        let printed = self.rows.len() as u64;
+        for row in self.rows {
+            table.add_row(row.iter().map(|cell| Cell::new(printable(cell, many))));
         }
-        let numeric: Vec<bool> = fields.iter().map(|field| field.data_type().is_numeric()).collect();
-        out.write_all(draw(&self.rows, &numeric).as_bytes())?;
+        for (index, field) in self.schema.fields().iter().enumerate() {
+            if field.data_type().is_numeric()
+                && let Some(column) = table.column_mut(index)
+            {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+        writeln!(out, "{table}")?;
         if count > printed {
             writeln!(out, "… and {} more rows", count - printed)?;
         }
         Ok(())
     }
-}
-
-/// The first row is the header. `comfy_table` draws the same, but is slow for thousands of rows.
-fn draw(rows: &[Vec<String>], numeric: &[bool]) -> String {
-    let widest = |column: usize| {
-        rows.iter().flat_map(|row| row[column].split('\n')).map(measure_text_width).fold(1, usize::max)
-    };
-    let widths: Vec<usize> = (0..numeric.len()).map(widest).collect();
-    let rule = |[left, line, between, right]: [&str; 4]| {
-        let lines: Vec<String> = widths.iter().map(|width| line.repeat(width + 2)).collect();
-        format!("{left}{}{right}\n", lines.join(between))
-    };
-    let mut text = rule(["┌", "─", "┬", "┐"]);
-    for (index, row) in rows.iter().enumerate() {
-        let mut cells: Vec<_> = row.iter().map(|cell| cell.split('\n').peekable()).collect();
-        while cells.iter_mut().any(|lines| lines.peek().is_some()) {
-            for (column, lines) in cells.iter_mut().enumerate() {
-                let line = lines.next().unwrap_or_default();
-                let padding = &*" ".repeat(widths[column] - measure_text_width(line));
-                text.push_str(if column == 0 { "│ " } else { " ┆ " });
-                text.extend(if numeric[column] { [padding, line] } else { [line, padding] });
-            }
-            text.push_str(" │\n");
-        }
-        if index == 0 {
-            text += &rule(["╞", "═", "╪", "╡"]);
-        }
-    }
-    text + &rule(["└", "─", "┴", "┘"])
 }
 
 fn cut(text: &str, keep: usize) -> String {
