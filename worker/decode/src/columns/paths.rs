@@ -15,6 +15,7 @@ use crate::parse::Reason;
 
 pub(crate) struct RowPathsColumn {
     columns: PathColumns,
+    expected_rows: usize,
     fields: Fields,
     scratch: Vec<u8>,
     /// The rows that are not UTF-8. They are rejected last, so that other errors take precedence.
@@ -25,6 +26,7 @@ impl RowPathsColumn {
     pub(crate) fn new(paths: &Arc<PathSet>, rows: usize) -> Self {
         Self {
             columns: PathColumns::new(paths, rows),
+            expected_rows: rows,
             fields: paths.fields(),
             scratch: Vec::new(),
             bad_text: Vec::new(),
@@ -59,6 +61,13 @@ impl Builder for RowPathsColumn {
                 }),
                 None => self.append_whole(cells, row, marks),
             }
+        }
+        // The first run predicts the size of the batch, which the block limits.
+        if marks.base == 0
+            && let Some(last) = cells.rows().checked_sub(1).and_then(|row| cells.records.record(row))
+        {
+            let runs = (self.expected_rows / cells.rows()).min(cells.bytes.len() / last.end.max(1));
+            self.columns.reserve_multiple(runs + 1);
         }
     }
 

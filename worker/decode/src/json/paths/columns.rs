@@ -78,6 +78,13 @@ impl PathColumns {
         self.scanner.scan(buffer, within, &mut self.locations)
     }
 
+    /// Makes room for `factor` times the text so far, so that growing does not copy it repeatedly.
+    pub(crate) fn reserve_multiple(&mut self, factor: usize) {
+        for Column { values, .. } in &mut self.columns {
+            values.reserve_exact(values.len() * factor.saturating_sub(1));
+        }
+    }
+
     pub(crate) fn rows(&self) -> usize {
         self.columns.first().map_or(0, |column| column.nulls.len())
     }
