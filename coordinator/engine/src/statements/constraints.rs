@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
 use stevedore_jobs::constraints::{AlterConstraints, RunOnWorker, compile_request};
+use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
 use stevedore_proto::v1::QuerySpec;
 use stevedore_tables::committer::{NewTable, constraints};
@@ -27,6 +28,12 @@ impl Engine {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
             if let ConstraintChange::AddColumn { column, .. } = change {
                 self.check_new_names(handle, &table, &[&column.name]).await?;
+            }
+            if !change.adds() && table.external.is_none() {
+                let base = self.tables.metadata_of(&table).await?;
+                if let Some(dropped) = self.committer.plan_constraints(&base, &table.name, change, 0).await? {
+                    check_alter(&*self.replica.local(), table.id, &base, &dropped)?;
+                }
             }
             let (context, worker) = (&self.context(), &Relay(self, handle));
             let alter =

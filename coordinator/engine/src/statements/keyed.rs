@@ -1,6 +1,6 @@
 //! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
 
-use stevedore_jobs::keyed::{define, guards, refresh, verify};
+use stevedore_jobs::keyed::{define, drop_identifiers, guards, refresh, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_state::accounts::Object;
 use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTable, KeyedTarget, RowCounts};
@@ -47,6 +47,7 @@ impl KeyedStatements<'_> {
             (KeyedAction::Set(given), Some(keyed)) => self.set(keyed, given).await,
             (KeyedAction::Detach, Some(KeyedTable { table, .. })) => {
                 let _lock = locks::after_row_changes(context, table).await?;
+                drop_identifiers(context, table).await?;
                 engine.proposer.command(handle, Command::Keyed(KeyedCommand::Detach { table })).await
             }
         }

@@ -27,7 +27,7 @@ pub async fn bind(
     worker: &dyn RunOnWorker,
 ) -> Result<(KeyedDefinition, CreateTable)> {
     check_change_table(&*context.replica.local(), changes)?;
-    let schema = TableSchema::from_metadata(&*context.committer.load(&changes.metadata_location).await?)?;
+    let schema = constraints::effective_schema(&*context.committer.load(&changes.metadata_location).await?)?;
     let condition = |check: &Check| {
         let fields = field_ids(&schema, "DELETE WHEN", check.columns.iter().map(|column| &column.name))?;
         Ok::<_, Error>(DeleteWhen {

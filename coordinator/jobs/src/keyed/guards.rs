@@ -7,13 +7,14 @@ use iceberg::spec::TableMetadata;
 use stevedore_state::accounts::{Grantee, Identity, Object, Requester, Rights};
 use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions};
 use stevedore_state::view::ReadView;
+use stevedore_tables::committer::constraints::effective_schema;
 use stevedore_tables::committer::{ExternalPlan, PendingCommit};
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::evolution::extends_to;
 use stevedore_types::schema::{CHANGE_COLUMNS, Column, SOURCE_COLUMNS, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 fn by_id(schema: &TableSchema, id: i32) -> Option<&Column> {
     schema.columns.iter().find(|column| column.id == id)
@@ -48,7 +49,7 @@ fn check_comparable(role: &str, Column { name, ty, nullable, .. }: &Column) -> R
     }
     if *nullable {
         return Err(Error::invalid(format!("the {role} column '{name}' must be NOT NULL")).about(name).hint(
-            "declare it NOT NULL in the change table; ON_ERROR then handles the rows that have no value",
+            format!("declare it NOT NULL in the change table, or run ALTER TABLE … ADD CHECK ({} IS NOT NULL) on that table", quote::identifier(name)),
         ));
     }
     Ok(())
@@ -60,20 +61,34 @@ fn in_use(column: &str) -> Error {
         .hint("system.keyed_tables lists the keyed table; drop it first")
 }
 
+/// The keyed table would need a new field, which readers would see as NULL until a rebuild has filled it.
+fn not_widened(column: &str) -> Error {
+    Error::invalid(format!(
+        "a keyed table follows column '{column}', so its type can only be widened in place"
+    ))
+    .about(column)
+    .hint("system.keyed_tables lists the keyed table; drop it, change the column, and create it again")
+}
+
 fn check_new_version(
     view: &dyn ReadView,
     table: TableId,
     old: &TableMetadata,
     new: &TableMetadata,
 ) -> Result<()> {
-    let (old, new) = (TableSchema::from_metadata(old)?, TableSchema::from_metadata(new)?);
+    let (old, new) = (effective_schema(old)?, effective_schema(new)?);
     // A keyed table that is broken already must not block its change table.
     let definitions = keyed::keyed_tables_of(view, table)?.into_iter().map(|keyed| keyed.definition);
     for definition in definitions.filter(|definition| check_columns(definition, &old).is_ok()) {
-        for used in definition.fields().filter_map(|id| by_id(&old, id)) {
-            if !by_id(&new, used.id).is_some_and(|new| new.name == used.name && extends_to(&used.ty, &new.ty))
+        for column in &old.columns {
+            let changed = by_id(&new, column.id);
+            if changed.is_some_and(|changed| !extends_to(&column.ty, &changed.ty)) {
+                return Err(not_widened(&column.name));
+            }
+            if changed.is_none_or(|changed| changed.name != column.name)
+                && definition.fields().any(|id| id == column.id)
             {
-                return Err(in_use(&used.name));
+                return Err(in_use(&column.name));
             }
         }
         check_columns(&definition, &new)?;
@@ -97,10 +112,8 @@ pub fn check_alter(
 /// Checks a MODIFY COLUMN that rewrites these columns of any table.
 pub fn check_conversion(view: &dyn ReadView, table: TableId, columns: &[Column]) -> Result<()> {
     keyed::check_writable(view, table)?;
-    let dependents = keyed::keyed_tables_of(view, table)?;
-    let is_used =
-        |column: &&Column| dependents.iter().any(|keyed| keyed.definition.fields().any(|id| id == column.id));
-    columns.iter().find(is_used).map_or(Ok(()), |column| Err(in_use(&column.name)))
+    let is_change_table = !keyed::keyed_tables_of(view, table)?.is_empty();
+    columns.first().filter(|_| is_change_table).map_or(Ok(()), |column| Err(not_widened(&column.name)))
 }
 
 /// Checks another engine's commit to any table. Tags, statistics, properties and snapshot expiry are always allowed.

@@ -5,9 +5,11 @@
 
 mod columns;
 pub mod define;
+mod detach;
 pub mod driver;
 mod external;
 pub mod guards;
 mod refresher;
 
+pub use detach::drop_identifiers;
 pub use refresher::{refresh, verify};

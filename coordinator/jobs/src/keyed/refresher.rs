@@ -9,11 +9,11 @@ use stevedore_state::keyed::{self, KeyedCommand, KeyedDefinition, KeyedTable, Ro
 use stevedore_state::streams::StreamMove;
 use stevedore_state::view::ReadView;
 use stevedore_tables::catalog::require_link;
+use stevedore_tables::committer::constraints::effective_schema;
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{ExternalTable, LastRefresh};
 use stevedore_tables::locks;
 use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::schema::TableSchema;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -108,7 +108,7 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
     let asked_by =
         check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
     let changes = context.committer.load(&before.changes.metadata_location).await?;
-    check_columns(&keyed.definition, &TableSchema::from_metadata(&changes)?)?;
+    check_columns(&keyed.definition, &effective_schema(&changes)?)?;
     FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
 
     let tables = Tables { changes: before.changes, ..Tables::load(context, table).await? };

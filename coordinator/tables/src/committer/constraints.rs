@@ -14,7 +14,7 @@ use stevedore_state::catalog::quoted_name;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::TableSchema;
-use stevedore_types::schema::checks::{self, Check, CheckColumn, drop_hint};
+use stevedore_types::schema::checks::{self, Check, CheckColumn, Piece, drop_hint};
 use stevedore_types::{Error, Result};
 
 use super::{Committer, NewTable, PendingCommit, new_metadata};
@@ -40,6 +40,20 @@ pub(super) fn in_force(metadata: &TableMetadata) -> Result<Vec<Check>> {
         }
     }
     Ok(all)
+}
+
+/// The table's columns, where `CHECK (column IS NOT NULL)` counts as NOT NULL. A table with rows can gain only the constraint.
+pub fn effective_schema(metadata: &TableMetadata) -> Result<TableSchema> {
+    let not_null = |check: &Check| match (&check.text[..], &check.columns[..]) {
+        ([Piece::Text(before), Piece::Column(..), Piece::Text(after)], [column]) => {
+            (before.is_empty() && after.trim().eq_ignore_ascii_case("IS NOT NULL")).then_some(column.id)
+        }
+        _ => None,
+    };
+    let ids: Vec<i32> = checks::stored(metadata.properties()).iter().flatten().filter_map(not_null).collect();
+    let mut schema = TableSchema::from_metadata(metadata)?;
+    schema.columns.iter_mut().for_each(|column| column.nullable &= !ids.contains(&column.id));
+    Ok(schema)
 }
 
 /// Rejects data files, in their reported form, whose writer did not know one of the constraints.

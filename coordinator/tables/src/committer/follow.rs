@@ -15,6 +15,7 @@ use stevedore_types::{Error, Result};
 use super::alter::check_partition_names;
 use super::alter::widening::{check_widening, widened};
 use super::column_uses::{check_unused, moved_properties};
+use super::constraints::effective_schema;
 use super::{Committer, PendingCommit};
 
 /// Another cluster's catalog accepts this prefix together with a schema.
@@ -64,7 +65,7 @@ impl Following {
             keyed.properties().get(SOURCES).and_then(|json| serde_json::from_str(json).ok());
         let mut fields = Fields::of(keyed)?;
         let (mut wanted, mut identifier_ids) = (Vec::new(), Vec::new());
-        for column in TableSchema::from_metadata(changes)?.columns {
+        for column in effective_schema(changes)?.columns {
             let field = fields.follow(&column, old.as_ref().unwrap_or(&new).names.get(&column.id))?;
             identifier_ids.extend(identifiers.contains(&column.id).then_some(field.id));
             wanted.push(field);
@@ -83,9 +84,7 @@ impl Following {
         set.insert(SOURCES.to_owned(), serde_json::json!(new).to_string());
         set.extend(after_adding(keyed.properties(), &wanted)?);
         remove.retain(|key| !set.contains_key(key));
-        let schema = Schema::builder().with_fields(wanted).with_identifier_field_ids(identifier_ids).build();
-        let schema =
-            schema.map_err(|e| Error::invalid(format!("the columns are not valid: {}", e.message())))?;
+        let schema = schema_of(wanted, identifier_ids)?;
         let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema()));
         Ok(Some(Self { schema, set, remove, needs_rebuild: fields.has_lost_values || !is_extended }))
     }
@@ -93,6 +92,23 @@ impl Following {
     pub async fn plan(self, committer: &Committer, keyed: &TableMetadata) -> Result<PendingCommit> {
         committer.change_schema(keyed, self.schema, self.set, &self.remove).await
     }
+}
+
+impl Committer {
+    /// Returns `None` if the table has no identifier fields.
+    #[doc(hidden)]
+    pub async fn plan_drop_identifiers(&self, table: &TableMetadata) -> Result<Option<PendingCommit>> {
+        if table.current_schema().identifier_field_ids().count() == 0 {
+            return Ok(None);
+        }
+        let schema = schema_of(table.current_schema().as_struct().fields().to_vec(), Vec::new())?;
+        self.change_schema(table, schema, HashMap::new(), &[]).await.map(Some)
+    }
+}
+
+fn schema_of(fields: Vec<NestedFieldRef>, identifiers: Vec<i32>) -> Result<Schema> {
+    let schema = Schema::builder().with_fields(fields).with_identifier_field_ids(identifiers).build();
+    schema.map_err(|e| Error::invalid(format!("the columns are not valid: {}", e.message())))
 }
 
 /// Builds the new fields of a keyed table from its current ones.
