@@ -1,6 +1,7 @@
 //! Loads into a keyed table: the files go into its change table, and a refresh follows.
 
 use std::io::Write;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::HumanCount;
@@ -11,6 +12,7 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::interrupt::Interrupt;
+use super::upload::Sending;
 use super::{Column, Load, counted, older_servers, print_message, print_note, rows_of, table_name};
 use crate::client::Client;
 use crate::shell::{Format, Options};
@@ -75,6 +77,9 @@ pub(super) struct Keyed<'a> {
     table: String,
     changes: String,
     exists: AtomicBool,
+    /// Whether the table has no sequence.
+    is_by_name: bool,
+    with_ties: bool,
 }
 
 impl<'a> Keyed<'a> {
@@ -88,14 +93,24 @@ impl<'a> Keyed<'a> {
         }
         let flags = load.key.clone().unwrap_or_default();
         let changes = short_name(&new_change_table(&stevedore_sql::parse_table_name(&table)?));
-        let mut keyed = Self { client, load, flags, table, changes, exists: AtomicBool::new(sql.is_ok()) };
+        let mut keyed = Self {
+            client,
+            load,
+            flags,
+            table,
+            changes,
+            exists: AtomicBool::new(sql.is_ok()),
+            is_by_name: false,
+            with_ties: false,
+        };
         let definition = match sql {
             Ok(sql) => keyed.check_existing(&sql)?,
             Err(error) if error.kind() == ErrorKind::NotFound => keyed.check_new()?,
             Err(error) => return Err(error),
         };
         keyed.changes = short_name(&definition.changes);
-        Ok((keyed.redirected(&definition)?, Some(keyed)))
+        (keyed.is_by_name, keyed.with_ties) = (definition.sequence.is_empty(), definition.with_ties);
+        Ok((keyed.redirected()?, Some(keyed)))
     }
 
     fn check_existing(&self, sql: &str) -> Result<CreateKeyed> {
@@ -129,10 +144,9 @@ impl<'a> Keyed<'a> {
             .ok_or_else(|| Error::internal("the statement creates no keyed table"))
     }
 
-    fn redirected(&self, definition: &CreateKeyed) -> Result<Load> {
-        let load = self.load;
-        let (is_unnamed, is_by_name) =
-            (load.sources == ["-"] && load.name.is_none(), definition.sequence.is_empty());
+    fn redirected(&self) -> Result<Load> {
+        let Self { load, is_by_name, with_ties, .. } = *self;
+        let is_unnamed = load.sources == ["-"] && load.name.is_none();
         if is_unnamed && is_by_name {
             return Err(Error::invalid(format!(
                 "table '{}' orders changes by file name, and standard input has none",
@@ -141,7 +155,7 @@ impl<'a> Keyed<'a> {
             .hint("use --name, or --sequence-by for a new table"));
         }
         // Two versions of an upload would tie, and the table would get rows of both.
-        let skips_changed = (is_by_name || definition.with_ties) && !is_unnamed && !load.force;
+        let skips_changed = (is_by_name || with_ties) && !is_unnamed && !load.force;
         Ok(Load {
             table: self.changes.clone(),
             database: None,
@@ -149,6 +163,28 @@ impl<'a> Keyed<'a> {
             on_change: load.on_change.or(skips_changed.then_some(OnChange::Skip)),
             ..load.clone()
         })
+    }
+
+    /// An upload keeps only its base name and its `name=value` directories, so others below `folder` cannot order changes.
+    pub(super) fn check_uploads(&self, folder: &Path, files: &[Sending]) -> Result<()> {
+        let loses_directory = |sending: &&Sending| {
+            let below = sending.file.path.strip_prefix(folder).ok().and_then(Path::parent);
+            below.is_some_and(|path| path.iter().any(|name| !name.to_string_lossy().contains('=')))
+        };
+        let Some(Sending { shown, .. }) = files.iter().find(loses_directory) else { return Ok(()) };
+        if self.is_by_name {
+            return Err(Error::invalid(format!(
+                "table '{}' orders changes by file name, but '{shown}' would be uploaded without its directory",
+                self.load.table
+            ))
+            .hint("use --sequence-by for a new table, or name the directories like day=2026-03-02"));
+        }
+        if !self.with_ties {
+            print_note(
+                "uploaded changes with equal sequences are ordered by file name without the directory",
+            );
+        }
+        Ok(())
     }
 
     fn create_statement(&self) -> String {
@@ -217,8 +253,10 @@ impl<'a> Keyed<'a> {
     fn announce(&self) {
         let (table, changes) = (&self.load.table, &self.changes);
         print_message(&format!("created table {table} FROM CHANGES {changes} {}", self.flags.clauses()));
-        if self.flags.sequence_by.is_empty() {
-            print_note("without --sequence-by, the file whose name sorts last has the latest rows");
+        if self.is_by_name {
+            print_note(
+                "without --sequence-by, the file whose name below the loaded directory sorts last has the latest rows",
+            );
         }
     }
 

@@ -79,6 +79,14 @@ def test_without_a_sequence_the_names_of_uploads_decide(loads):
     assert loads.rows() == [(1, "Bern")]
 
 
+def test_uploads_are_not_ordered_by_directories_that_they_lose(loads, server, tmp_path):
+    (tmp_path / "2026-03-02").mkdir()
+    (tmp_path / "2026-03-02/data.csv").write_text(FIRST)
+    assert "without its directory" in server.load(tmp_path, "--into", loads.table, "--key=id").stderr
+    (tmp_path / "2026-03-02").rename(tmp_path / "day=2026-03-02")
+    assert server.load(tmp_path, "--into", loads.table, "--key=id").returncode == 0
+
+
 def test_watch(loads):
     command = [binary(), "load", loads.folder, "--addr", loads.server.address, "--into", loads.table, *KEY]
     loads.write({"1.csv": FIRST, "2.part": SECOND})

@@ -49,10 +49,14 @@ impl Work<'_> {
                 {
                     return self.staged(&local.target.url, files_of(&local.target, None, &stage)).await;
                 }
+                let folder = Path::new(local.target.url.trim_start_matches("fs://"));
                 let (local, exclusions) = (local.clone(), Exclusions::parse(&self.load.exclude)?);
                 let mut sending = blocking(move || Ok(exclusions.filter_local(sending_of(&local)?))).await?;
                 if !self.load.force {
                     sending = blocking(move || Ok(links::merge(sending))).await?;
+                }
+                if let Some(keyed) = self.keyed {
+                    keyed.check_uploads(folder, &sending)?;
                 }
                 self.send(&sending, exists, shown).await
             }
