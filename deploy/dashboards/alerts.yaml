@@ -184,6 +184,22 @@ groups:
         annotations:
           summary: Pipe {{ $labels.pipe }} found {{ $value | humanize }} files without an event in the last two hours
           description: These files load late. Check that the bucket sends all object creation events, including multipart uploads.
+      - alert: StevedoreKeyedTableFailing
+        expr: max by (namespace, job, table) (stevedore_keyed_table_failing) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Keyed table {{ $labels.table }} cannot be refreshed, so its rows are stale
+          description: system.keyed_tables shows the error. Refreshes continue once that is fixed.
+      - alert: StevedoreKeyedTableBehind
+        expr: >-
+          max by (namespace, job, table) (stevedore_keyed_table_lag_seconds - stevedore_keyed_table_max_delay_seconds) > 3600
+          unless max by (namespace, job, table) (stevedore_keyed_table_failing) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Keyed table {{ $labels.table }} exceeds its MAX_DELAY by {{ $value | humanizeDuration }}
+          description: SHOW JOBS shows its refresh. Add workers, or set CHANGE_RETENTION if the change table is large.
       - alert: StevedoreEventSourceDown
         expr: max by (namespace, job, integration) (stevedore_event_source_up) == 0
         for: 5m

@@ -83,7 +83,7 @@ pub(super) struct CoordinatorArgs {
     /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
-    /// Label the metrics of pipes with ids instead of names.
+    /// Label the metrics of pipes and keyed tables with ids instead of names.
     #[arg(long, env = "STEVEDORE_HIDE_PIPE_NAMES")]
     hide_pipe_names: bool,
     #[command(flatten)]

@@ -50,7 +50,7 @@ pub(super) struct LocalArgs {
     /// Let connections use the machine's identity: S3 without keys, and others with USE_MACHINE_IDENTITY.
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
-    /// Label the metrics of pipes with ids instead of names.
+    /// Label the metrics of pipes and keyed tables with ids instead of names.
     #[arg(long, env = "STEVEDORE_HIDE_PIPE_NAMES")]
     hide_pipe_names: bool,
     /// A file with the password of the administrator `admin`, which is created if there are no users.

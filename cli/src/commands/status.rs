@@ -40,7 +40,7 @@ struct Report {
     /// `None` without SUPER.
     cluster: Option<ClusterStatusResponse>,
     jobs: Vec<Job>,
-    /// Those of pipes, tasks and loads.
+    /// Those of pipes, tasks, keyed tables and loads.
     problems: Result<Vec<Problem>>,
 }
 
@@ -114,13 +114,14 @@ impl Report {
 }
 
 fn problem_line(Problem { kind, database, name, cause, .. }: &Problem) -> String {
+    let table = format!("{}.{name}", database.as_deref().unwrap_or_default());
     match kind {
         ProblemKind::Stalled => format!("Pipe '{name}' is stalled: {cause}"),
         ProblemKind::Failing => format!("Task '{name}' is failing: {cause}"),
         ProblemKind::FailedFiles | ProblemKind::Idle => format!("Pipe '{name}': {cause}"),
-        ProblemKind::Warning => {
-            format!("Warning for table {}.{name}: {cause}", database.as_deref().unwrap_or_default())
-        }
+        ProblemKind::Warning => format!("Warning for table {table}: {cause}"),
+        ProblemKind::RefreshFailing => format!("Keyed table {table} cannot be refreshed: {cause}"),
+        ProblemKind::Behind => format!("Keyed table {table} is behind: {cause}"),
     }
 }
 

@@ -109,7 +109,7 @@ impl Summary {
             self.rows_loaded += loaded.parse().unwrap_or(0);
             self.rows_rejected += rejected.parse().unwrap_or(0);
             self.uncounted += u64::from(in_table == "NULL");
-            if !matches!(status.as_str(), "ok" | "reverted") {
+            if !matches!(status.as_str(), "ok" | "reverted" | "sealed") {
                 self.discrepancies += 1;
                 self.first.extend((self.first.len() < MAX_SHOWN).then(|| batch.slice(index, 1)));
             }

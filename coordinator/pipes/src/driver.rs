@@ -83,6 +83,7 @@ impl Driver {
         let mut polls = tokio::time::interval(POLL_INTERVAL);
         self.tasks.spawn(events::receive(replica.clone(), self.stores.clone()));
         self.tasks.spawn(crate::warning_metrics::run(replica.clone()));
+        self.tasks.spawn(crate::keyed_metrics::run(replica.clone(), self.scheduler.clone()));
         self.tasks.spawn(maintain(replica, self.scheduler.clone()));
         loop {
             tokio::select! {

@@ -18,6 +18,8 @@ mod event_access;
 pub mod events;
 mod inspection;
 pub mod intake;
+mod keyed_metrics;
+pub mod keyed_status;
 pub mod labels;
 mod ledger_status;
 mod lister;

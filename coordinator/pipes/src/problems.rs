@@ -14,13 +14,16 @@ pub struct ProblemFilter {
     pub warning_hours: Option<u32>,
 }
 
-/// The most urgent is first. `failing` is about a task, `warning` about a table, and the others about a pipe.
+/// The most urgent is first. `failing` is about a task, `refresh_failing` and `behind` about a keyed table, `warning` about any
+/// table, and the others about a pipe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
     Stalled,
     Failing,
+    RefreshFailing,
     FailedFiles,
+    Behind,
     Idle,
     Warning,
 }

@@ -22,7 +22,7 @@ use crate::resources::preview::{Selection, preview};
 use crate::resources::proposal::{ProposalRequest, propose};
 use crate::resources::rejected_rows::RejectedRowFilter;
 use crate::resources::tables::TableName;
-use crate::resources::{cluster, loads, pipes, rejected_rows, stages, streams, tables, tasks};
+use crate::resources::{cluster, keyed_tables, loads, pipes, rejected_rows, stages, streams, tables, tasks};
 use crate::rows::Rows;
 use crate::script::Script;
 use crate::user::User;
@@ -103,6 +103,7 @@ macro_rules! lists {
 }
 
 lists! {
+    KeyedTables { keyed_tables: keyed_tables::KeyedTable }
     Pipes { pipes: pipes::Pipe }
     Problems { problems: Problem }
     Results { results: Rows }
@@ -255,6 +256,12 @@ fn pipeline_operations(api: &mut Builder) {
         |user, Action { name, action }, _: Empty| async move {
             tasks::apply(&user, &name, action).await?;
             tasks::get(&user, &name).await
+        },
+    );
+    api.get(
+        ("/keyed-tables", "listKeyedTables", "Lists keyed tables with their status"),
+        |user, _: Empty, _: Empty| async move {
+            Ok(KeyedTables { keyed_tables: keyed_tables::list(&user).await? })
         },
     );
     api.get(("/streams", "listStreams", "Lists streams"), |user, _: Empty, _: Empty| async move {

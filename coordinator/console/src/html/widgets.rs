@@ -98,9 +98,10 @@ pub(crate) fn time(time: impl Into<Option<DateTime<Utc>>>) -> Markup {
 pub(crate) fn badge(state: &str) -> Markup {
     let tone = match state.to_lowercase().as_str() {
         "committed" | "loaded" | "ok" | "succeeded" | "started" | "healthy" | "leader" | "current" => "good",
-        "claiming" | "running" | "committing" | "purging" | "loading" | "read" | "executing" => "active",
+        "claiming" | "running" | "committing" | "purging" | "loading" | "read" | "executing"
+        | "refreshing" => "active",
         "partially_loaded" | "paused" | "suspended" | "in_doubt" | "stopping" | "changed"
-        | "missing_in_stage" | "overdue" | "warning" | "warnings" => "warning",
+        | "missing_in_stage" | "overdue" | "behind" | "warning" | "warnings" => "warning",
         "aborted" | "failed" | "rejected" | "unreachable" | "disconnected" | "unreadable" | "degraded"
         | "rows_differ" | "uncounted" | "incomplete" | "stalled" | "stopped" | "failing" | "failed_files"
         | "needs_attention" => "bad",

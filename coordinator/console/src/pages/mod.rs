@@ -3,6 +3,7 @@
 mod cluster;
 mod connect;
 mod files;
+mod keyed_tables;
 mod load;
 mod loads;
 mod overview;

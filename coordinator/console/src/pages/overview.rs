@@ -10,6 +10,7 @@ use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter, ProblemKind};
 use stevedore_types::Result;
 
+use super::keyed_tables::list_card;
 use super::loads::{cancel_button, load_status, progress, visibility_note};
 use super::pipes::pipe_table;
 use super::{PageResult, REFRESH_SECONDS};
@@ -24,7 +25,7 @@ use crate::request::Query;
 use crate::resources::cluster::Cluster;
 use crate::resources::pipes::Pipe;
 use crate::resources::tasks::Task;
-use crate::resources::{cluster, pipes, tasks};
+use crate::resources::{cluster, keyed_tables, pipes, tasks};
 use crate::user::User;
 
 /// The most rows in each list.
@@ -41,12 +42,13 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
     let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, 3 * MAX_ROWS)]
         .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
     let recent = ProblemFilter::default();
-    let (problems, activity, running, failed, pipes, tasks, cluster) = tokio::try_join!(
+    let (problems, activity, running, failed, pipes, keyed, tasks, cluster) = tokio::try_join!(
         monitor.problems(&who, &recent),
         monitor.activity(&who, &filter),
         monitor.loads(&who, &running),
         failed_loads(&user, &failed),
         pipes::list(&user),
+        keyed_tables::list(&user),
         tasks::list(&user),
         cluster::get(&user)
     )?;
@@ -56,6 +58,7 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
         (volume(&activity))
         (card_with("Running loads", view_all("/loads?state=running"), running_table(&running.loads)))
         (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes))))
+        (list_card(&keyed, MAX_ROWS))
         (card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed, &tasks)))
         (visibility_note(&user).await?)
     };
@@ -76,12 +79,15 @@ fn problem_card(problems: &[Problem]) -> Markup {
     let rows = table(&headings, problems.iter().take(MAX_PROBLEMS), "", |problem| {
         let name = &problem.name;
         let link = |path, kind: &str| html! { a href=(url(&[path, name])) { (kind) " " (name) } };
+        let of_table = || table_link(problem.database.as_deref(), Some(name));
         let (object, status) = match problem.kind {
             ProblemKind::Stalled => (link("pipes", "Pipe"), "stalled"),
             ProblemKind::Failing => (link("tasks", "Task"), "failing"),
             ProblemKind::FailedFiles => (link("pipes", "Pipe"), "failed_files"),
             ProblemKind::Idle => (link("pipes", "Pipe"), "overdue"),
-            ProblemKind::Warning => (table_link(problem.database.as_deref(), Some(name)), "warning"),
+            ProblemKind::Warning => (of_table(), "warning"),
+            ProblemKind::RefreshFailing => (of_table(), "failing"),
+            ProblemKind::Behind => (of_table(), "behind"),
         };
         html! {
             td { (object) }

@@ -6,6 +6,7 @@ use stevedore_coordinator::engine::monitor::loads::LoadFilter;
 use stevedore_types::Result;
 
 use super::files::file_search;
+use super::keyed_tables::{list_card, status_card};
 use super::loads::load_table;
 use super::{PAGE_SIZE, PageResult};
 use super::{connect, verify};
@@ -16,6 +17,7 @@ use crate::html::widgets::{
     badge, figures, load_link, number_cell, or_dash, or_error, table, tabs, text_field, time,
 };
 use crate::request::Path;
+use crate::resources::keyed_tables;
 use crate::resources::tables::TableName;
 use crate::resources::tables::{self, Health, MAX_SNAPSHOTS, Snapshot, TableColumn};
 use crate::user::User;
@@ -32,7 +34,7 @@ const TABS: [(&str, &str); 7] = [
 ];
 
 pub(super) async fn list(user: User, here: Url) -> PageResult {
-    let mut tables = tables::list(&user).await?;
+    let (mut tables, keyed) = tokio::try_join!(tables::list(&user), keyed_tables::list(&user))?;
     let wanted = here.get("name").to_lowercase();
     tables.retain(|table| format!("{}.{}", table.database, table.name).to_lowercase().contains(&wanted));
     let if_empty = html! { "No tables. To create one, " a href="/stages" { "load a file" } "." };
@@ -42,7 +44,13 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
         if_empty,
         |entry| {
             html! {
-                td.text { a href=(url(&["tables", &entry.database, &entry.name])) { (entry.name) } small { (entry.comment) } }
+                td.text {
+                    a href=(url(&["tables", &entry.database, &entry.name])) { (entry.name) }
+                    @if let Some(keyed) = keyed.iter().find(|keyed| keyed.is_named(&entry.database, &entry.name)) {
+                        " " (badge("keyed")) " " (badge(&keyed.state))
+                    }
+                    small { (entry.comment) }
+                }
                 td { (entry.database) }
                 (number_cell(entry.num_rows))
                 td.number { (or_dash(entry.data_size.map(bytes))) }
@@ -61,12 +69,15 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
 }
 
 pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> PageResult {
-    let details = tables::get(&user, &name).await?;
+    let (details, all_keyed) = tokio::try_join!(tables::get(&user, &name), keyed_tables::list(&user))?;
+    let keyed = all_keyed.iter().find(|keyed| keyed.is_named(&name.database, &name.table));
     let tab = tab(&user, &here, &name, &details.columns).await;
     // An external catalog maintains and serves its own tables.
     let choices = TABS
         .into_iter()
-        .filter(|(tab, _)| details.summary.is_some() || !matches!(*tab, "health" | "connect"));
+        .filter(|(tab, _)| details.summary.is_some() || !matches!(*tab, "health" | "connect"))
+        // Files are loaded into the change table.
+        .filter(|(tab, _)| keyed.is_none() || !matches!(*tab, "files" | "loads" | "verify"));
     let content = html! {
         @if let Some(summary) = &details.summary {
             @if !summary.comment.is_empty() { p.muted { (summary.comment) } }
@@ -76,6 +87,8 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> 
                 ("Columns", count(details.columns.len() as u64)),
             ]))
         }
+        @if let Some(keyed) = keyed { (status_card(keyed)) }
+        (list_card(all_keyed.iter().filter(|keyed| keyed.follows(&name.database, &name.table)), MAX_TABLES))
         (tabs("Table", &url(&["tables", &name.database, &name.table]), "tab", here.get("tab"), &choices.collect::<Vec<_>>()))
         (or_error(tab, |tab| tab))
     };

@@ -9,7 +9,7 @@ use crate::html::layout::{Page, Section};
 use crate::html::url::url;
 use crate::html::widgets::{badge, card_with, number_cell, or_error, select_field, table, text_field};
 use crate::request::{Form, Path};
-use crate::resources::corrections::{Verification, Verify};
+use crate::resources::corrections::{Verification, Verify, is_difference};
 use crate::resources::stages;
 use crate::resources::tables::TableName;
 use crate::user::User;
@@ -41,7 +41,8 @@ pub(super) async fn run(user: User, Path(name): Path<TableName>, Form(verify): F
 fn summary(Verification { counts, differences }: &Verification) -> Markup {
     let totals =
         html! { @for (status, files) in counts { span { (badge(status)) " " (counted(*files, "file")) } } };
-    let different: u64 = counts.iter().filter(|(status, _)| *status != "ok").map(|(_, files)| files).sum();
+    let different: u64 =
+        counts.iter().filter(|(status, _)| is_difference(status)).map(|(_, files)| files).sum();
     let if_empty = if counts.is_empty() {
         "There are no files at this location."
     } else {

@@ -129,6 +129,10 @@ pub(crate) struct Verification {
     pub(crate) differences: Vec<VerifiedFile>,
 }
 
+pub(crate) fn is_difference(status: &str) -> bool {
+    !matches!(status, "ok" | "sealed")
+}
+
 impl Verify {
     pub(crate) async fn run(&self, user: &User, table: &TableName) -> Result<Verification> {
         let mut sql =
@@ -138,7 +142,7 @@ impl Verify {
         }
         summarize(user, sql, |summary: &mut Verification, file: VerifiedFile| {
             *summary.counts.entry(file.status.clone()).or_default() += 1;
-            if file.status != "ok" && summary.differences.len() < MAX_LISTED {
+            if is_difference(&file.status) && summary.differences.len() < MAX_LISTED {
                 summary.differences.push(file);
             }
         })

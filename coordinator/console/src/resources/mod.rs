@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod corrections;
+pub(crate) mod keyed_tables;
 pub(crate) mod loads;
 pub(crate) mod pipes;
 pub(crate) mod preview;

@@ -55,9 +55,13 @@ pub(crate) fn check_redirection(
         return refused("the stored authorization_header would be sent to another host");
     }
     for sender in users_of(view, &Access::Webhook(name.to_owned()), &[])?.into_iter().flatten() {
-        let shows_errors = if let Object::Pipe(_) = sender { Privilege::Monitor } else { Privilege::Usage };
+        let shows_errors = match sender {
+            Object::Pipe(_) => Privilege::Monitor,
+            Object::Table(_) => Privilege::Ownership,
+            _ => Privilege::Usage,
+        };
         if !rights.may(shows_errors, &sender)? {
-            return refused("the errors of other users' tasks or pipes would be sent to another URL");
+            return refused("the errors of other users' tasks, pipes or tables would be sent to another URL");
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ use stevedore_state::catalog::{self, StageKind};
 use stevedore_state::command::{Command, StageChange};
 use stevedore_state::event_sources::{EventSource, EventSourceCommand};
 use stevedore_state::external_catalogs::{CONNECTION_NAME, CatalogCommand};
+use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{PipeCommand, PipeDefinition};
 use stevedore_state::tasks::{self, TaskCommand};
@@ -67,6 +68,13 @@ impl Choice<'_> {
                 K::TaskAlerts.of(name),
                 definition.error_integration.clone().map(Access::Webhook),
             ),
+            Command::Keyed(KeyedCommand::Create { options, .. }) => {
+                self.set(K::KeyedAlerts.of(""), options.error_integration.clone().map(Access::Webhook))
+            }
+            Command::Keyed(KeyedCommand::SetOptions { table, to, .. }) => self.set_if_new(
+                Reference::keyed_alerts(*table),
+                to.error_integration.clone().map(Access::Webhook),
+            ),
             Command::Catalog(CatalogCommand::Create { name, params, .. }) => {
                 if super::catalogs::may_redirect(self.rights, name)? {
                     self.record_requester(K::CatalogAddress.of(name));
@@ -83,7 +91,7 @@ impl Choice<'_> {
                 self.set_if_new(K::QueueConnection.of(name), Access::of_channel(channel))
             }
             Command::Account(AccountCommand::GiveOwnership {
-                object: object @ (Object::Stage(_) | Object::Pipe(_) | Object::Task(_)),
+                object: object @ (Object::Stage(_) | Object::Pipe(_) | Object::Task(_) | Object::Table(_)),
                 to,
             }) => self.transfer(object, to),
             Command::DropConnection { name, .. } => self.detach_revoked_stages(name),

@@ -274,6 +274,7 @@ pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("system", "file_formats", FILE_FORMATS),
     ("system", "functions", &[("name", Text), ("is_aggregate", Boolean)]),
     ("system", "jobs", JOBS),
+    ("system", "keyed_tables", KEYED_TABLES),
     ("system", "load_history", LOAD_HISTORY),
     ("system", "load_warnings", LOAD_WARNINGS),
     ("system", "members", MEMBERS),
@@ -291,6 +292,31 @@ pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("system", "views", VIEWS),
     ("system", "warehouses", WAREHOUSES),
     ("system", "workers", WORKERS),
+];
+
+const KEYED_TABLES: Columns = &[
+    ("database", Text),
+    ("name", Text),
+    ("state", Text),
+    ("lag_seconds", UnsignedBigInt),
+    ("error", Text),
+    ("failing_since", Timestamp),
+    ("num_rows", UnsignedBigInt),
+    ("rows_inserted", UnsignedBigInt),
+    ("rows_updated", UnsignedBigInt),
+    ("rows_deleted", UnsignedBigInt),
+    ("refreshes", UnsignedBigInt),
+    ("failed_refreshes", UnsignedBigInt),
+    ("last_refresh_on", Timestamp),
+    ("job_id", Text),
+    ("change_database", Text),
+    ("change_table", Text),
+    ("max_delay", Text),
+    ("warehouse", Text),
+    ("error_integration", Text),
+    ("change_retention", Text),
+    ("sealed_through", Timestamp),
+    ("retention_error", Text),
 ];
 
 /// The columns of `copy_history`.

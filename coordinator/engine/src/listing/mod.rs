@@ -21,6 +21,7 @@ mod functions;
 mod health;
 mod integrations;
 pub(crate) mod jobs;
+mod keyed_tables;
 pub(crate) mod like;
 pub(crate) mod load_history;
 pub(crate) mod load_warnings;

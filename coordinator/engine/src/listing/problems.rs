@@ -51,8 +51,9 @@ impl Listings {
         let (seen, now_ms) = (Seen::by(&rights), self.context.replica.now_ms());
         let (workers, awaited) = (self.warehouses_with_workers().await, self.awaited(&*seen).await?);
         let hours = i64::from(filter.warning_hours.unwrap_or(DEFAULT_WARNING_HOURS));
+        let keyed = self.keyed_reports(&rights).await?;
         blocking(move || {
-            let mut found = Vec::new();
+            let mut found = Vec::from_iter(keyed.into_iter().filter_map(|report| report.problem()));
             for pipe in pipes::pipes(&*seen)? {
                 let status = PipeStatus::read(&rights, &pipe, workers.as_ref(), now_ms)?;
                 found.extend(of_pipe(pipe.name, status));

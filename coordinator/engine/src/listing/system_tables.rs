@@ -19,6 +19,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::keyed_tables::keyed_row;
 use super::like::Like;
 use super::members::member_row;
 use super::tables::VIEW;
@@ -241,6 +242,9 @@ impl Listings {
                 }
             }
             ("system", "jobs") => self.system_job_rows(&rights).await?.into_iter().try_for_each(&mut push)?,
+            ("system", "keyed_tables") => {
+                self.keyed_reports(&rights).await?.into_iter().map(keyed_row).try_for_each(&mut push)?;
+            }
             ("system", "pipes") => {
                 self.pipe_rows(&rights, &Like::all()).await?.into_iter().try_for_each(&mut push)?;
             }

@@ -132,6 +132,10 @@ impl KeyedStatements<'_> {
         if given.iter().any(|option| matches!(option, KeyedOption::ChangeRetention(Some(_)))) {
             self.require_on_changes(&keyed, Privilege::Delete).await?;
         }
+        // Alerts can quote the change table's values.
+        if given.iter().any(|option| matches!(option, KeyedOption::ErrorIntegration(Some(_)))) {
+            self.require_on_changes(&keyed, Privilege::Select).await?;
+        }
         let to = self.with_options(keyed.options.clone(), given).await?;
         let set = KeyedCommand::SetOptions { table: keyed.table, from: keyed.options, to };
         self.engine.proposer.command(self.handle, Command::Keyed(set)).await

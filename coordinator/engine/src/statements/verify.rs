@@ -16,6 +16,7 @@ use stevedore_state::ledger::{
 };
 use stevedore_state::view::ReadView;
 use stevedore_storage::StagePattern;
+use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::file_versions::{FileVersions, local_store};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::file_identity::{FileVersion, OnChange, StoreIdentity};
@@ -82,9 +83,10 @@ impl Engine {
         }
         let loads: Vec<&FileLoad> = files.values().flat_map(|file| &file.loads).collect();
         let counts = counter.with_unknown(&loads).await?;
+        let seals = Seals::load(&context.committer, &table).await?;
         Ok(Execution::streamed(
             VERIFY,
-            files.into_iter().map(move |(path, file)| file.row(source.name_of(&path), &counts)),
+            files.into_iter().map(move |(path, file)| file.row(source.name_of(&path), &counts, &seals)),
         ))
     }
 
@@ -164,7 +166,7 @@ impl Listing {
 }
 
 impl File {
-    fn row(&self, name: &str, counts: &BTreeMap<LoadId, RowCounts>) -> Vec<Value> {
+    fn row(&self, name: &str, counts: &BTreeMap<LoadId, RowCounts>, seals: &Seals) -> Vec<Value> {
         let live = || self.loads.iter().filter(|load| load.is_live());
         let counted = || self.loads.iter().filter_map(|load| counts.get(&load.by.id()));
         let loaded: u64 = live().map(|load| load.by.rows).sum();
@@ -175,10 +177,13 @@ impl File {
             self.loads.iter().rfind(|load| load.is_attempt_at(version, outcome))
         };
         let mut rejected: u64 = live().map(|load| load.by.errors).sum();
-        let by_rows = if !(found..=found + unknown).contains(&loaded) {
+        let sealed: u64 = live().filter(|load| seals.covers(load)).map(|load| load.by.rows).sum();
+        let by_rows = if !(found..=found + unknown + sealed).contains(&loaded) {
             "rows_differ"
         } else if self.is_incomplete {
             "incomplete"
+        } else if sealed > 0 {
+            "sealed"
         } else if unknown > 0 {
             "uncounted"
         } else {

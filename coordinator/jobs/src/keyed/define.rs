@@ -8,6 +8,7 @@ use stevedore_state::catalog::Table;
 use stevedore_state::keyed::{self, DeleteWhen, KeyedDefinition, KeyedOptions, KeyedTable};
 use stevedore_state::tasks;
 use stevedore_state::view::ReadView;
+use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::committer::{NewTable, constraints};
 use stevedore_tables::context::Context;
 use stevedore_types::schema::checks::Check;
@@ -52,6 +53,7 @@ pub async fn bind(
         return Err(Error::invalid(format!("column '{name}' is in both ON and SEQUENCE BY")).about(name));
     }
     check_columns(&definition, &schema)?;
+    Seals::load(&context.committer, changes).await?.check_definition(&definition)?;
     let columns: Vec<_> =
         schema.columns.into_iter().map(|column| Column { id: 0, default: None, ..column }).collect();
     if let Some(condition) = &create.delete_when {

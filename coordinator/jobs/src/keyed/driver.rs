@@ -17,6 +17,7 @@ use stevedore_types::ids::TableId;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 const MIN_RETRY: Duration = Duration::from_secs(1);
 const RETRIES: Backoff = Backoff::new(MIN_RETRY, Duration::from_secs(300));
@@ -26,6 +27,7 @@ pub fn run(context: Context, shutdown: CancellationToken) -> BoxFuture<'static, 
     Box::pin(while_leading(context.replica.status(), shutdown, move |term| {
         let context = context.clone();
         async move {
+            let _retention = AbortOnDropHandle::new(tokio::spawn(super::retention::run(context.clone())));
             while let Some(Err(error)) = term.run_until_cancelled(Driver::default().lead(&context)).await {
                 tracing::error!(%error, "could not read the keyed tables");
                 tokio::time::sleep(MIN_RETRY).await;

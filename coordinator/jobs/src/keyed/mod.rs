@@ -10,6 +10,7 @@ pub mod driver;
 mod external;
 pub mod guards;
 mod refresher;
+pub mod retention;
 
 pub use detach::drop_identifiers;
 pub use refresher::{refresh, verify};

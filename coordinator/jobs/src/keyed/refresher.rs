@@ -10,6 +10,7 @@ use stevedore_state::streams::StreamMove;
 use stevedore_state::view::ReadView;
 use stevedore_tables::catalog::require_link;
 use stevedore_tables::committer::constraints::effective_schema;
+use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{ExternalTable, LastRefresh};
 use stevedore_tables::locks;
@@ -109,6 +110,7 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
         check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
     let changes = context.committer.load(&before.changes.metadata_location).await?;
     check_columns(&keyed.definition, &effective_schema(&changes)?)?;
+    Seals::of(&changes)?.check_definition(&keyed.definition)?;
     FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
 
     let tables = Tables { changes: before.changes, ..Tables::load(context, table).await? };
@@ -125,6 +127,11 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
     let spec = tables.for_planning(keyed.options.warehouse.clone()).refresh_job(context, job, since).await?;
     let statement = format!("ALTER TABLE {} REFRESH{}", tables.sql_name, if is_full { " FULL" } else { "" });
     Ok(Some(JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec }))
+}
+
+pub(super) fn rules_of(definition: &KeyedDefinition) -> KeyRules {
+    let KeyedDefinition { key, sequence, delete_when, with_ties, settings, .. } = definition.clone();
+    KeyRules { keys: key, sequence, delete_when: delete_when.map(|when| when.sql), with_ties, settings }
 }
 
 /// A keyed table and its change table at one moment.
@@ -181,15 +188,7 @@ impl Tables {
     }
 
     fn for_planning(&self, group: WorkerGroup) -> refresh::KeyedTable<'_> {
-        let KeyedDefinition { key, sequence, delete_when, with_ties, settings, .. } =
-            self.keyed.definition.clone();
-        let rules = KeyRules {
-            keys: key,
-            sequence,
-            delete_when: delete_when.map(|when| when.sql),
-            with_ties,
-            settings,
-        };
+        let rules = rules_of(&self.keyed.definition);
         refresh::KeyedTable {
             rules,
             changes: &self.changes,

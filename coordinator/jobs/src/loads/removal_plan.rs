@@ -13,6 +13,7 @@ use stevedore_state::streams::streams_on;
 use stevedore_state::view::ReadView;
 use stevedore_storage::FileTally;
 use stevedore_tables::committer::check_rewritable;
+use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
 use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Note};
@@ -83,6 +84,17 @@ impl Targets {
         .await?
     }
 
+    fn check_unsealed(&self, seals: &Seals) -> Result<()> {
+        let Some((name, _)) = self.loads.values().find(|(_, load)| seals.covers(load)) else { return Ok(()) };
+        Err(Error::invalid(format!(
+            "cannot revert or replace '{}': CHANGE_RETENTION has sealed its load",
+            display_name(name)
+        ))
+        .diagnosed(Code::SEALED_FILE)
+        .with_file(name)
+        .hint("nothing was changed; deliver the correction as a new file that supersedes its rows"))
+    }
+
     /// Counts the rows on a worker.
     pub async fn plan(
         &self,
@@ -91,6 +103,7 @@ impl Targets {
         requester: Option<&Requester>,
         on_updated: OnUpdated,
     ) -> Result<RemovalPlan> {
+        self.check_unsealed(&Seals::load(&context.committer, &self.table).await?)?;
         let all: Vec<_> = self.loads.values().map(|(_, load)| load).collect();
         let counts = RowCounter::new(context, group, &self.table).with_unknown(&all).await?;
         let keeps_updated = on_updated == OnUpdated::Keep;

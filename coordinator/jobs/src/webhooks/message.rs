@@ -19,6 +19,7 @@ pub struct Message {
     /// A message that is sent again has the same id.
     pub(super) id: Uuid,
     pub(super) sender: Sender,
+    sender_name: String,
     kind: Kind,
     time_ms: UnixMillis,
     details: Vec<Detail>,
@@ -29,13 +30,22 @@ impl Message {
     pub fn of_pipe(pipe: &Pipe, alert: &Alert) -> Self {
         let (time_ms, (kind, details)) = (alert.created_on_ms, Detail::of_pipe(&alert.kind));
         let id = derived_id(Uuid::from_u64_pair(pipe.id.0, alert.number), &time_ms.to_be_bytes());
-        Self { id, sender: Sender::Pipe(pipe.name.clone()), kind, time_ms, details, group: None }
+        Self {
+            id,
+            sender: Sender::Pipe(pipe.name.clone()),
+            sender_name: pipe.name.clone(),
+            kind,
+            time_ms,
+            details,
+            group: None,
+        }
     }
 
     pub fn of_failed_run(run: Run) -> Self {
         Self {
             id: derived_id(run.id, b"failed"),
             sender: Sender::Task(run.name.clone()),
+            sender_name: run.name.clone(),
             kind: Kind::FailedRuns,
             time_ms: run.completed_on_ms.unwrap_or(run.scheduled_on_ms),
             details: vec![Detail::FailedRun(Box::new(run))],
@@ -43,9 +53,17 @@ impl Message {
         }
     }
 
-    pub fn of_group(sender: Sender, group: Group, details: Vec<Detail>) -> Self {
+    pub fn of_group(sender: Sender, sender_name: String, group: Group, details: Vec<Detail>) -> Self {
         let id = derived_id(Uuid::from_u64_pair(0, group.number), &group.created_on_ms.to_be_bytes());
-        Self { id, sender, kind: group.kind(), time_ms: group.created_on_ms, details, group: Some(group) }
+        Self {
+            id,
+            sender,
+            sender_name,
+            kind: group.kind(),
+            time_ms: group.created_on_ms,
+            details,
+            group: Some(group),
+        }
     }
 
     /// When the attempts to send it began.
@@ -62,16 +80,18 @@ impl Message {
     }
 
     pub(super) fn to_json(&self, cluster: &str) -> Value {
+        let name_field = match self.sender {
+            Sender::Pipe(_) => "pipeName",
+            Sender::Task(_) => "taskName",
+            Sender::KeyedTable(_) => "tableName",
+        };
         let mut fields = vec![
             ("version", json!("1.0")),
             ("messageId", json!(self.id)),
             ("messageType", json!(self.type_name())),
             ("timestamp", timestamp(self.time_ms)),
             ("tenantId", json!(cluster)),
-            match &self.sender {
-                Sender::Pipe(name) => ("pipeName", json!(name)),
-                Sender::Task(name) => ("taskName", json!(name)),
-            },
+            (name_field, json!(self.sender_name)),
         ];
         if let Some(Detail::FailedRun(run)) = self.details.first() {
             fields.push(("taskId", json!(run.task.to_string())));
@@ -107,10 +127,12 @@ impl Message {
                 _ => format!("has recovered from {}", counted(count, "problem")),
             },
         };
-        one_line(&match &self.sender {
-            Sender::Pipe(name) => format!("Pipe '{name}' {what}"),
-            Sender::Task(name) => format!("Task '{name}' {what}"),
-        })
+        let noun = match self.sender {
+            Sender::Pipe(_) => "Pipe",
+            Sender::Task(_) => "Task",
+            Sender::KeyedTable(_) => "Keyed table",
+        };
+        one_line(&format!("{noun} '{}' {what}", self.sender_name))
     }
 
     /// The title, and a list of the first details.
@@ -127,6 +149,7 @@ impl Message {
 fn type_name(kind: Kind, sender: &Sender) -> &'static str {
     match (kind, sender) {
         (Kind::FailedFiles, _) => "INGEST_FAILED_FILE",
+        (Kind::Stalled, Sender::KeyedTable(_)) => "REFRESH_FAILED",
         (Kind::Stalled, _) => "PIPE_STALLED",
         (Kind::Idle, _) => "PIPE_IDLE",
         (Kind::FailedRuns, _) => "TASK_FAILED",
@@ -136,6 +159,7 @@ fn type_name(kind: Kind, sender: &Sender) -> &'static str {
         (Kind::Warnings, _) => "LOAD_WARNING",
         (Kind::Recoveries, Sender::Pipe(_)) => "PIPE_RECOVERED",
         (Kind::Recoveries, Sender::Task(_)) => "TASK_RECOVERED",
+        (Kind::Recoveries, Sender::KeyedTable(_)) => "REFRESH_RECOVERED",
     }
 }
 

@@ -1,4 +1,4 @@
-//! Delivers task failures, and the grouped alerts of tasks and pipes, to webhooks: at least once, and with retries.
+//! Delivers task failures, and the grouped alerts of tasks, pipes and keyed tables, to webhooks: at least once, and with retries.
 //!
 //! An alert stays in the state until a webhook accepts it, or a day has passed. Each attempt has a deadline and runs
 //! concurrently with everything else, so a hanging webhook blocks nothing else.
@@ -93,8 +93,8 @@ async fn one_try(replica: &Replica, stores: &Stores, delivery: Delivery) -> Resu
             }
             Some(group) => {
                 let end = TaskCommand::EndAlerts { sender: sender.clone(), group: group.number };
-                let details = alerts::details(&*view, group.number)?;
-                (sender.integration(&*view)?, Some(Message::of_group(sender, group, details)), end)
+                let (name, details) = (sender.name(&*view)?, alerts::details(&*view, group.number)?);
+                (sender.integration(&*view)?, Some(Message::of_group(sender, name, group, details)), end)
             }
         },
     };

@@ -7,6 +7,7 @@ fn of_sender(prefix: Key, sender: &Sender) -> Key {
     match sender {
         Sender::Pipe(name) => prefix.u8(b'p').text(name),
         Sender::Task(name) => prefix.u8(b't').text(name),
+        Sender::KeyedTable(table) => prefix.u8(b'k').u64(table.0),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The alerts of pipes and tasks whose webhooks have EVENTS or GROUP_INTERVAL. Feature level 3.
+//! The alerts of keyed tables, and of pipes and tasks whose webhooks have EVENTS or GROUP_INTERVAL. Feature level 3.
 //!
 //! The command that causes an alert also stores it, so a change of leader loses none. Repeats join a group until the leader seals
 //! and sends it, which bounds the state while a webhook is down. Other webhooks receive each failure separately, from the queues
@@ -13,18 +13,19 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::ids::TableId;
 
 pub(crate) use self::options::set_options;
 pub use self::options::{AlertOptions, options};
 pub use self::outbox::Group;
 pub use self::store::{details, due_group, senders_with_alerts};
-pub(crate) use self::store::{end, forget, on_warning, raise, resolve, seal};
+pub(crate) use self::store::{end, forget, on_failed_refresh, on_warning, raise, resolve, seal};
 use crate::accounts::sponsors::{Reference, ReferenceKind};
 use crate::pipes::AlertKind;
 use crate::tasks::Run;
 use crate::view::ReadView;
 use crate::warnings::Warning;
-use crate::{pipes, tasks};
+use crate::{keyed, pipes, tasks};
 
 /// By name, so that a task that is fixed with OR REPLACE announces its recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -32,6 +33,8 @@ use crate::{pipes, tasks};
 pub enum Sender {
     Pipe(String),
     Task(String),
+    /// By id, because tables can be renamed.
+    KeyedTable(TableId),
 }
 
 impl Sender {
@@ -40,13 +43,27 @@ impl Sender {
         Ok(match self {
             Self::Pipe(name) => pipes::pipe(view, name)?.and_then(|pipe| pipe.definition.error_integration),
             Self::Task(name) => tasks::task(view, name)?.and_then(|task| task.definition.error_integration),
+            Self::KeyedTable(table) => match keyed::keyed_table(view, *table)? {
+                Some(found) if keyed::record(view, *table)?.dropped_on_ms.is_none() => {
+                    found.options.error_integration
+                }
+                _ => None,
+            },
         })
+    }
+
+    pub fn name(&self, view: &dyn ReadView) -> Result<String> {
+        match self {
+            Self::Pipe(name) | Self::Task(name) => Ok(name.clone()),
+            Self::KeyedTable(table) => keyed::full_name(view, *table),
+        }
     }
 
     pub fn reference(&self) -> Reference {
         match self {
             Self::Pipe(name) => ReferenceKind::PipeAlerts.of(name),
             Self::Task(name) => ReferenceKind::TaskAlerts.of(name),
+            Self::KeyedTable(table) => Reference::keyed_alerts(*table),
         }
     }
 }

@@ -5,6 +5,7 @@ use stevedore_types::clock::UnixMillis;
 
 use super::outbox::{Outbox, Topic};
 use super::{AlertOptions, Detail, Group, Kind, Sender, keys, options};
+use crate::keyed::KeyedTable;
 use crate::keys::{read, read_all};
 use crate::view::ReadView;
 use crate::warnings::Warning;
@@ -61,6 +62,22 @@ pub(crate) fn raise(
     if !options_of(writes.view(), sender)?.receives_groups_of(kind) {
         return Ok(false);
     }
+    add(writes, sender, kind, new)?;
+    Ok(true)
+}
+
+/// Tells any webhook, once until the table recovers.
+pub(crate) fn on_failed_refresh(writes: &mut WriteSet<'_>, keyed: &KeyedTable, error: String) -> Result<()> {
+    let sender = Sender::KeyedTable(keyed.table);
+    if keyed.options.error_integration.is_none()
+        || outbox(writes.view(), &sender)?.unresolved.contains_key(&Kind::Stalled)
+    {
+        return Ok(());
+    }
+    add(writes, &sender, Kind::Stalled, vec![Detail::Stalled { error }])
+}
+
+fn add(writes: &mut WriteSet<'_>, sender: &Sender, kind: Kind, new: Vec<Detail>) -> Result<()> {
     let (mut outbox, topic, now_ms) = (outbox(writes.view(), sender)?, Topic::of(kind, &new), writes.now_ms);
     if !matches!(kind, Kind::SchemaChanges | Kind::Recoveries) {
         outbox.unresolved.entry(kind).or_insert((now_ms, now_ms)).1 = now_ms;
@@ -76,8 +93,7 @@ pub(crate) fn raise(
         add_details(writes, &mut group, new)?;
         outbox.groups.push(group);
     }
-    put(writes, sender, &outbox)?;
-    Ok(true)
+    put(writes, sender, &outbox)
 }
 
 fn add_details(writes: &mut WriteSet<'_>, group: &mut Group, new: Vec<Detail>) -> Result<()> {

@@ -6,8 +6,11 @@ use stevedore_types::ids::{StreamId, TableId};
 
 use super::guards::check_idle;
 use super::status::{fail, mark_pending, succeed};
-use super::{KeyedDefinition, KeyedOptions, KeyedTable, full_name, keyed_table, keys, record};
+use super::{
+    KeyedDefinition, KeyedOptions, KeyedTable, full_name, keyed_table, keys, record, retention_conflict,
+};
 use crate::accounts::{self, Object};
+use crate::alerts::{self, Sender};
 use crate::catalog::objects::missing;
 use crate::catalog::{self, tables};
 use crate::changes::NewTable;
@@ -91,7 +94,11 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<
                 return refuse(changed_concurrently(writes, *table)?);
             }
             check_options(writes, to)?;
+            let change_table = keyed.definition.change_table;
             put(writes, &KeyedTable { options: to.clone(), ..keyed })?;
+            retention_conflict(writes.view(), change_table)?
+                .filter(|_| to.change_retention_ms.is_some())
+                .map_or(Ok(()), refuse)?;
         }
         KeyedCommand::Detach { table } => {
             check_idle(writes, *table)?;
@@ -159,6 +166,7 @@ fn create(
         followed_schema_id: schema_id,
     };
     put(writes, &keyed)?;
+    retention_conflict(writes.view(), changes.id)?.map_or(Ok(()), refuse)?;
     put_stream(writes, &keyed, None)?;
     accounts::own(writes, Object::Table(table))?;
     Ok(CommandResult::Table { table, created })
@@ -209,6 +217,7 @@ fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>
 pub(crate) fn remove(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
     writes.delete(keys::definition(keyed.table));
     writes.delete(keys::status(keyed.table));
+    alerts::forget(writes, &Sender::KeyedTable(keyed.table))?;
     writes.delete(keys::dependents(keyed.definition.change_table).u64(keyed.table.0));
     writes.delete(crate::keys::stream(keyed.stream));
     writes.event(Event::CatalogChanged);

@@ -7,6 +7,7 @@
 mod command;
 mod guards;
 mod keys;
+mod retention;
 mod status;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ pub use self::command::{KeyedCommand, KeyedTarget};
 pub(crate) use self::command::{remove, restore, run};
 pub use self::guards::check_writable;
 pub(crate) use self::guards::{check_drop, check_job};
+pub use self::retention::{Ranking, retention_conflict};
 pub use self::status::{Failure, KeyedStatus, Refresh, RowCounts, status};
 pub(crate) use self::status::{after_job, before_table_change, check_again};
 use crate::accounts::{self, Grantee, Object};

@@ -6,9 +6,11 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, Result};
 
 use super::{KeyedTable, keyed_table, keyed_tables_of, keys, record};
+use crate::alerts::{self, Sender};
 use crate::catalog::Table;
 use crate::event::Event;
 use crate::jobs::Job;
+use crate::jobs::end::clipped;
 use crate::keys::read;
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
@@ -89,6 +91,7 @@ pub(super) fn mark_pending(writes: &mut WriteSet<'_>, table: TableId) -> Result<
 }
 
 pub(super) fn fail(writes: &mut WriteSet<'_>, keyed: &KeyedTable, error: &Error) -> Result<()> {
+    alerts::on_failed_refresh(writes, keyed, clipped(error.clone()).to_string())?;
     update(writes, keyed.table, |status, last_ms| {
         let (since_ms, count) = status.failure.take().map_or((last_ms, 0), |old| (old.since_ms, old.count));
         let error = error.clone();
@@ -103,6 +106,7 @@ pub(super) fn succeed(
     keyed: &KeyedTable,
     started_on_ms: UnixMillis,
 ) -> Result<()> {
+    alerts::resolve(writes, &Sender::KeyedTable(keyed.table), |_, _| true)?;
     let changes = record(writes.view(), keyed.definition.change_table)?;
     let is_current =
         (changes.snapshot_id, changes.schema_id) == (keyed.offset(writes.view())?, keyed.followed_schema_id);

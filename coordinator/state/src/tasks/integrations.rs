@@ -11,7 +11,7 @@ use crate::catalog::quoted_name;
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
-use crate::{event_sources, keys, pipes, sealing};
+use crate::{event_sources, keyed, keys, pipes, sealing};
 
 pub(crate) const KIND: &str = "notification integration";
 
@@ -151,6 +151,14 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
             return refuse(
                 error.about(name).hint(format!("ALTER PIPE {} UNSET {option}", quoted_name(&pipe.name))),
             );
+        }
+    }
+    for user in keyed::keyed_tables(writes.view())? {
+        if user.options.error_integration.as_deref() == Some(name) {
+            let table = keyed::sql_name(writes.view(), user.table)?;
+            let error =
+                Error::conflict(format!("{KIND} '{name}' cannot be dropped: keyed table {table} uses it"));
+            return refuse(error.about(name).hint(format!("ALTER TABLE {table} UNSET ERROR_INTEGRATION")));
         }
     }
     match direction {

@@ -45,6 +45,8 @@ mod refs;
 mod removal;
 mod rewrite;
 mod same_entries;
+#[doc(hidden)]
+pub mod seals;
 mod snapshot;
 pub mod sweep;
 mod thinning;

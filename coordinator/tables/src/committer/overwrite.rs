@@ -5,6 +5,7 @@ use iceberg::spec::{Operation, TableMetadataRef};
 use stevedore_types::Result;
 
 use super::removal::Removal;
+use super::seals::Seals;
 use super::snapshot::NewSnapshot;
 use super::{Append, Committer, Loads, PendingCommit};
 
@@ -63,6 +64,8 @@ impl Committer {
             evolution: None,
             loads: Loads::Forgotten,
         };
-        self.plan_overwrite(metadata, &nothing).await
+        let mut pending = self.plan_overwrite(metadata, &nothing).await?;
+        pending.updates.extend(Seals::removal(metadata));
+        Ok(pending)
     }
 }

@@ -45,7 +45,14 @@ pub(crate) fn run(
     }
     for change in changes {
         match change {
-            AccessChange::Sponsor { reference, sponsors } => writes.put(reference.key(), sponsors)?,
+            AccessChange::Sponsor { reference, sponsors } => match (reference.kind, &result) {
+                (ReferenceKind::KeyedAlerts, CommandResult::Table { created: false, .. }) => {}
+                // The id of a new table is only known now.
+                (ReferenceKind::KeyedAlerts, CommandResult::Table { table, .. }) => {
+                    writes.put(Reference::keyed_alerts(*table).key(), sponsors)?;
+                }
+                _ => writes.put(reference.key(), sponsors)?,
+            },
             AccessChange::Webhook { name, owner: None } => share_webhook(writes, name)?,
             AccessChange::Webhook { name, owner: Some(owner) } => {
                 grants::give(writes, &Object::Integration(name.clone()), owner)?;

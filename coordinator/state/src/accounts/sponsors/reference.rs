@@ -4,13 +4,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
+use stevedore_types::ids::TableId;
 
 use super::Access;
 use crate::accounts::{self, Grantee, Object};
 use crate::external_catalogs::{self, CONNECTION_NAME};
 use crate::keys::{self, Key};
 use crate::view::ReadView;
-use crate::{catalog, event_sources, pipes, tasks};
+use crate::{catalog, event_sources, keyed, pipes, tasks};
 
 /// The numbers are part of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,8 @@ pub enum ReferenceKind {
     QueueConnection = 7,
     /// Its sponsors may change the address.
     CatalogAddress = 8,
+    /// Named by the table's id.
+    KeyedAlerts = 9,
 }
 
 impl ReferenceKind {
@@ -57,6 +60,10 @@ impl Referrer {
 }
 
 impl Reference {
+    pub fn keyed_alerts(table: TableId) -> Self {
+        ReferenceKind::KeyedAlerts.of(&table.0.to_string())
+    }
+
     /// The references that are in use.
     pub fn all(view: &dyn ReadView) -> Result<Vec<(Self, Referrer)>> {
         use ReferenceKind as K;
@@ -69,6 +76,7 @@ impl Reference {
             possible.extend([K::PipeEvents.of(&pipe.name), K::PipeAlerts.of(&pipe.name)]);
         }
         possible.extend(tasks::tasks(view)?.iter().map(|task| K::TaskAlerts.of(&task.name)));
+        possible.extend(keyed::keyed_tables(view)?.iter().map(|keyed| Self::keyed_alerts(keyed.table)));
         for catalog in external_catalogs::catalogs(view)? {
             possible.extend([K::CatalogConnection.of(&catalog.name), K::CatalogAddress.of(&catalog.name)]);
         }
@@ -115,6 +123,15 @@ impl Reference {
             K::CatalogConnection => external_catalogs::catalog(view, name)?
                 .map(|catalog| shared(catalog.params.get(CONNECTION_NAME).cloned().map(Access::Connection))),
             K::CatalogAddress => None,
+            K::KeyedAlerts => {
+                name.parse().map_or(Ok(None), |id| keyed::keyed_table(view, TableId(id)))?.map(|keyed| {
+                    owned(
+                        Object::Table(keyed.table),
+                        String::new(),
+                        keyed.options.error_integration.map(Access::Webhook),
+                    )
+                })
+            }
             K::QueueConnection => event_sources::event_source(view, name)?
                 .map(|source| shared(Access::of_channel(&source.channel))),
         };
@@ -136,7 +153,7 @@ impl Reference {
         let Some(owner) = referrer.owner(view)? else { return Ok(vec![Grantee::administrators()]) };
         let has_access =
             |who| referrer.access.as_ref().map_or(Ok(false), |access| access.is_granted_to(view, who));
-        if has_access(&owner)? {
+        if has_access(&owner)? || self.kind == ReferenceKind::KeyedAlerts {
             return Ok(vec![owner]);
         }
         let creator = Grantee::User(referrer.creator.clone());
@@ -157,6 +174,7 @@ impl fmt::Display for Reference {
             ReferenceKind::StageSource | ReferenceKind::StageRejects => "stage",
             ReferenceKind::PipeEvents | ReferenceKind::PipeAlerts => "pipe",
             ReferenceKind::TaskAlerts => "task",
+            ReferenceKind::KeyedAlerts => "keyed table",
             ReferenceKind::CatalogConnection | ReferenceKind::CatalogAddress => "catalog",
             ReferenceKind::QueueConnection => "notification integration",
         };

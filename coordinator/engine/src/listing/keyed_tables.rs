@@ -1,0 +1,52 @@
+//! The rows of `system.keyed_tables`.
+
+use stevedore_parser::ast::duration_text;
+use stevedore_pipes::keyed_status::KeyedReport;
+use stevedore_state::accounts::{Rights, Seen};
+use stevedore_state::keyed;
+use stevedore_types::Result;
+
+use super::Listings;
+use super::external_catalogs::loaded_tables;
+use super::system_tables::all_tables;
+use crate::results::Value;
+
+pub(super) fn keyed_row(report: KeyedReport) -> Vec<Value> {
+    let (state, status, options) = (report.health.state(), report.health.status, report.keyed.options);
+    let (last, num_rows) =
+        (status.last_refresh, (!report.table.is_external()).then_some(report.table.num_rows));
+    vec![
+        report.database.into(),
+        report.table.name.into(),
+        state.into(),
+        (report.health.lag_ms / 1_000).into(),
+        report.health.error.into(),
+        status.failure.map(|failure| failure.since_ms).into(),
+        num_rows.into(),
+        status.rows.inserted.into(),
+        status.rows.updated.into(),
+        status.rows.deleted.into(),
+        status.refreshes.into(),
+        status.failed_refreshes.into(),
+        last.map(|last| last.ended_on_ms).into(),
+        status.running.or(last.map(|last| last.job)).map(|job| job.to_string()).into(),
+        report.change_database.into(),
+        report.change_table.into(),
+        duration_text(options.max_delay_ms()).into(),
+        options.warehouse.to_string().into(),
+        options.error_integration.into(),
+        options.change_retention_ms.map(duration_text).into(),
+        report.sealed_through_ms.into(),
+        report.retention_error.into(),
+    ]
+}
+
+impl Listings {
+    pub(super) async fn keyed_reports(&self, rights: &Rights) -> Result<Vec<KeyedReport>> {
+        if keyed::keyed_tables(&**rights.view())?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let visible = [all_tables(&*Seen::by(rights))?, loaded_tables(rights)?].concat();
+        KeyedReport::all(&self.context, rights, visible, self.warehouses_with_workers().await.as_ref()).await
+    }
+}

@@ -1,0 +1,208 @@
+//! CHANGE_RETENTION: seals the old loads of change tables, and deletes the sealed rows that other sealed rows supersede.
+//!
+//! Never deletes a row because of a load that can still be removed. A job that begins to remove loads after a seal's commit sees
+//! the seal, and the deletion waits for those that began earlier.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use iceberg::spec::TableMetadata;
+use stevedore_cluster::proposal::JobCreated;
+use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_state::accounts::{Identity, Object, Rights};
+use stevedore_state::catalog::Table;
+use stevedore_state::command::Command;
+use stevedore_state::jobs;
+use stevedore_state::keyed::{self, KeyedTable};
+use stevedore_state::view::ReadView;
+use stevedore_tables::catalog::{Effects, TableChanges};
+use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
+use stevedore_tables::committer::seals::{Seals, Watermark};
+use stevedore_tables::context::Context;
+use stevedore_tables::locks;
+use stevedore_types::backoff::Backoff;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::refresher::rules_of;
+use crate::refresh::drop_beaten_job;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(3_600));
+
+/// The longest CHANGE_RETENTION among the keyed tables of a change table.
+pub struct Policy {
+    keyed: KeyedTable,
+    retention_ms: u64,
+}
+
+impl Policy {
+    /// # Errors
+    /// Why the retention cannot be applied.
+    pub fn of(view: &Arc<dyn ReadView>, change_table: TableId) -> Result<Option<Self>> {
+        let policies = keyed::keyed_tables_of(&**view, change_table)?.into_iter().filter_map(|keyed| {
+            keyed.options.change_retention_ms.map(|retention_ms| Self { keyed, retention_ms })
+        });
+        let Some(policy) = policies.max_by_key(|policy| policy.retention_ms) else { return Ok(None) };
+        // UNDROP can bring back a table with another key.
+        keyed::retention_conflict(&**view, change_table)?.map_or(Ok(()), Err)?;
+        let owner = Rights::of(view.clone(), &Identity::of_owner(policy.keyed.owner(&**view)?))?;
+        if !owner.may(Privilege::Delete, &Object::Table(change_table))? {
+            return Err(Error::denied("the keyed table's owner needs DELETE on the change table"));
+        }
+        Ok(Some(policy))
+    }
+}
+
+/// Runs on the leader until the future is dropped.
+pub(super) async fn run(context: Context) {
+    let mut running = HashMap::new();
+    loop {
+        let all = keyed::keyed_tables(&*context.replica.local()).unwrap_or_default();
+        let mut earlier = std::mem::take(&mut running);
+        for keyed in all.iter().filter(|keyed| keyed.options.change_retention_ms.is_some()) {
+            let table = keyed.definition.change_table;
+            let pruner = || Pruner { context: context.clone(), table, idle: None };
+            let start = || AbortOnDropHandle::new(tokio::spawn(pruner().run()));
+            running.entry(table).or_insert_with(|| earlier.remove(&table).unwrap_or_else(start));
+        }
+        drop(earlier);
+        context.replica.timer().sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Applies the retention of one change table.
+struct Pruner {
+    context: Context,
+    table: TableId,
+    /// With this metadata location and retention, nothing is due before this time.
+    idle: Option<((String, u64), UnixMillis)>,
+}
+
+impl Pruner {
+    async fn run(mut self) {
+        let mut failures = 0;
+        loop {
+            match panic_as_error(self.step()).await {
+                Ok(()) => failures = 0,
+                Err(error) => {
+                    failures += 1;
+                    tracing::warn!(table = %self.table, %error, "could not apply CHANGE_RETENTION yet");
+                }
+            }
+            self.context.replica.timer().sleep(BACKOFF.exponential(failures)).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<()> {
+        let Context { replica, committer, .. } = &self.context;
+        // `system.keyed_tables` reports the error.
+        let Ok(Some(policy)) = Policy::of(&replica.local(), self.table) else { return Ok(()) };
+        let version = (keyed::record(&*replica.local(), self.table)?.metadata_location, policy.retention_ms);
+        if self
+            .idle
+            .as_ref()
+            .is_some_and(|(known, until_ms)| *known == version && replica.now_ms() < *until_ms)
+        {
+            return Ok(());
+        }
+        let metadata = committer.load(&version.0).await?;
+        let seals = Seals::of(&metadata)?;
+        let next_ms = seals.next_advance_ms(metadata.last_sequence_number(), policy.retention_ms);
+        if next_ms.is_some_and(|due_ms| due_ms <= replica.now_ms()) {
+            self.advance().await?;
+        } else if seals.current.is_none_or(|seal| seal.is_pruned) {
+            self.idle = Some((version, next_ms.unwrap_or(UnixMillis::MAX)));
+            return Ok(());
+        }
+        self.prune().await
+    }
+
+    async fn advance(&self) -> Result<()> {
+        let replica = &self.context.replica;
+        self.update(&|seals, table, metadata| {
+            let Some(policy) = Policy::of(&replica.local(), table.id)? else { return Ok(()) };
+            // An earlier leader's clock may have been ahead.
+            let time_ms = replica.now_ms().max(table.updated_on_ms);
+            let now = Watermark { time_ms, sequence_number: metadata.last_sequence_number() };
+            seals.advance(now, policy.retention_ms, &policy.keyed.definition)
+        })
+        .await
+    }
+
+    /// Deletes the superseded rows, and records the outcome.
+    async fn prune(&self) -> Result<()> {
+        let Some(outcome) = self.delete_superseded().await.transpose() else { return Ok(()) };
+        self.update(&|seals, _, _| {
+            if let Some(seal) = &mut seals.current {
+                seal.is_pruned |= outcome.as_ref().is_ok_and(|through| *through == seal.through);
+                seals.error =
+                    outcome.as_ref().err().filter(|error| !error.is_lost_race()).map(Error::to_string);
+            }
+            Ok(())
+        })
+        .await?;
+        outcome.map(drop)
+    }
+
+    /// Returns the seal that was applied, or `None` if nothing can be done now.
+    async fn delete_superseded(&self) -> Result<Option<Watermark>> {
+        let context = &self.context;
+        let _lock = locks::after_row_changes(context, self.table).await?;
+        // Locks can be lost. It is this one view that shows the seal, the rows, and that no job is removing loads.
+        let view = context.replica.read().await?;
+        let (Ok(Some(Policy { keyed, .. })), None) =
+            (Policy::of(&view, self.table), jobs::row_change(&*view, self.table)?)
+        else {
+            return Ok(None);
+        };
+        let (table, name) = (keyed::record(&*view, self.table)?, keyed::full_name(&*view, self.table)?);
+        drop(view);
+        let seals = Seals::load(&context.committer, &table).await?;
+        seals.check_definition(&keyed.definition)?;
+        let Some(seal) = seals.current.filter(|seal| !seal.is_pruned) else { return Ok(None) };
+        let sealed = format!("\"__target_updated\" <= {}", seal.through.sequence_number);
+        let (job, rules) = (JobId::generate(), rules_of(&keyed.definition));
+        let spec =
+            drop_beaten_job(context, job, rules, &table, &name, keyed.options.warehouse, sealed).await?;
+        let JobCreated { job, .. } = context.replica.propose_for(Command::CreateJob { job, spec }).await?;
+        let job = context.replica.wait_for_job(job).await?;
+        jobs::job_error(&job).map_or(Ok(job.phase.is_committed().then_some(seal.through)), Err)
+    }
+
+    async fn update(&self, change: Change<'_>) -> Result<()> {
+        let mut commit = SealCommit { context: &self.context, table: self.table, change };
+        let finished = CommitRunner::new(&self.context, Locking::Table(self.table)).run(&mut commit).await?;
+        finished.or_conflict(&self.table.to_string()).map(drop)
+    }
+}
+
+type Change<'a> = &'a (dyn Fn(&mut Seals, &Table, &TableMetadata) -> Result<()> + Sync);
+
+struct SealCommit<'a> {
+    context: &'a Context,
+    table: TableId,
+    change: Change<'a>,
+}
+
+#[async_trait]
+impl Operation for SealCommit<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        let table = keyed::record(&*self.context.replica.read().await?, self.table)?;
+        let base = attempt.catalog.load(&table).await?;
+        let old = Seals::of(&base.metadata)?;
+        let mut new = old.clone();
+        (self.change)(&mut new, &table, &base.metadata)?;
+        if new == old {
+            return Ok(None);
+        }
+        let pending = new.plan_update(&self.context.committer, &base.metadata).await?;
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::Maintenance { table }))
+    }
+}

@@ -1,0 +1,45 @@
+//! What the keyed tables of one change table must agree on before superseded changes can be deleted.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
+
+use super::{KeyedDefinition, keyed_tables_of};
+use crate::view::ReadView;
+
+/// The parts of a definition that decide whether one change supersedes another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ranking {
+    key: BTreeSet<i32>,
+    sequence: Vec<i32>,
+    with_ties: bool,
+    /// Breaks ties between rows whose sources are equal or unknown.
+    delete_when: Option<String>,
+}
+
+impl Ranking {
+    pub fn of(definition: &KeyedDefinition) -> Self {
+        Self {
+            key: definition.key.iter().copied().collect(),
+            sequence: definition.sequence.clone(),
+            with_ties: definition.with_ties,
+            delete_when: definition.delete_when.as_ref().map(|condition| condition.sql.clone()),
+        }
+    }
+}
+
+/// An error if one keyed table's CHANGE_RETENTION would delete rows that another needs.
+pub fn retention_conflict(view: &dyn ReadView, change_table: TableId) -> Result<Option<Error>> {
+    let all = keyed_tables_of(view, change_table)?;
+    let conflicts = all.iter().any(|keyed| keyed.options.change_retention_ms.is_some())
+        && all.windows(2).any(|pair| Ranking::of(&pair[0].definition) != Ranking::of(&pair[1].definition));
+    Ok(conflicts.then(|| {
+        Error::invalid(
+            "with CHANGE_RETENTION, all keyed tables of a change table need the same ON, SEQUENCE BY, WITH TIES \
+             and DELETE WHEN",
+        )
+        .hint("load the files into a second change table, or do not set CHANGE_RETENTION")
+    }))
+}
