@@ -2,6 +2,7 @@
 
 mod adoption;
 mod bad_files;
+mod change_retention;
 mod constraints;
 mod corrections;
 mod keyed;

@@ -148,6 +148,8 @@ async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
         (s3.connection().map(|(key, value)| format!("{key} = '{value}'")).join(" "), s3.endpoint());
     for sql in [
         "CREATE TABLE piped LIKE t",
+        "CREATE TABLE history (id INT NOT NULL)",
+        "CREATE TABLE latest FROM CHANGES history ON (id)",
         &format!("CREATE CONNECTION c STORAGE_TYPE = 's3' {keys}"),
         // The queue does not exist, so the pipe finds its files by listing.
         &format!(

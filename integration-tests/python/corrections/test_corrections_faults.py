@@ -2,6 +2,7 @@
 
 import contextlib
 import types
+from pathlib import Path
 
 import pytest
 
@@ -210,3 +211,22 @@ class TestRestore:
     def test_the_rejects_of_a_failed_file_are_not_repeated(self, tables):
         tables.failed.sql(COPY)
         assert tables.failed.contents() == ([1, 2, 3, 4], ["bad", "old", "other"])
+
+
+def test_change_retention_waits_for_a_revert_that_began_before_the_seal(cluster: Cluster, folder: Path) -> None:
+    leader, files = cluster.leader(), folder / "sealed"
+    sql = leader.sql
+    files.mkdir()
+    sql("CREATE TABLE history (id INT NOT NULL, n INT NOT NULL)")
+    for name, rows in ("a.csv", "1,1\n1,2\n"), ("b.csv", "1,3\n"):
+        (files / name).write_text(rows)
+        sql(f"COPY INTO history FROM 'fs://{files}/' FILE_FORMAT = (TYPE = CSV)")
+    sql("CREATE TABLE latest FROM CHANGES history ON (id) SEQUENCE BY (n) MAX_DELAY = 1 HOUR")
+    with planned(leader, leader, "REVERT FILE 'b.csv' IN history") as reverted:
+        sql("ALTER TABLE latest SET CHANGE_RETENTION = 0")
+        wait_for(lambda: sql("SELECT sealed_through FROM system.keyed_tables")[0]["sealed_through"])
+    reverted()
+    wait_for(lambda: sql("SELECT n FROM history") == [{"n": 2}])
+    sql("ALTER TABLE latest REFRESH")
+    assert sql("SELECT n FROM latest") == [{"n": 2}]
+    sql("DROP TABLE latest")

@@ -148,7 +148,8 @@ def cluster(tmp_path):
         cluster.wait_for("stevedore_rows_loaded_total == 3")
         queue.send([object_created("other", "a.csv")])
         piped = cluster.sql(f"""
-            CREATE TABLE piped (id INT);
+            CREATE TABLE piped (id INT NOT NULL);
+            CREATE TABLE latest FROM CHANGES piped ON (id) MAX_DELAY = 0;
             CREATE PIPE p AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO piped FROM @files SETTLE_TIME = 0;
             CREATE CONNECTION aws STORAGE_TYPE = 's3'
               ENDPOINT_URL = '{store}' ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b' REGION = 'us-east-1';

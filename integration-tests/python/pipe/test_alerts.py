@@ -11,7 +11,7 @@ import requests
 from stevedore_server import Server, binary, run
 from support.coordinator_cluster import Cluster, fails, wait_for
 from support.mocks.webhook import webhook
-from support.pipe_fixture import LocalPipe
+from support.pipe_fixture import LocalPipe, Row, Sql
 
 POLLING = "MAX_DELAY = 0 AUTO_INGEST = TRUE LIST_INTERVAL = 200 MILLISECOND"
 PASSWORD = "a long password"
@@ -172,3 +172,48 @@ def test_status_and_overview_lead_with_the_problems_that_a_user_may_see(instance
     sql(f"ALTER TASK {pipe.name} MODIFY AS SELECT 1")
     execute(sql, pipe.name)
     assert pipe.name not in status(instance, "--warning-hours=0").stdout
+
+
+def test_a_keyed_table_reports_its_lag_failure_and_recovery(instance: Server, sql: Sql) -> None:
+    def row() -> Row:
+        return sql("SELECT * FROM system.keyed_tables")[0]
+
+    def expect_metric(name: str, value: int, labels: str = "") -> None:
+        line = f'stevedore_keyed_table_{name}{{table="default.latest"{labels}}} {value}\n'
+        wait_for(lambda: line in instance.http("/metrics"))
+
+    sql("CREATE TABLE history (id INT NOT NULL, n INT NOT NULL)")
+    sql("INSERT INTO history VALUES (1, 1), (2, 1)")
+    sql("CREATE ROLE keeper")
+    sql(f"CREATE USER stranger IDENTIFIED BY '{PASSWORD}'")
+    with webhook(sql) as hook:
+        sql(f"CREATE TABLE latest FROM CHANGES history ON (id) SEQUENCE BY (n) MAX_DELAY = 1 HOUR {hook.option}")
+        assert {"state": "CURRENT", "lag_seconds": 0, "num_rows": 2, "change_table": "history"}.items() <= row().items()
+        with fails("keyed table"):
+            sql(f"DROP NOTIFICATION INTEGRATION {hook.name}")
+        sql("INSERT INTO history VALUES (1, 2)")
+        assert row()["state"] == "PENDING"
+
+        sql("GRANT OWNERSHIP ON default.latest TO ROLE keeper")
+        for _ in range(2):
+            with fails("has no SELECT"):
+                sql("ALTER TABLE latest REFRESH")
+        assert hook.expect("REFRESH_FAILED")["errorMessage"] == row()["error"]
+        expect_metric("failing", 1)
+        wait_for(lambda: row()["lag_seconds"])
+        shown = status(instance, "--check")
+        assert shown.returncode == 1 and "! Keyed table default.latest cannot be refreshed" in shown.stdout
+        assert "has no SELECT" in overview(instance).partition("Running loads")[0]
+        assert "latest" not in overview(instance, "stranger") + status(instance, user="stranger").stdout
+
+        sql(f"ALTER NOTIFICATION INTEGRATION {hook.name} SET EVENTS = RECOVERIES")
+        sql("GRANT SELECT ON default.history TO ROLE keeper")
+        sql("ALTER TABLE latest REFRESH")
+        hook.expect("REFRESH_RECOVERED", resolves="REFRESH_FAILED")
+    assert [(body["tableName"], body["count"]) for body in hook.accepted] == [("default.latest", 1)] * 2
+    assert {"state": "CURRENT", "error": None, "rows_updated": 1, "failed_refreshes": 2}.items() <= row().items()
+    expect_metric("failing", 0)
+    expect_metric("rows_total", 1, ',action="updated"')
+    sql("ALTER TABLE latest SET CHANGE_RETENTION = 1 DAY")
+    assert "owner needs DELETE" in status(instance).stdout
+    sql("DROP TABLE latest")

@@ -36,6 +36,8 @@ class Sample:
             f"CREATE STREAM {name}.{identifier(NAME + '_changes')} ON TABLE {table}",
             f"CREATE STAGE {name} URL = 'fs://{console.files}/sample/' FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1)"
             f" COMMENT = {value}",
+            f"CREATE TABLE {name}.history (id INT NOT NULL)",
+            f"CREATE TABLE {name}.{identifier(NAME + '_keyed')} FROM CHANGES {name}.history ON (id)",
             f"CREATE PIPE {name} AS COPY INTO {table} FROM {stage}",
             f"CREATE TASK {name} SCHEDULE = 600 MINUTE AS INSERT INTO {table} SELECT CAST({value} AS INT), ''",
             f"EXECUTE TASK {name}",
@@ -63,6 +65,7 @@ class Sample:
             f"/stages/{name}/load?path={upload}",
             *(f"/tables/{name}/{name}?tab={tab}" for tab in tabs),
             f"/tables/{name}/{name}/revert?file={file}",
+            f"/tables/{name}/{name}_keyed",
             f"/pipes/{name}",
             f"/tasks/{name}",
         ]
