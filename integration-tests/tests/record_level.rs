@@ -144,6 +144,18 @@ CREATE TABLE checked (id BIGINT CHECK (id >= 0), row INT, text VARCHAR)
 COPY INTO checked FROM @raw/delivered/ MARKER_FILE = '_SUCCESS' ON_ERROR = SKIP_DELIVERY
 COPY INTO checked FROM @raw/empty/ ON_WARNING = SKIP_FILE
 COPY INTO checked (id) FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON) ON_WARNING = SKIP_FILE
+CREATE TABLE versions (id BIGINT NOT NULL, lsn INT NOT NULL, op VARCHAR)
+INSERT INTO versions VALUES (1, 1, 'I'), (2, 1, 'I'), (3, 1, 'I')
+CREATE TABLE latest FROM CHANGES versions ON (id) SEQUENCE BY (lsn) DELETE WHEN op = 'D' DEFER_REWRITES = TRUE
+ALTER TABLE latest SET MAX_DELAY = 1 HOUR
+INSERT INTO versions VALUES (1, 2, 'U'), (2, 2, 'D')
+ALTER TABLE latest REFRESH
+ALTER TABLE versions ADD COLUMN city VARCHAR
+ALTER TABLE latest REFRESH
+! DELETE FROM latest
+! DROP TABLE versions
+CREATE TABLE newest FROM CHANGES versions SEQUENCE BY (lsn) WITH TIES
+ALTER TABLE newest DETACH CHANGES
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
