@@ -11,6 +11,8 @@ pub(super) struct Bounds {
     column: Column,
     min: MinAccumulator,
     max: MaxAccumulator,
+    /// Another engine can append a NULL that only a CHECK constraint forbids.
+    has_nulls: bool,
 }
 
 impl Bounds {
@@ -18,10 +20,11 @@ impl Bounds {
         let data_type = column.ty.to_arrow();
         let min = MinAccumulator::try_new(&data_type).map_err(|e| from_datafusion(&e))?;
         let max = MaxAccumulator::try_new(&data_type).map_err(|e| from_datafusion(&e))?;
-        Ok(Self { column: column.clone(), min, max })
+        Ok(Self { column: column.clone(), min, max, has_nulls: false })
     }
 
     pub(super) fn extend(&mut self, values: &ArrayRef) -> Result<()> {
+        self.has_nulls |= values.null_count() > 0;
         let values = std::slice::from_ref(values);
         self.min
             .update_batch(values)
@@ -33,7 +36,7 @@ impl Bounds {
     pub(super) fn conditions(&mut self, table: &TableSchema) -> Option<[Expr; 2]> {
         let name = self.column.name.to_lowercase();
         let is_same = |column: &Column| column.name.to_lowercase() == name && column.ty == self.column.ty;
-        if self.column.nullable || !table.columns.iter().any(is_same) {
+        if self.has_nulls || !table.columns.iter().any(is_same) {
             return None;
         }
         let (min, max) = (self.min.evaluate().ok()?, self.max.evaluate().ok()?);
