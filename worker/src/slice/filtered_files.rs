@@ -72,7 +72,7 @@ impl FilteredRead {
     async fn task(&self, file: &DataFile, resources: &WorkerResources) -> Result<Option<FileTask>> {
         let Ok(path) = self.store.path_of_uri(file.file_path()) else { return Ok(None) };
         let written = &self.columns[..self.schema.fields().len()];
-        let copyable = copyable(&self.scan, file, written, &self.layout).await?;
+        let copyable = copyable(&self.scan.table, file, written, &self.layout).await?;
         if !copyable.is_some_and(|file| self.can_read(file.footer, resources)) {
             return Ok(None);
         }

@@ -24,7 +24,7 @@ use arrow::array::RecordBatch;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
 use futures::StreamExt;
-use stevedore_files::write::BatchSink;
+use stevedore_files::write::TableWriter;
 use stevedore_proto::v1::{
     KeyedMode, MutationSource, QuerySpec, SliceSpec, TableScan, TableTarget, relation,
 };
@@ -78,7 +78,7 @@ impl SliceRunner {
         source: &MutationSource,
         target: &TableTarget,
         table: &TableSchema,
-        sink: &mut dyn BatchSink,
+        sink: &mut TableWriter,
         counters: &SliceCounters,
     ) -> Result<Mutated, SliceFailure> {
         let query = source.changes.as_ref().ok_or_else(|| missing("its query"))?;

@@ -23,6 +23,7 @@ use stevedore_proto::v1::{QuerySpec, Relation, relation};
 use stevedore_query::PlannedQuery;
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::scans::plain_scan::PlainScan;
+use stevedore_query::scans::table_scan::IcebergTable;
 use stevedore_storage::Store;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -36,13 +37,13 @@ const GROUPS_AHEAD: usize = 2;
 const MIN_BYTES: u64 = 2 << 20;
 
 /// A row group to copy, with the source chunk for each target column.
-struct Group {
-    rows: u64,
+pub(super) struct Group {
+    pub(super) rows: u64,
     chunks: Vec<ColumnChunkMetaData>,
 }
 
 impl Group {
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| chunk.byte_range().1).sum()
     }
 }
@@ -50,7 +51,7 @@ impl Group {
 /// A data file whose row groups can all be copied.
 pub(super) struct Copyable {
     pub(super) footer: Arc<ParquetMetaData>,
-    groups: Vec<Group>,
+    pub(super) groups: Vec<Group>,
 }
 
 impl SliceRunner {
@@ -118,14 +119,14 @@ impl SliceRunner {
         files.iter().for_each(|file| counters.scanned.plan(file.entry.file_size_in_bytes()));
         for file in files {
             let data_file = file.entry.data_file();
-            let groups = copyable(scan, data_file, &columns, layout).await?.map(|file| file.groups);
+            let groups = copyable(&scan.table, data_file, &columns, layout).await?.map(|file| file.groups);
             let largest = groups.iter().flatten().map(Group::bytes).max().unwrap_or_default();
             let held = self.resources.memory.try_reserve(largest * (GROUPS_AHEAD as u64 + 1));
             let (Some(groups), Some(_held)) = (groups, held) else {
                 left.push(file);
                 continue;
             };
-            let reads: Vec<_> = groups.into_iter().map(|group| read(scan, data_file, group)).collect();
+            let reads: Vec<_> = groups.into_iter().map(|group| read(&scan.table, data_file, group)).collect();
             let mut groups = futures::stream::iter(reads).buffered(GROUPS_AHEAD);
             let mut cursor = counters.scanned.begin(0..data_file.file_size_in_bytes());
             while let Some(group) = groups.try_next().await? {
@@ -141,7 +142,7 @@ impl SliceRunner {
 
 /// `columns` gives the source column for each target column.
 pub(super) async fn copyable(
-    scan: &PlainScan,
+    table: &IcebergTable,
     file: &DataFile,
     columns: &[Column],
     layout: &ParquetLayout,
@@ -154,7 +155,7 @@ pub(super) async fn copyable(
     if large_groups == 0 || !is_written_by_worker(file.file_path()) || columns.iter().any(has_nans) {
         return Ok(None);
     }
-    let footer = scan.table.open_file(file)?.get_metadata(None).await.map_err(not_read)?;
+    let footer = table.open_file(file)?.get_metadata(None).await.map_err(not_read)?;
     let to_copy = |group: &RowGroupMetaData| {
         let chunks = columns.iter().enumerate().map(|(place, column)| layout.adopt(place, group, column.id));
         Some(Group { rows: group.num_rows().unsigned_abs(), chunks: chunks.collect::<Option<_>>()? })
@@ -165,10 +166,10 @@ pub(super) async fn copyable(
     Ok(groups.map(|groups| Copyable { footer, groups }))
 }
 
-async fn read(scan: &PlainScan, file: &DataFile, group: Group) -> Result<EncodedRowGroup> {
+pub(super) async fn read(table: &IcebergTable, file: &DataFile, group: Group) -> Result<EncodedRowGroup> {
     let ranges = group.chunks.iter().map(ColumnChunkMetaData::byte_range);
     let ranges: Vec<Range<u64>> = ranges.map(|(start, length)| start..start + length).collect();
-    let fetched = scan.table.open_file(file)?.get_byte_ranges(ranges.clone()).await.map_err(not_read)?;
+    let fetched = table.open_file(file)?.get_byte_ranges(ranges.clone()).await.map_err(not_read)?;
     let input_bytes = group.bytes();
     let columns = group.chunks.into_iter().zip(ranges.into_iter().zip(fetched)).map(|(metadata, fetched)| {
         RowGroupColumn::Copied(vec![SourceChunk {

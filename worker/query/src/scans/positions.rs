@@ -77,6 +77,10 @@ impl Positions {
         files.into_iter().map(|(file, rows)| (file, RoaringTreemap::from_bitmaps(rows).into()))
     }
 
+    pub fn insert_rows(&mut self, file: u32, rows: Range<u64>) {
+        self.insert_run(Position::new(file, rows.start).0..Position::new(file, rows.end).0);
+    }
+
     fn insert_run(&mut self, run: Range<u64>) {
         match run.end - run.start {
             0 => {}

@@ -15,6 +15,7 @@ mod ranks;
 mod scans;
 mod values;
 mod verify;
+mod whole_groups;
 mod winners;
 
 use std::sync::Arc;
@@ -107,6 +108,7 @@ impl<'a> Keyed<'a> {
         changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
         let winners = self.own_rows(Tombstones::Omit).await?.winners;
         let rows = self.new_rows(changes, output.target, output.table).await?;
+        let (rows, winners) = self.copy_whole_groups(rows, winners, &mut output).await?;
         Ok(self.write(rows, winners, None, &mut output).await?.changes)
     }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
+use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::Int64Type;
 use futures::TryStreamExt;
-use stevedore_files::write::BatchSink;
+use stevedore_files::write::TableWriter;
 use stevedore_proto::v1::TableTarget;
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::positions::{Positions, ScanScope};
@@ -25,7 +25,7 @@ use crate::slice::{SliceCounters, missing};
 pub(in crate::slice::mutate) struct Output<'a> {
     pub target: &'a TableTarget,
     pub table: &'a TableSchema,
-    pub sink: &'a mut dyn BatchSink,
+    pub sink: &'a mut TableWriter,
     pub counters: &'a SliceCounters,
 }
 
@@ -44,13 +44,22 @@ fn sources_of(changes: &mut RowChanges) -> Result<&mut SourceTranslator> {
 }
 
 impl NewRows {
+    pub(super) async fn read_footers(&mut self, rows: &Positions) -> Result<()> {
+        let files = Vec::from_iter(rows.files().into_iter().map(|file| self.first_file + file));
+        sources_of(&mut self.changes)?.read_footers(&files).await
+    }
+
+    /// The source column for rows of the change table whose footers were read.
+    pub(super) fn sources(&mut self, files: &Int64Array, stored: &ArrayRef) -> Result<ArrayRef> {
+        let all = BooleanArray::from(BooleanBuffer::new_set(files.len()));
+        let files: ArrayRef = Arc::new(files.unary::<_, Int64Type>(|file| file + i64::from(self.first_file)));
+        sources_of(&mut self.changes)?.translate(&files, stored, &all)
+    }
+
     fn convert(&mut self, batch: &RecordBatch, replaced: Option<&Replaced>) -> Result<RecordBatch> {
         let (rows, values, count) = (self.rules.keyed(batch)?, self.values.of(batch)?, batch.num_rows());
         let stored = rows.rest.first().ok_or_else(|| missing("the sources of its rows"))?;
-        let files: ArrayRef =
-            Arc::new(rows.files.unary::<_, Int64Type>(|file| file + i64::from(self.first_file)));
-        let all = BooleanArray::from(BooleanBuffer::new_set(count));
-        let sources = sources_of(&mut self.changes)?.translate(&files, stored, &all)?;
+        let sources = self.sources(rows.files, stored)?;
         let (batch, inserted) = match replaced {
             Some(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
             None => (self.source_column.append_array(values, sources)?, count),
@@ -71,7 +80,7 @@ impl Keyed<'_> {
         let checks = self.runner.checks_of(target, table).await?;
         Ok(NewRows {
             first_file: sources_of(&mut changes)?
-                .add_files(self.changes.store.clone(), self.changes.files.clone()),
+                .add_files(self.changes.table.parquet_files(), self.changes.files.clone()),
             changes,
             rules: Arc::clone(&self.rules),
             values: self.values(&self.changes.schema, table)?.with_checks(checks),
@@ -87,8 +96,7 @@ impl Keyed<'_> {
         replaced: Option<Arc<Replaced>>,
         output: &mut Output<'_>,
     ) -> Result<NewRows> {
-        let files = Vec::from_iter(winners.files().into_iter().map(|file| rows.first_file + file));
-        sources_of(&mut rows.changes)?.read_footers(&files).await?;
+        rows.read_footers(&winners).await?;
         let list = self
             .rules
             .select_keyed([number(Number::StoredSource)].into_iter().chain(rows.values.list.clone()));

@@ -9,8 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{QuerySpec, Relation, TableScan, relation};
 use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::positions::ScanScope;
-use stevedore_query::scans::table_files::ParquetFiles;
-use stevedore_query::scans::table_scan::DataFileInfo;
+use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Result, quote};
 
@@ -39,7 +38,7 @@ pub(super) struct Table {
     relation: Relation,
     pub(super) schema: TableSchema,
     pub(super) files: Vec<DataFileInfo>,
-    pub(super) store: ParquetFiles,
+    pub(super) table: IcebergTable,
 }
 
 impl Table {
@@ -51,7 +50,7 @@ impl Table {
             relation: Relation { name: name.to_owned(), relation: Some(relation::Relation::Table(scan)) },
             schema: TableSchema::from_metadata(&table.metadata())?,
             files: table.file_list().await?,
-            store: table.parquet_files(),
+            table,
         })
     }
 
@@ -77,7 +76,7 @@ impl Keyed<'_> {
             return Ok((futures::stream::empty().boxed(), Arc::default()));
         }
         let (engine, query) = (&self.runner.engine, self.select(&table.relation, list));
-        let planned = engine.plan_on(&query, Some(table.store.clone())).await?.limited_to(scope);
+        let planned = engine.plan_on(&query, Some(table.table.parquet_files())).await?.limited_to(scope);
         let origins = planned.origins();
         Ok((engine.execute(planned).await?.boxed(), origins))
     }
