@@ -30,9 +30,13 @@ def test_later_loads_follow_the_definition(loads):
     loads.write({"2.csv": "ID,lsn,op\n1,4,D\n,5,I\n3,5,I\n"})
     loads.loaded("--delete-when", "OP='D'", "--on-change", "replace", "--on-error", "continue")
     assert loads.rows() == [(2, 2, "I"), (3, 5, "I")]
+    loads.write({"3.csv": "ID,lsn,op\nA7,1,I\n"})
+    error = loads.failed()
+    assert "drop the keyed table" in error
     loads.sql("DROP TABLE t")
+    loads.sql(error[error.index("ALTER TABLE") :])
     loads.loaded("--sequence-by", "lsn", "--with-ties")
-    assert loads.rows() == [(3, 5, "I")]
+    assert loads.rows() == [("3", 5, "I")]
 
 
 @pytest.mark.parametrize(
