@@ -61,6 +61,7 @@ async fn sealed_winners_and_tombstones_beat_late_files_even_after_a_restore() {
     for sql in ["REVERT FILE 'b.csv' IN t", "REVERT FILE 'b.csv' IN t DRY RUN"] {
         assert_contains(site.try_run(sql).await.unwrap_err(), "sealed");
     }
+    assert!(site.run("SELECT * FROM system.load_warnings WHERE code = 'skipped_file'").await.is_empty());
     site.run("REVERT FILE 'late.csv' IN t").await;
     assert_eq!(refreshed(&site).await, "a c d");
 }

@@ -34,7 +34,9 @@ pub(crate) fn publish_at_end(writes: &mut WriteSet<'_>, job: &mut Job) -> Result
         jobs::diagnostics::show(writes, job, &[note])?;
     }
     draft.add_file_errors(writes.view(), job)?;
-    if let Some(error) = job.error.as_ref().filter(|_| job.phase == JobPhase::Aborted) {
+    if let Some(error) =
+        job.error.as_ref().filter(|_| job.phase == JobPhase::Aborted && job.kind != jobs::JobKind::Revert)
+    {
         draft.add_error(error);
     }
     draft.store_for(writes, job.id)
