@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use iceberg::spec::TableMetadata;
 use stevedore_cluster::proposal::JobCreated;
 use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_state::accounts::{Identity, Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::command::Command;
@@ -137,12 +138,20 @@ impl Pruner {
 
     /// Deletes the superseded rows, and records the outcome.
     async fn prune(&self) -> Result<()> {
-        let Some(outcome) = self.delete_superseded().await.transpose() else { return Ok(()) };
-        self.update(&|seals, _, _| {
+        let job = JobId::generate();
+        let Some(outcome) = self.delete_superseded(job).await.transpose() else { return Ok(()) };
+        self.update(&|seals, _, metadata| {
             if let Some(seal) = &mut seals.current {
                 seal.is_pruned |= outcome.as_ref().is_ok_and(|through| *through == seal.through);
                 seals.error =
                     outcome.as_ref().err().filter(|error| !error.is_lost_race()).map(Error::to_string);
+            }
+            let id = job.to_string();
+            let own = metadata
+                .snapshots()
+                .find(|snapshot| snapshot.summary().additional_properties.get(JOB_ID) == Some(&id));
+            if let Some(snapshot) = own {
+                seals.skip_commit(snapshot.sequence_number());
             }
             Ok(())
         })
@@ -151,7 +160,7 @@ impl Pruner {
     }
 
     /// Returns the seal that was applied, or `None` if nothing can be done now.
-    async fn delete_superseded(&self) -> Result<Option<Watermark>> {
+    async fn delete_superseded(&self, job: JobId) -> Result<Option<Watermark>> {
         let context = &self.context;
         let _lock = locks::after_row_changes(context, self.table).await?;
         // Locks can be lost. It is this one view that shows the seal, the rows, and that no job is removing loads.
@@ -167,7 +176,7 @@ impl Pruner {
         seals.check_definition(&keyed.definition)?;
         let Some(seal) = seals.current.filter(|seal| !seal.is_pruned) else { return Ok(None) };
         let sealed = format!("\"__target_updated\" <= {}", seal.through.sequence_number);
-        let (job, rules) = (JobId::generate(), rules_of(&keyed.definition));
+        let rules = rules_of(&keyed.definition);
         let spec =
             drop_beaten_job(context, job, rules, &table, &name, keyed.options.warehouse, sealed).await?;
         let JobCreated { job, .. } = context.replica.propose_for(Command::CreateJob { job, spec }).await?;

@@ -103,6 +103,14 @@ impl Seals {
         Ok(())
     }
 
+    /// Extends the last watermark over a commit that only deleted rows. Otherwise each deletion would lead to another seal.
+    pub fn skip_commit(&mut self, sequence_number: i64) {
+        let last = self.upcoming.last_mut().or(self.current.as_mut().map(|seal| &mut seal.through));
+        if let Some(last) = last.filter(|last| last.sequence_number + 1 == sequence_number) {
+            last.sequence_number = sequence_number;
+        }
+    }
+
     /// When [`Self::advance`] next has an effect on a table that stays at this sequence number.
     pub fn next_advance_ms(&self, sequence_number: i64, retention_ms: u64) -> Option<UnixMillis> {
         let seal_ms = self.upcoming.first().map(|mark| mark.time_ms.saturating_add_unsigned(retention_ms));
@@ -148,6 +156,16 @@ mod tests {
             assert!(if now <= 80 { age == now } else { (80..90).contains(&age) }, "{age} at {now}");
             assert!(seals.upcoming.len() <= 8);
         }
+    }
+
+    #[test]
+    fn a_deletion_needs_no_further_seal_unless_a_load_preceded_it() {
+        let mut seals = Seals::default();
+        advance(&mut seals, 100, 5, 0);
+        seals.skip_commit(6);
+        assert_eq!(seals.next_advance_ms(6, 0), None);
+        seals.skip_commit(8);
+        assert_eq!(seals.next_advance_ms(8, 0), Some(100));
     }
 
     #[test]
