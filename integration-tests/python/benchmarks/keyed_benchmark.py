@@ -7,8 +7,9 @@ A batch is a Parquet file of changes to random keys: 80% updates, 10% inserts, 5
 Stevedore runs COPY and REFRESH, so its figures cover both tables and their maintenance. delta-rs merges each key's
 last change, and keeps deleted keys as flagged rows. DuckDB computes the expected rows from the files.
 
-Figures are means per batch. Bytes are the processes' writes to storage, temporary files included (0 on tmpfs).
-Memory is the peak resident size of the largest process. The batches run in a new process, except with --workers.
+Figures are means per batch. `MB written` is the kernel's count for the processes, with the coordinator's state and
+temporary files (0 on tmpfs); `MB added` is the growth of the tables' directory. Memory is the peak resident size of the
+largest process, which for delta-rs includes Python. The batches run in a new process, except with --workers.
 """
 
 import argparse
@@ -83,25 +84,38 @@ def written_bytes(pid: int) -> int:
     return int(counters["write_bytes"])
 
 
+def stored_bytes(folder: Path) -> int:
+    total = 0
+    for directory, _, names in os.walk(folder):
+        for name in names:
+            # Maintenance deletes files meanwhile.
+            with contextlib.suppress(FileNotFoundError):
+                total += Path(directory, name).stat().st_size
+    return total
+
+
 class Meter:
     """Measures processes from its creation."""
 
-    def __init__(self, pids: list[int]) -> None:
-        self.pids = pids
+    def __init__(self, pids: list[int], tables: Path) -> None:
+        self.pids, self.tables = pids, tables
         for pid in pids:
             # Resets the peak resident size.
             Path(f"/proc/{pid}/clear_refs").write_text("5")
         self.start = self.read()
 
     def read(self) -> list[float]:
-        megabytes = sum(map(written_bytes, self.pids)) / 1e6
-        return [time.monotonic(), megabytes, *(cpu_seconds([pid]) for pid in self.pids)]
+        megabytes = sum(map(written_bytes, self.pids)) / 1e6, stored_bytes(self.tables) / 1e6
+        return [time.monotonic(), *megabytes, *(cpu_seconds([pid]) for pid in self.pids)]
 
     def report(self, step: str, batches: int = 1) -> None:
-        seconds, megabytes, *cpu = ((now - then) / batches for now, then in zip(self.read(), self.start, strict=True))
+        seconds, written, added, *cpu = (
+            (now - then) / batches for now, then in zip(self.read(), self.start, strict=True)
+        )
         peak = max(map(peak_memory, self.pids)) / 1e6
         workers = "  CPU s by worker: " + " ".join(f"{each:.2f}" for each in cpu[1:]) if cpu[1:] else ""
-        print(f"{step:<26} {seconds:>8.2f} {sum(cpu):>8.2f} {megabytes:>10.2f} {peak:>8.0f}{workers}", flush=True)
+        figures = f"{seconds:>8.2f} {sum(cpu):>8.2f} {written:>10.2f} {added:>8.2f} {peak:>8.0f}"
+        print(f"{step:<26} {figures}{workers}", flush=True)
 
 
 @contextlib.contextmanager
@@ -116,13 +130,13 @@ def started(home: Path, workers: int) -> Iterator[tuple[Connection, list[int]]]:
         yield stack.enter_context(connect(address)), pids
 
 
-def build(connection: Connection, pids: list[int], file: Path) -> None:
+def build(connection: Connection, pids: list[int], home: Path, file: Path) -> None:
     run(connection, f"CREATE STAGE feed URL = 'fs://{file.parent}/' FILE_FORMAT = (TYPE = PARQUET)")
     run(connection, create_table("changes", {name: kind for name, (kind, _) in COLUMNS.items()}, None))
-    meter = Meter(pids)
+    meter = Meter(pids, home / "warehouse")
     run(connection, f"COPY INTO changes FROM @feed FILES = ('{file.name}')")
     meter.report("Stevedore, COPY")
-    meter = Meter(pids)
+    meter = Meter(pids, home / "warehouse")
     run(connection, "CREATE TABLE t FROM CHANGES changes ON (id) SEQUENCE BY (seq) DELETE WHEN deleted")
     run(connection, "ALTER TABLE t REFRESH")
     meter.report("Stevedore, first build")
@@ -131,11 +145,11 @@ def build(connection: Connection, pids: list[int], file: Path) -> None:
 def run_stevedore(home: Path, files: list[Path], workers: int, peer_batches: int) -> None:
     with contextlib.ExitStack() as stack:
         connection, pids = stack.enter_context(started(home, workers))
-        build(connection, pids, files[0])
+        build(connection, pids, home, files[0])
         if not workers:
             stack.close()
             connection, pids = stack.enter_context(started(home, workers))
-        meter = Meter(pids)
+        meter = Meter(pids, home / "warehouse")
         for number, file in enumerate(files[1:], 1):
             run(connection, f"COPY INTO changes FROM @feed FILES = ('{file.name}')")
             run(connection, "ALTER TABLE t REFRESH")
@@ -162,7 +176,7 @@ def merge_delta(home: Path, files: list[Path]) -> None:
         last = "SELECT DISTINCT ON (id) * FROM read_parquet(?) ORDER BY seq DESC"
         batches = [pa.table(db.sql(last, params=[str(file)])) for file in files[1:]]
     table, properties = deltalake.DeltaTable(home), deltalake.WriterProperties(compression="ZSTD")
-    meter = Meter([os.getpid()])
+    meter = Meter([os.getpid()], home)
     for batch in batches:
         merge = table.merge(batch, "s.id = t.id", source_alias="s", target_alias="t", writer_properties=properties)
         merge.when_matched_update_all("s.seq > t.seq").when_not_matched_insert_all().execute()
@@ -183,7 +197,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         files = generate(Path(folder, "in"), arguments.rows, arguments.batches, arguments.batch_rows)
         print("MB in the first file and a batch:", *(f"{file.stat().st_size / 1e6:.2f}" for file in files[:2]))
-        print(f"{'':<26}  seconds    CPU s MB written  peak MB")
+        print(f"{'':<26}  seconds    CPU s MB written MB added  peak MB")
         run_stevedore(Path(folder, "stevedore"), files, arguments.workers, arguments.peer_batches)
         if arguments.batches and arguments.peer_batches:
             for step in (write_delta, merge_delta):
