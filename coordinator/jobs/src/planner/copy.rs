@@ -37,9 +37,9 @@ use stevedore_types::{Error, Result};
 
 use super::deliveries::{self, Deliveries};
 use super::duplicates::Duplicates;
-use super::other_routes;
 use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
+use super::{name_order, other_routes};
 
 /// The limit per statement.
 const MAX_FILES: usize = 10_000_000;
@@ -82,6 +82,7 @@ pub(crate) async fn claim_files(
 ) -> Result<Claimed> {
     let started = Instant::now();
     let mut notes = claim(replica, job, source, rules, fingerprint).await?;
+    name_order::check(replica, job, &source.identity).await?;
     notes.extend(check_contents(replica, job, source, rules).await?);
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.

@@ -16,6 +16,7 @@ pub mod evolution;
 #[doc(hidden)]
 pub mod keyed;
 pub mod level;
+mod name_order;
 mod other_routes;
 pub mod plan;
 pub mod planning;

@@ -8,8 +8,9 @@ use super::{CHANGE, Draw, Generator, OVERWRITE, REVERT};
 use crate::model::content::Content;
 use crate::model::operations::{Keying, Op, Opt, Request, Route, Script};
 
-/// Keys and sequences. `day` and `v` have few values, so sequences are often equal.
-const ORDERS: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("v day", ""), ("v", "day id"), ("id", "")];
+/// Keys and sequences. `day` and `v` have few values, so sequences are often equal. Without a sequence, reused names are refused.
+const ORDERS: &[(&str, &str)] =
+    &[("v", "day"), ("day", "v"), ("v day", "id"), ("v", "day id"), ("id", "day")];
 const ORDERS_WITH_TIES: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("", "day"), ("", "v")];
 
 const OPTIONS: &[&str] =
