@@ -61,6 +61,12 @@ fn in_use(column: &str) -> Error {
         .hint("system.keyed_tables lists the keyed table; drop it first")
 }
 
+fn made_nullable(column: &str) -> Error {
+    Error::invalid(format!("column '{column}' is a key or sequence of a keyed table, so it must be NOT NULL"))
+        .about(column)
+        .hint("system.keyed_tables lists the keyed table; drop it first")
+}
+
 /// The keyed table would need a new field, which readers would see as NULL until a rebuild has filled it.
 fn not_widened(column: &str) -> Error {
     Error::invalid(format!(
@@ -89,6 +95,11 @@ fn check_new_version(
                 && definition.fields().any(|id| id == column.id)
             {
                 return Err(in_use(&column.name));
+            }
+            if changed.is_some_and(|changed| changed.nullable)
+                && definition.key.iter().chain(&definition.sequence).any(|id| *id == column.id)
+            {
+                return Err(made_nullable(&column.name));
             }
         }
         check_columns(&definition, &new)?;
