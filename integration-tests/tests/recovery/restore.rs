@@ -135,6 +135,23 @@ async fn without_a_checkpoint_streams_move_past_gaps_and_those_in_doubt_are_name
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_a_checkpoint_keyed_tables_that_the_backup_lacks_are_named() {
+    let mut site = Site::start().await;
+    site.run("CREATE TABLE c (id INT NOT NULL); CREATE TABLE older FROM CHANGES c ON (id)").await;
+    site.operate(&["backup"]);
+    site.run("CREATE TABLE detached FROM CHANGES c WITH TIES; ALTER TABLE detached DETACH CHANGES").await;
+    site.run("CREATE TABLE newer FROM CHANGES c ON (id)").await;
+    let described = || site.s3.folder("lake/wh/_stevedore/tables").read_dir().map_or(0, Iterator::count);
+    wait::until("all tables are described", async || described() >= 5).await;
+    site.run(CHECKPOINT).await;
+    site.lose();
+    std::fs::remove_dir_all(site.s3.folder("lake/wh/_stevedore/checkpoints")).unwrap();
+    let report = site.restore(&["--accept-gaps"]).unwrap();
+    assert!(report.contains("'default.newer': no longer refreshed"), "{report}");
+    assert_eq!(report.matches("no longer refreshed").count(), 1, "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn load_records_are_read_in_parallel_and_progress_is_shown() {
     const COMMITS: usize = 12;

@@ -47,6 +47,18 @@ pub(super) fn restore(
     detached.iter().try_for_each(|keyed| seed.write(&restore::detach_keyed(&seed.view(), now_ms, keyed)?))
 }
 
+/// A warning for each keyed table of the warehouse that the checkpoint lacks.
+pub(super) fn without_definitions(tables: &[(Uuid, String)], latest: &[KeyedState]) -> Vec<String> {
+    let lost = tables.iter().filter(|(uuid, _)| latest.iter().all(|state| state.uuid != *uuid));
+    lost.map(|(_, name)| {
+        format!(
+            "table '{name}': no longer refreshed, because no backup or checkpoint has its definition; run CREATE OR REPLACE \
+             TABLE … FROM CHANGES"
+        )
+    })
+    .collect()
+}
+
 /// Integrations, and who may use them, are as in the backup.
 fn with_restored_ids(
     seed: &Seed,

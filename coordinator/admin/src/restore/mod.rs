@@ -199,6 +199,7 @@ pub async fn restore_and_report(
     let streams = streams.iter().filter(|stream| !streams_before.contains(stream)).count();
     let mut warnings = accept(options, restored.unconfirmed, restored.gaps)?;
     keyed::restore(&seed, &checkpoint.keyed, &restored.ids, now_ms, &mut warnings)?;
+    warnings.extend(keyed::without_definitions(&restored.new_keyed, &checkpoint.keyed));
     let latest_pipes = checkpoint.pipes.as_deref().filter(|_| has_checkpoint);
     let pipes = pipes::restore(&seed, latest_pipes, now_ms, &mut warnings)?;
 

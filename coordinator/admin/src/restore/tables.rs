@@ -13,6 +13,7 @@ use stevedore_state::level::feature_level;
 use stevedore_state::restore::{self, TableVersion};
 use stevedore_state::streams::StreamMove;
 use stevedore_storage::Store;
+use stevedore_tables::committer::is_following;
 use stevedore_tables::scope;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
@@ -44,6 +45,8 @@ pub(super) struct Restored {
     /// Sorted by name.
     pub(super) tables: Vec<RestoredTable>,
     pub(super) ids: HashMap<Uuid, TableId>,
+    /// The keyed tables that are newer than the backup, with their names.
+    pub(super) new_keyed: Vec<(Uuid, String)>,
     /// The consumptions of streams that the tables' commits recorded.
     pub(super) moves: Vec<StreamMove>,
     /// Some table has confirmed commits that the checkpoint lacks.
@@ -338,6 +341,9 @@ impl Tables<'_> {
                 format_time(from_ms),
                 format_time(to_ms)
             ));
+        }
+        if matches!(outcome, Outcome::Added) && is_following(&found.metadata) {
+            restored.new_keyed.push((table.uuid, name.clone()));
         }
         if found.is_behind {
             restored.gaps.push(format!(

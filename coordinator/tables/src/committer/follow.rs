@@ -95,15 +95,20 @@ impl Following {
 }
 
 impl Committer {
-    /// Returns `None` if the table has no identifier fields.
+    /// Also removes what [`is_following`] tests. Returns `None` if the table has neither.
     #[doc(hidden)]
     pub async fn plan_drop_identifiers(&self, table: &TableMetadata) -> Result<Option<PendingCommit>> {
-        if table.current_schema().identifier_field_ids().count() == 0 {
+        if table.current_schema().identifier_field_ids().count() == 0 && !is_following(table) {
             return Ok(None);
         }
         let schema = schema_of(table.current_schema().as_struct().fields().to_vec(), Vec::new())?;
-        self.change_schema(table, schema, HashMap::new(), &[]).await.map(Some)
+        self.change_schema(table, schema, HashMap::new(), &[SOURCES.to_owned()]).await.map(Some)
     }
+}
+
+/// Whether this is a version of a keyed table.
+pub fn is_following(table: &TableMetadata) -> bool {
+    table.properties().contains_key(SOURCES)
 }
 
 fn schema_of(fields: Vec<NestedFieldRef>, identifiers: Vec<i32>) -> Result<Schema> {

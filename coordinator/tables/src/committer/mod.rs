@@ -81,7 +81,7 @@ pub(crate) use external::check_supported;
 pub use external_create::staged_metadata;
 use files::Files;
 #[doc(hidden)]
-pub use follow::Following;
+pub use follow::{Following, is_following};
 use futures::{StreamExt, stream};
 #[doc(hidden)]
 pub use history::last_expiry_ms;
