@@ -318,6 +318,12 @@ impl WorkerDirectory {
         self.run_noting(group, spec, &Arc::default(), None).await
     }
 
+    /// Keeps the notes of a statement that has neither a job nor a query, for [`Self::take_notes`].
+    #[doc(hidden)]
+    pub fn put_notes(&self, statement: Uuid, user: &str, notes: Vec<Note>) {
+        self.notes.put(&(statement, user.to_owned()), notes);
+    }
+
     /// The notes of a query whose last row has been read.
     #[doc(hidden)]
     pub fn take_notes(&self, statement: Uuid, user: &str) -> Vec<Note> {

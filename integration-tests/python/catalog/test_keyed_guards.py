@@ -1,5 +1,6 @@
 """What other engines and bulk ingestion may do with a keyed table and its change table."""
 
+import subprocess
 from pathlib import Path
 
 import pyarrow as pa
@@ -7,7 +8,7 @@ import pytest
 from pyiceberg.types import LongType
 
 from catalog.test_catalog import Rest, ids
-from stevedore_server import run
+from stevedore_server import binary, run
 from support.coordinator_cluster import fails
 
 ROWS = pa.table({"id": [1, 1, 2]}, pa.schema([pa.field("id", pa.int64(), nullable=False)]))
@@ -64,3 +65,15 @@ def test_a_keyed_table_is_rebuilt_after_files_are_lost(connection, load):
     lose_files("c")
     run(connection, "ALTER TABLE c DROP MISSING FILES")
     assert apply(4) == [4]
+
+
+@pytest.mark.parametrize(("warehouse", "rows"), [("default", [1]), ("without_workers", [])])
+def test_detach_applies_pending_changes_or_says_why_not(server, connection, database, load, warehouse, rows):
+    run(connection, f"ALTER TABLE k SET WAREHOUSE = '{warehouse}'")
+    run(connection, "INSERT INTO c VALUES (1)")
+    command = [binary(), "sql", "--addr", server.address]
+    detach = f"ALTER TABLE {database}.k DETACH CHANGES"
+    notes = subprocess.run(command, input=detach, text=True, capture_output=True, timeout=120, check=True).stderr
+    assert ("may lack changes" in notes) == (not rows)
+    assert ids(connection, "k") == rows
+    assert not load("k").schema().identifier_field_names()

@@ -17,7 +17,7 @@ use crate::notes;
 pub(super) const LAST_NOTES: &str = "last_notes";
 
 impl FlightSql {
-    /// Adds the notes of the statement's job, if it has run.
+    /// Adds the notes that arise when the statement runs, if it has.
     pub(super) fn noted(
         &self,
         handle: &StatementHandle,
@@ -27,6 +27,7 @@ impl FlightSql {
         let mut description = description.clone();
         if has_run {
             description.notes.extend(notes::of_job(&self.engine, handle));
+            description.notes.extend(notes::of_query(&self.engine, handle));
         }
         self.sessions.update_notes(handle, |last| last.clone_from(&description.notes));
         description

@@ -1,12 +1,12 @@
 //! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
 
-use stevedore_jobs::keyed::{define, drop_identifiers, guards, refresh, verify};
+use stevedore_jobs::keyed::{define, guards, prepare_detach, refresh, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_state::accounts::Object;
 use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTable, KeyedTarget, RowCounts};
 use stevedore_state::{Command, CommandResult, catalog};
 use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
-use stevedore_tables::locks;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
@@ -45,11 +45,7 @@ impl KeyedStatements<'_> {
                 Execution::rows(VERIFY_KEYED, &[counts.map(Into::into).into()])
             }
             (KeyedAction::Set(given), Some(keyed)) => self.set(keyed, given).await,
-            (KeyedAction::Detach, Some(KeyedTable { table, .. })) => {
-                let _lock = locks::after_row_changes(context, table).await?;
-                drop_identifiers(context, table).await?;
-                engine.proposer.command(handle, Command::Keyed(KeyedCommand::Detach { table })).await
-            }
+            (KeyedAction::Detach, Some(keyed)) => self.detach(&keyed).await,
         }
     }
 
@@ -126,6 +122,22 @@ impl KeyedStatements<'_> {
             built.map_err(|error| error.context("the table was created, but its first refresh failed"))?;
         }
         Ok(Execution::nothing())
+    }
+
+    async fn detach(&self, keyed: &KeyedTable) -> Result<Execution> {
+        let Self { engine, handle } = *self;
+        let context = &engine.context();
+        let (_lock, failure) = prepare_detach(context, keyed).await?;
+        let command = Command::Keyed(KeyedCommand::Detach { table: keyed.table });
+        let detached = engine.proposer.command(handle, command).await?;
+        if let Some(error) = failure {
+            let text = format!(
+                "the detached table may lack changes, because its last refresh failed: {}",
+                error.message()
+            );
+            context.directory.put_notes(handle.id, &handle.user, vec![Note::new(Code::SKIPPED_CHANGE, text)]);
+        }
+        Ok(detached)
     }
 
     async fn set(&self, keyed: KeyedTable, given: &[KeyedOption]) -> Result<Execution> {

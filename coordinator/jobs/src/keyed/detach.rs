@@ -1,16 +1,57 @@
-//! Removes the identifier fields of a keyed table that becomes an ordinary one, since nothing keeps its keys unique any more.
+//! Prepares a keyed table to become an ordinary one.
+
+use std::convert::Infallible;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use stevedore_state::keyed;
+use stevedore_state::command::{Command, JobEnding};
+use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::context::Context;
+use stevedore_tables::locks::{self, TableLock};
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::external;
+use super::refresher::refresh;
 
-pub async fn drop_identifiers(context: &Context, table: TableId) -> Result<()> {
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Leaves workers the time to reach a new leader.
+const POLLS_WITHOUT_WORKERS: u32 = 20;
+
+/// Applies the pending changes. Returns the lock that excludes further refreshes, and the error if the last one has failed:
+/// detaching is also the way out for a table that cannot be refreshed.
+pub async fn prepare_detach(context: &Context, keyed: &KeyedTable) -> Result<(TableLock, Option<Error>)> {
+    let last_refresh = async {
+        let failure = refresh(context, keyed.table, false).await.err();
+        locks::after_row_changes(context, keyed.table).await.map(|lock| (lock, failure))
+    };
+    let prepared = tokio::select! {
+        prepared = last_refresh => prepared?,
+        Err(error) = abort_without_workers(context, keyed) => return Err(error),
+    };
+    drop_identifiers(context, keyed.table).await?;
+    Ok(prepared)
+}
+
+/// Refreshes would otherwise wait for a worker indefinitely.
+async fn abort_without_workers(context: &Context, keyed: &KeyedTable) -> Result<Infallible> {
+    let (group, mut polls) = (&keyed.options.warehouse, 0);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let has_none = context.directory.size(group).await.is_ok_and(|(workers, _)| workers == 0);
+        polls = if has_none { polls + 1 } else { 0 };
+        let running = keyed::status(&*context.replica.local(), keyed.table)?.running;
+        if let Some(job) = running.filter(|_| polls >= POLLS_WITHOUT_WORKERS) {
+            let end = JobEnding::Aborted(Error::cancelled(format!("warehouse '{group}' has no worker")));
+            context.replica.propose(Command::EndJob { job, end }).await?;
+        }
+    }
+}
+
+/// Nothing keeps the keys unique any more.
+async fn drop_identifiers(context: &Context, table: TableId) -> Result<()> {
     let record = keyed::record(&*context.replica.local(), table)?;
     if !record.is_external() {
         let mut operation = DropIdentifiers { context, table };

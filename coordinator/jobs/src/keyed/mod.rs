@@ -12,5 +12,5 @@ pub mod guards;
 mod refresher;
 pub mod retention;
 
-pub use detach::drop_identifiers;
+pub use detach::prepare_detach;
 pub use refresher::{refresh, verify};
