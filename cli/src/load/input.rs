@@ -16,6 +16,8 @@ use crate::local_files::LocalFile;
 
 /// The default for `--name`.
 const NAME: &str = "stdin";
+/// Takes the place of a local directory.
+pub(super) const INPUT_PREFIX: &str = "-/";
 
 /// The buffered input. Dropping it deletes the temporary file.
 pub(super) struct Input {
@@ -55,7 +57,7 @@ impl Input {
         let sending = Sending {
             file: local,
             shown: name.to_owned(),
-            known_as: format!("-/{name}"),
+            known_as: format!("{INPUT_PREFIX}{name}"),
             other_paths: Vec::new(),
             content_ids: load.content_ids.clone(),
         };

@@ -9,13 +9,18 @@ use stevedore_sql::ast::{CreateKeyed, KeyedAction, ObjectRef};
 use stevedore_sql::load::plan::Plan;
 use stevedore_sql::{Statement, quote};
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::uploaded_file::{local_part_of_upload, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::input::INPUT_PREFIX;
 use super::interrupt::Interrupt;
 use super::upload::Sending;
 use super::{Column, Load, counted, older_servers, print_message, print_note, rows_of, table_name};
 use crate::client::Client;
 use crate::shell::{Format, Options};
+
+/// How many rows are read to find the directory that a table is loaded from.
+const SAMPLED_ROWS: usize = 10_000;
 
 /// The flags that define a keyed table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -110,7 +115,21 @@ impl<'a> Keyed<'a> {
         };
         keyed.changes = short_name(&definition.changes);
         (keyed.is_by_name, keyed.with_ties) = (definition.sequence.is_empty(), definition.with_ties);
+        keyed.check_change_table().await?;
         Ok((keyed.redirected()?, Some(keyed)))
+    }
+
+    /// Otherwise the load would try to create a change table that the user cannot see.
+    async fn check_change_table(&self) -> Result<()> {
+        let (name, changes) = (&self.load.table, &self.changes);
+        if self.exists.load(Ordering::Relaxed)
+            && show_create(self.client, changes).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            return Err(Error::denied(format!(
+                "loading into '{name}' needs INSERT on its change table {changes}"
+            )));
+        }
+        Ok(())
     }
 
     fn check_existing(&self, sql: &str) -> Result<CreateKeyed> {
@@ -145,7 +164,7 @@ impl<'a> Keyed<'a> {
     }
 
     fn redirected(&self) -> Result<Load> {
-        let Self { load, is_by_name, with_ties, .. } = *self;
+        let Self { load, is_by_name, .. } = *self;
         let is_unnamed = load.sources == ["-"] && load.name.is_none();
         if is_unnamed && is_by_name {
             return Err(Error::invalid(format!(
@@ -154,8 +173,8 @@ impl<'a> Keyed<'a> {
             ))
             .hint("use --name, or --sequence-by for a new table"));
         }
-        // Two versions of an upload would tie, and the table would get rows of both.
-        let skips_changed = (is_by_name || with_ties) && !is_unnamed && !load.force;
+        // Two versions of an upload have one name, so a correction with an equal sequence could lose.
+        let skips_changed = !is_unnamed && !load.force;
         Ok(Load {
             table: self.changes.clone(),
             database: None,
@@ -185,6 +204,43 @@ impl<'a> Keyed<'a> {
             );
         }
         Ok(())
+    }
+
+    /// Names from different directories are not comparable. The server checks this only for files that it reads in place.
+    pub(super) async fn check_folder(&self, files: &[Sending]) -> Result<()> {
+        let Some(file) = files.first().filter(|_| self.is_by_name) else { return Ok(()) };
+        let mut earlier = self.loaded_names().await?;
+        earlier
+            .retain(|upload| local_part_of_upload(upload).is_some() && !is_upload_from(upload, INPUT_PREFIX));
+        let folders: Vec<&str> =
+            file.known_as.split_inclusive('/').filter(|part| part.ends_with('/')).collect();
+        let plain = folders.iter().rposition(|part| !part.contains('=')).map_or(0, |last| last + 1);
+        let root = folders[..plain].concat();
+        if earlier.is_empty() || earlier.iter().any(|upload| is_upload_from(upload, &root)) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "table '{}' orders changes by file name, but '{}' is in another directory than the loaded files",
+            self.load.table, file.shown
+        ))
+        .hint(
+            "always load from the same directory, or from standard input with a --name that sorts correctly",
+        ))
+    }
+
+    /// A sample of the files whose rows the change table has.
+    async fn loaded_names(&self) -> Result<Vec<String>> {
+        let sample = format!("SELECT source$file AS name FROM {} LIMIT {SAMPLED_ROWS}", self.changes);
+        match self.client.query(&format!("SELECT DISTINCT name FROM ({sample})")).await {
+            Ok(batches) => Ok(rows_of(&batches)?.concat()),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                print_note(
+                    "file names order the changes, so always load from the same directory; checking that needs SELECT on the change table",
+                );
+                Ok(Vec::new())
+            }
+            Err(error) => Err(error.without_position()),
+        }
     }
 
     fn create_statement(&self) -> String {
@@ -236,7 +292,12 @@ impl<'a> Keyed<'a> {
             Ok(_) => self.announce(),
             // Another load created the table first.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                let definition = self.check_existing(&show_create(self.client, &self.table).await?)?;
+                let definition = match show_create(self.client, &self.table).await {
+                    Err(error) if error.kind() == ErrorKind::NotFound => {
+                        return Err(self.load.hidden_table());
+                    }
+                    sql => self.check_existing(&sql?)?,
+                };
                 if short_name(&definition.changes) != self.changes {
                     return Err(error);
                 }
@@ -283,6 +344,14 @@ impl<'a> Keyed<'a> {
             result = self.client.query(&sql) => result.map_err(Error::without_position),
             () = interrupt.asked() => Err(Error::cancelled("interrupted")),
         };
+        // Other denials, such as the owner's, also stop the automatic refreshes.
+        let lacks_insert = |error: &Error| {
+            error.kind() == ErrorKind::PermissionDenied && error.message().contains("has no INSERT")
+        };
+        if result.as_ref().is_err_and(lacks_insert) {
+            print_note(&format!("table {name} refreshes by itself; waiting for that needs INSERT on it"));
+            return Ok(());
+        }
         let batches = result.map_err(|error| {
             error.context(format!(
                 "the files are loaded into {}, but {name} is not refreshed yet",
@@ -305,6 +374,15 @@ impl<'a> Keyed<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether the local path, of which an upload has a hash, was `root` followed by `name=value` directories and the file's name.
+fn is_upload_from(upload: &str, root: &str) -> bool {
+    let local = local_part_of_upload(upload).unwrap_or_default();
+    // Its first directories may be part of the root.
+    let parts: Vec<&str> = local.split_inclusive('/').collect();
+    (0..parts.len())
+        .any(|first| upload.starts_with(&upload_prefix(&format!("{root}{}", parts[first..].concat()))))
 }
 
 async fn show_create(client: &Client, table: &str) -> Result<String> {

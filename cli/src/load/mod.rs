@@ -171,6 +171,14 @@ impl Load {
             .hint("create it first, or omit --no-create")
     }
 
+    fn hidden_table(&self) -> Error {
+        Error::already_exists(format!(
+            "'{}' already exists, but is not a table on which you have a privilege",
+            self.table
+        ))
+        .hint("a load needs INSERT on the table, or SELECT on a keyed table and INSERT on its change table")
+    }
+
     /// The user's arguments, for messages.
     fn display_sources(&self) -> String {
         match self.sources.as_slice() {

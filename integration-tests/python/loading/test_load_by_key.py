@@ -78,6 +78,7 @@ def test_without_a_sequence_the_names_of_uploads_decide(loads):
     send("Lima", "--name=2.csv")
     send("Oslo", "--name=1.csv")
     assert "--on-change replace" in send("Rome", "--name=2.csv")
+    assert "'2.csv' is already loaded" in send("Rome", "--name=2.csv", "--on-change=append")
     assert loads.rows() == [(1, "Lima")]
     send("Bern", "--name=2.csv", "--on-change=replace")
     assert loads.rows() == [(1, "Bern")]
@@ -89,6 +90,56 @@ def test_uploads_are_not_ordered_by_directories_that_they_lose(loads, server, tm
     assert "without its directory" in server.load(tmp_path, "--into", loads.table, "--key=id").stderr
     (tmp_path / "2026-03-02").rename(tmp_path / "day=2026-03-02")
     assert server.load(tmp_path, "--into", loads.table, "--key=id").returncode == 0
+
+
+@pytest.mark.parametrize("is_uploaded", [False, True])
+def test_names_from_different_directories_are_refused(loads, tmp_path, is_uploaded):
+    loads.folder = tmp_path if is_uploaded else loads.folder
+    loads.write({"01/31.csv": "id,v\n1,old\n", "02/01.csv": "id,v\n1,new\n", "01/32.csv": "id,v\n1,last\n"})
+    loads.loaded("--key=id", path="01/31.csv")
+    assert "another directory" in loads.failed(path="02/01.csv")
+    loads.loaded(path="01")
+    assert loads.rows() == [(1, "last")]
+
+    loads.sql("TRUNCATE TABLE t_changes")
+    loads.write({"y/day=1/b.csv": "id,v\n1,old\n", "y/day=2/a.csv": "id,v\n1,new\n"})
+    loads.loaded(path="y/day=1")
+    if not is_uploaded:
+        assert "truncate the change table" in loads.failed(path="y/day=2")
+        loads.sql("TRUNCATE TABLE t_changes")
+    loads.loaded(path="y/day=2" if is_uploaded else "y")
+    assert loads.rows() == [(1, "new")]
+
+
+@pytest.mark.parametrize("rules", ["ON (id)", "WITH TIES"])
+def test_a_reused_name_does_not_mix_two_deliveries(loads, rules):
+    loads.sql("CREATE TABLE c (id INT NOT NULL, v VARCHAR)")
+    loads.sql(f"CREATE TABLE t FROM CHANGES c {rules} MAX_DELAY = 0")
+    loads.sql(f"CREATE STAGE {(stage := loads.folder.name)} URL = {loads.location} FILE_FORMAT = (TYPE = CSV)")
+    copy = f"COPY INTO c FROM @{stage} PURGE = TRUE"
+    loads.write({"x.csv": "1,old\n2,old\n3,old\n"})
+    loads.sql(copy)
+    wait_until(lambda: not (loads.folder / "x.csv").exists())
+    loads.write({"x.csv": "2,new\n1,new\n", "a.csv": "1,early\n"})
+    for option in ("", "FORCE = TRUE", "ON_CHANGE = APPEND"):
+        assert "'x.csv' is already loaded" in loads.error(f"{copy} {option}")
+    loads.sql(f"CREATE PIPE {stage} AUTO_INGEST = TRUE AS {copy}")
+    wait_until(lambda: not (loads.folder / "a.csv").exists())
+    loads.sql(f"DROP PIPE {stage}")
+    assert not loads.sql("SELECT * FROM c WHERE v = 'new'")
+    loads.sql(f"{copy} ON_CHANGE = REPLACE")
+    wait_until(lambda: loads.rows() == [(1, "new"), (2, "new")])
+
+
+def test_a_changed_upload_is_skipped_unless_it_replaces(loads, tmp_path):
+    loads.folder = tmp_path
+    loads.write({"1.csv": FIRST})
+    loads.loaded(*KEY)
+    loads.write({"1.csv": "ID,lsn,op\n1,3,C\n"})
+    assert "skipped" in loads.loaded()
+    assert len(loads.sql("SELECT * FROM t_changes")) == 3
+    loads.loaded("--on-change=replace")
+    assert loads.rows() == [(1, 3, "C")]
 
 
 def test_watch(loads):

@@ -355,3 +355,25 @@ def test_a_keyed_table_is_refreshed_only_while_its_owner_may_read_the_changes(ad
     assert b.sql(f"SELECT * FROM {b}.k") == []
     a.sql(f"GRANT SELECT ON {a}.c TO ROLE {b}")
     wait_until(lambda: b.sql(f"SELECT * FROM {b}.k"))
+
+
+def test_a_load_into_a_keyed_table_names_the_missing_privilege(server, a, b, tmp_path, monkeypatch):
+    def load(code, *flags):
+        result = server.load(tmp_path, "--into", f"{a}.k", *flags)
+        assert result.returncode == code and result.stderr.count("format:") <= 1, result.stderr
+        return result.stderr
+
+    monkeypatch.setenv("STEVEDORE_USER", b.name)
+    monkeypatch.setenv("STEVEDORE_PASSWORD", PASSWORD)
+    (tmp_path / "1.csv").write_text("id,v\n1,2\n")
+    a.sql(f"""
+        CREATE TABLE {a}.k_changes (id INT NOT NULL, v INT);
+        CREATE TABLE {a}.k FROM CHANGES {a}.k_changes ON (id) MAX_DELAY = 0;
+        GRANT INSERT ON {a}.k TO ROLE {b}; GRANT CREATE ON {a}.* TO ROLE {b}""")
+    assert "INSERT on its change table" in load(1)
+    a.sql(f"REVOKE INSERT ON {a}.k FROM ROLE {b}; GRANT INSERT ON {a}.k_changes TO ROLE {b}")
+    assert "SELECT on a keyed table" in load(1)
+    assert "does not exist" not in load(1, "--key=id")
+    a.sql(f"GRANT SELECT ON {a}.k TO ROLE {b}")
+    assert "refreshes by itself" in load(0)
+    wait_until(lambda: b.sql(f"SELECT * FROM {a}.k"))

@@ -305,17 +305,12 @@ impl<'a> Work<'a> {
             if !self.load.create {
                 return Err(self.load.missing_table());
             }
-            match self.client.query(&sql).await {
-                Ok(_) => {
-                    print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
-                    self.created.store(true, Ordering::Relaxed);
-                }
-                // Another load created the table first.
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                    plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
-                    plan::print(&plan, false);
-                }
-                Err(error) => return Err(error.without_position()),
+            if self.create_table(&sql).await? {
+                print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
+                self.created.store(true, Ordering::Relaxed);
+            } else {
+                plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
+                plan::print(&plan, false);
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_note(&format!(
@@ -354,6 +349,22 @@ impl<'a> Work<'a> {
             }
             (ended, _) => ended,
         }
+    }
+
+    /// Returns `false` if another load has created the table first.
+    async fn create_table(&self, sql: &str) -> Result<bool> {
+        // That load may also have dropped it again.
+        for _ in 0..ATTEMPTS {
+            match self.client.query(sql).await {
+                Ok(_) => return Ok(true),
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(error.without_position()),
+            }
+            if table_columns(&self.server(), self.table).await?.is_some() {
+                return Ok(false);
+            }
+        }
+        Err(self.load.hidden_table())
     }
 
     /// Retries with types inferred from all records, if they differ from those of the sample.

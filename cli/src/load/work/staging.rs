@@ -57,6 +57,9 @@ impl Work<'_> {
                 }
                 if let Some(keyed) = self.keyed {
                     keyed.check_uploads(folder, &sending)?;
+                    if exists {
+                        keyed.check_folder(&sending).await?;
+                    }
                 }
                 self.send(&sending, exists, shown).await
             }
