@@ -1,4 +1,4 @@
-"""Refreshes of keyed tables against a model, with one slice per data file and memory for few keys at a time."""
+"""Refreshes of keyed tables against a model, with tiny slices and memory for few keys at a time."""
 
 import os
 import random
@@ -12,6 +12,7 @@ import pytest
 
 from stevedore_server import run
 from support.coordinator_cluster import Cluster
+from support.load_fixture import Loads
 
 SEED = os.environ.get("STEVEDORE_MODEL_SEED", "0")
 Sql = Callable[[str], list[tuple[Any, ...]]]
@@ -54,7 +55,7 @@ DEFINITIONS = {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, folder: Path) -> Iterator[Cluster]:
-    cluster = Cluster(tmp_path_factory.mktemp("keyed"), 1, folder, "slice_bytes = 1\n")
+    cluster = Cluster(tmp_path_factory.mktemp("keyed"), 1, folder, "slice_bytes = 3000\n")
     cluster.worker.arguments += ["--memory-budget=12MiB", "--cores=2", "--slots=1"]
     with cluster:
         yield cluster
@@ -98,6 +99,7 @@ def test_the_table_depends_only_on_the_loaded_rows(sql: Sql, folder: Path, name:
 
     count = 0
     steps = ["load", "insert", "force", "revert", "delete", "compact"]
+    batched = rng.sample(steps[1:], 3)
     for step in ["load", "load", *rng.sample(steps, len(steps)), "full"]:
         if step in ("load", "compact"):
             loaded.append(unused.pop())
@@ -116,6 +118,8 @@ def test_the_table_depends_only_on_the_loaded_rows(sql: Sql, folder: Path, name:
         elif step == "delete":
             sql("DELETE FROM c WHERE value = 2")
             changes = [change for change in changes if change.value != 2]
+        if step in batched:
+            continue
         [(inserted, _, deleted)] = sql("ALTER TABLE k REFRESH" + " FULL" * (step == "full"))
         count += inserted - deleted
         found = sorted(sql("SELECT *, coalesce(source$file, '') AS f, coalesce(source$row, 0) AS r FROM k"))
@@ -171,3 +175,21 @@ def test_verify_counts_damage_and_a_rebuild_repairs_it(sql: Sql, cluster: Cluste
     assert sql("VERIFY damaged") == [(4, 2, 2, 1)]
     sql("ALTER TABLE damaged REFRESH FULL")
     assert sql("VERIFY damaged") == [(5, 0, 0, 0)]
+
+
+def test_copied_row_groups_have_the_same_rows_and_sources_as_decoded_ones(loads: Loads) -> None:
+    rng, group = random.Random(SEED), 1 << 16
+    ids = list(range(2 * group))
+    beaten = rng.randrange(group - 1)
+    ids[beaten] += 1
+    values = [rng.choice([None, 1, 2]) for _ in ids]
+    pq.write_table(pa.table({"id": ids, "value": values}), loads.folder / "a.parquet", row_group_size=group)
+    loads.create("id BIGINT NOT NULL, value BIGINT")
+    loads.sql(loads.copy("FILE_FORMAT = (TYPE = PARQUET)"))
+    loads.sql("CREATE TABLE k FROM CHANGES t ON (id)")
+    expected = [(key, values[row], row + 1) for row, key in enumerate(ids) if row != beaten]
+    # The second group is copied, and so precedes the decoded rest of the first.
+    found = loads.sql("SELECT *, source$row FROM k WHERE source$file = 'a.parquet'")
+    assert sorted(found) == expected
+    [path] = Path(loads.server.data_dir).glob("**/k-*/data/*.parquet")
+    assert pq.read_table(path)["id"][0].as_py() == group
