@@ -33,6 +33,8 @@ pub enum Op {
     /// Refreshes the keyed tables.
     ApplyChanges,
     CompactKeyed,
+    /// Drops the pipe and all keyed tables but the first, whose CHANGE_RETENTION then seals and prunes the loads so far.
+    Seal,
     /// Validates a copy of every staged delivery, which must be a duplicate exactly if the delivery is loaded.
     SendCopies,
 

@@ -37,12 +37,12 @@ impl Driver {
             Op::EnableVersioning => site.store.enable_versioning(),
             Op::AddNoise | Op::SplitFiles | Op::SmallSlices | Op::MergeOnRead | Op::Key(_) => {}
             Op::ApplyChanges => {
-                for keying in &self.keyings {
+                for keying in self.keyed_tables() {
                     self.run_sql(&statements::refresh(keying)).await?;
                 }
             }
             Op::CompactKeyed => {
-                for keying in &self.keyings {
+                for keying in self.keyed_tables() {
                     self.run_sql(&format!("OPTIMIZE TABLE {} ALL", keying.table)).await?;
                 }
             }

@@ -8,9 +8,29 @@ use crate::model::oracle::{Check, Rule};
 use crate::model::statements;
 
 impl Driver {
+    pub(super) fn keyed_tables(&self) -> &[Keying] {
+        if self.oracle.borrow().is_sealed() { &self.keyings[..1] } else { &self.keyings[..] }
+    }
+
+    pub(super) async fn seal(&self) -> Check {
+        let [keying, others @ ..] = self.keyed_tables() else { return Ok(()) };
+        self.perform(&Op::DropPipe).await?;
+        self.settle_and_check().await?;
+        for other in others {
+            self.site.run(&format!("DROP TABLE {}", other.table)).await;
+        }
+        self.site.run(&format!("ALTER TABLE {} SET CHANGE_RETENTION = 1 MINUTE", keying.table)).await;
+        let needed = self.oracle.borrow().latest_changes(keying).len();
+        let is_pruned = async || self.site.run("SELECT id FROM t").await.len() <= needed;
+        self.site.advance_until("the superseded changes are deleted", is_pruned).await;
+        self.site.run(&format!("ALTER TABLE {} UNSET CHANGE_RETENTION", keying.table)).await;
+        let rows = self.site.run(&statements::read("t")).await;
+        self.oracle.borrow_mut().see_pruned(keying, &rows)
+    }
+
     /// Checks those that must be current after a step.
     pub(super) async fn check_keyed_tables(&self, op: &Op) -> Check {
-        for keying in &self.keyings {
+        for keying in self.keyed_tables() {
             if op.applies_changes() {
                 // Even after an interrupted refresh, the rows must match the applied offset.
                 let verified = self.verify(keying).await;

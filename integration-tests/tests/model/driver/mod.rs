@@ -111,6 +111,7 @@ impl Driver {
         match op {
             Op::During(request, held, others) => self.overlap(*request, held, others).await?,
             Op::Failing(request, refusal, op) => self.with_refusals(*request, *refusal, op).await?,
+            Op::Seal => self.seal().await?,
             Op::SendCopies => return self.check_copies().await,
             // Every step ends with that.
             Op::Poll => {}

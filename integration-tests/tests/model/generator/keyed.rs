@@ -81,7 +81,8 @@ impl Generator {
             ops.extend(self.change(change));
             ops.extend(self.refresh(refresh));
         }
-        ops.extend([Op::Consume, Op::ApplyChanges]);
+        let late = Op::Deliver("day=1/00late.csv".to_owned(), Content::Good);
+        ops.extend([Op::Seal, late, load_with(Opt::SkipChanged), Op::Consume, Op::ApplyChanges]);
         ops
     }
 

@@ -32,7 +32,8 @@ impl Oracle {
         (row["job"] != "NULL").then(|| (file.name.trim_start_matches(LOCAL), file.content.record_of(id)))
     }
 
-    fn winners(&self, keying: &Keying) -> Vec<&Row> {
+    /// Includes those that delete their key.
+    pub fn latest_changes(&self, keying: &Keying) -> Vec<&Row> {
         let mut by_key: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
         for row in self.rows.values() {
             by_key.entry(values(row, &keying.key)).or_default().push(row);
@@ -49,8 +50,26 @@ impl Oracle {
                 changes.into_iter().filter(|&row| keying.with_ties && sequence(row) == sequence(last)),
             );
         }
-        winners.retain(|row| !is_delete(keying, row));
         winners
+    }
+
+    fn winners(&self, keying: &Keying) -> Vec<&Row> {
+        self.latest_changes(keying).into_iter().filter(|row| !is_delete(keying, row)).collect()
+    }
+
+    pub fn is_sealed(&self) -> bool {
+        self.is_sealed
+    }
+
+    /// Exactly the latest changes must remain, so that a late file has the same effect as before.
+    pub fn see_pruned(&mut self, keying: &Keying, rows: &[Row]) -> Check {
+        let (found, expected) = (described(rows.iter()), described(self.latest_changes(keying).into_iter()));
+        if found != expected {
+            return Rule::RowsLost.broken(format!("CHANGE_RETENTION left {found:?} instead of {expected:?}"));
+        }
+        self.rows.retain(|_, row| rows.contains(&*row));
+        self.is_sealed = true;
+        Ok(())
     }
 
     pub fn check_keyed(&self, keying: &Keying, rows: &[Row]) -> Check {

@@ -132,6 +132,7 @@ pub struct Oracle {
     lost_histories: usize,
     /// Rows were copied by a query, so the table may not know their files.
     has_unknown_sources: bool,
+    is_sealed: bool,
     has_stream: bool,
     evolves: bool,
     is_pipe_stopped: bool,

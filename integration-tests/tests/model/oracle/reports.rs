@@ -6,8 +6,9 @@ use stevedore_integration_tests::site::Row;
 
 use super::delivery::{Delivery, Loader, State};
 use super::directories::waits_for_sibling;
+use super::table::id_of;
 use super::{Check, Oracle, Rule};
-use crate::model::content::{Content, bad_record};
+use crate::model::content::{Content, bad_record, delivery_of};
 use crate::model::operations::{Opt, Options, Route};
 
 impl Oracle {
@@ -87,7 +88,13 @@ impl Oracle {
             self.deliveries.iter().filter(|file| file.version.is_some() && !file.name.ends_with(".part"))
         {
             let status = report.iter().find(|row| row["file"] == file.name).map(|row| row["status"].as_str());
-            let counts = file.exists() || file.state == State::Loaded;
+            // A restore can return to an earlier endpoint, from which the file was loaded too.
+            let has_earlier_load = self.lost_histories > 1
+                && self
+                    .rows
+                    .values()
+                    .any(|row| delivery_of(id_of(row)) == file.number && Some(&row["job"]) != file.job());
+            let counts = (file.exists() || file.state == State::Loaded) && !has_earlier_load;
             if counts && matches!(status, None | Some("ok")) && !self.is_intact(file) {
                 return Rule::VerifyPasses
                     .broken(format!("VERIFY says {status:?}, but rows of {file} are missing"));
@@ -97,8 +104,9 @@ impl Oracle {
                 State::New | State::Removed => version.number != file.number,
                 State::Forgotten | State::Undecided => false,
             };
+            let passes = status == Some("ok") || (self.is_sealed && status == Some("sealed"));
             let is_countable = !file.is_withdrawn && !self.has_unknown_sources && self.lost_histories == 0;
-            if is_countable && self.versions(&file.name).all(is_sound) && status != Some("ok") {
+            if is_countable && self.versions(&file.name).all(is_sound) && !passes {
                 return Rule::VerifyFails.broken(format!("VERIFY says {status:?} for {file}"));
             }
         }
