@@ -141,6 +141,23 @@ def test_keys_and_ties_that_exceed_the_memory_take_several_passes(sql: Sql) -> N
     assert sql(summary) == [(31_000, 31_000, 2_000, 2)]
 
 
+def test_a_rebuild_from_ascending_keys_finds_a_repeated_key_anywhere(sql: Sql) -> None:
+    keys = sorted(random.Random(SEED).sample(range(-(10**9), 10**9), 900))
+    sql("CREATE TABLE c (id INT NOT NULL, seq INT NOT NULL) AUTO_OPTIMIZE = FALSE")
+    sql("CREATE TABLE k FROM CHANGES c ON (id) SEQUENCE BY (seq) DELETE WHEN id % 7 = 0 MAX_DELAY = 1 HOUR")
+    for part in (keys[600:], keys[:300], keys[300:600]):
+        sql(f"INSERT INTO c SELECT unnest({part}), 1")
+    # No repetition; one at each end and in the middle of another file; one within a file.
+    for newer in ([], [keys[299]], [keys[300]], [keys[700]], [10**9] * 2):
+        if newer:
+            sql("DELETE FROM c WHERE seq = 2")
+            sql(f"INSERT INTO c SELECT unnest({newer}), 2")
+        sql("ALTER TABLE k REFRESH FULL")
+        expected = dict.fromkeys(keys, 1) | dict.fromkeys(newer, 2)
+        assert sql("SELECT * FROM k ORDER BY id") == [row for row in expected.items() if row[0] % 7], newer
+        assert sql("VERIFY k")[0][1:] == (0, 0, 0)
+
+
 def test_streams_see_only_the_keys_whose_winner_changes(sql: Sql) -> None:
     sql('CREATE TABLE c ("Id" INT NOT NULL, seq INT NOT NULL, tags ARRAY(MAP(VARCHAR, INT)))')
     sql("INSERT INTO c VALUES (1, 5, []), (2, 5, []), (3, 5, [])")

@@ -64,6 +64,11 @@ impl Rules {
         [Number::File, Number::Row].map(number).into_iter().chain(listed(&self.keys)).chain(rest).collect()
     }
 
+    /// Adds whether the change is a delete.
+    pub(super) fn select_deletes(&self) -> Vec<String> {
+        self.select_keyed([self.is_delete.clone()])
+    }
+
     /// Read by [`Self::ranked`], like the next two.
     pub(super) fn select_ranked(&self) -> Vec<String> {
         self.select_keyed(self.rank().chain([self.is_delete.clone()]))

@@ -5,6 +5,7 @@
 //! exchange nothing, so the choice must never depend on the order in which rows are read.
 
 mod apply;
+mod ascending;
 mod bounds;
 mod columns;
 mod encoding;
@@ -106,7 +107,10 @@ impl<'a> Keyed<'a> {
     async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
         changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
         changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
-        let winners = self.own_rows(Tombstones::Omit).await?.winners;
+        let winners = match self.winners_if_ascending().await? {
+            Some(winners) => winners,
+            None => self.own_rows(Tombstones::Omit).await?.winners,
+        };
         let rows = self.new_rows(changes, output.target, output.table).await?;
         let (rows, winners) = self.copy_whole_groups(rows, winners, &mut output).await?;
         Ok(self.write(rows, winners, None, &mut output).await?.changes)
