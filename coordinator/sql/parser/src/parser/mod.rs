@@ -44,24 +44,38 @@ const AFTER_WITH: [(&str, &str); 5] = [
     ("INSERT", "put it before the query: INSERT INTO t WITH … SELECT …"),
 ];
 
+const MAX_STATEMENT_DEPTH: usize = 16;
+
 /// Parses one statement, whose tokens end before its `;`.
 pub(crate) fn parse_statement(text: &str, tokens: &[Token]) -> Result<Statement> {
-    let mut parser = Parser { text, tokens, pos: 0 };
-    let statement = parser.statement()?;
-    if parser.pos < parser.tokens.len() {
-        return Err(parser.expected("the end of the statement"));
-    }
-    Ok(statement)
+    Parser { text, tokens, pos: 0, depth: 0 }.whole_statement()
 }
 
 /// Parses `[database.]name` and rejects trailing tokens.
 pub(crate) fn read_object_ref(text: &str, tokens: &[Token]) -> Result<ObjectRef> {
-    let mut parser = Parser { text, tokens, pos: 0 };
+    let mut parser = Parser { text, tokens, pos: 0, depth: 0 };
     let name = parser.object_ref("the name of a table")?;
     if parser.at_end() { Ok(name) } else { Err(parser.expected("the end of the name")) }
 }
 
 impl Parser<'_> {
+    /// Parses a statement within this one, such as the COPY of a pipe.
+    fn inner_statement(&self, tokens: &[Token]) -> Result<Statement> {
+        if self.depth >= MAX_STATEMENT_DEPTH {
+            let error = Error::invalid(format!("statements are nested more than {MAX_STATEMENT_DEPTH} deep"));
+            return Err(self.at_token(error.hint("run the inner statement on its own"), tokens.first()));
+        }
+        Parser { text: self.text, tokens, pos: 0, depth: self.depth + 1 }.whole_statement()
+    }
+
+    fn whole_statement(mut self) -> Result<Statement> {
+        let statement = self.statement()?;
+        if self.pos < self.tokens.len() {
+            return Err(self.expected("the end of the statement"));
+        }
+        Ok(statement)
+    }
+
     fn statement(&mut self) -> Result<Statement> {
         let Some(first) = self.peek() else {
             return Err(Error::invalid("the statement is empty").at(1, 1));

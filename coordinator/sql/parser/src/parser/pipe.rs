@@ -6,7 +6,6 @@ use stevedore_types::file_format::OptionValue;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
-use super::parse_statement;
 use crate::ast::{
     AdoptFiles, Adopted, CopyInto, CreatePipe, GivenName, OnError, PipeFiles, PipeOption, PipeStatement,
     Statement, duration_text,
@@ -49,7 +48,7 @@ impl Parser<'_> {
                 .hint("a task can run other statements"));
         }
         self.skip_rest();
-        let copy = Parser { text: self.text, tokens, pos: 0 }.pipe_copy()?;
+        let copy = Parser { text: self.text, tokens, pos: 0, depth: self.depth }.pipe_copy()?;
         let text = text_of(self.text, tokens).to_owned();
         if text.len() > MAX_COPY_BYTES {
             let error = Error::exhausted(format!("the pipe's COPY has {} bytes", text.len()));
@@ -74,7 +73,7 @@ impl Parser<'_> {
                 self.pos += 1;
             }
         }
-        let statement = parse_statement(self.text, self.tokens)?;
+        let statement = self.inner_statement(self.tokens)?;
         if statement.parameters() > 0 {
             return Err(self.at_token(Error::invalid("a pipe's COPY cannot have parameters (?)"), first));
         }

@@ -2,7 +2,6 @@
 
 use stevedore_types::{Error, Result};
 
-use super::parse_statement;
 use crate::ast::Statement;
 use crate::lexer::{Tok, Token};
 use crate::query;
@@ -122,7 +121,7 @@ impl<'a> Parser<'a> {
         }
         self.pos += 1;
         let token = self.peek();
-        let statement = parse_statement(self.text, self.rest())?;
+        let statement = self.inner_statement(self.rest())?;
         let keeps = matches!(
             statement,
             Statement::Set { .. }

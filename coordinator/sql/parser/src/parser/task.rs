@@ -3,7 +3,6 @@
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::{Error, Result};
 
-use super::parse_statement;
 use crate::ast::{AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule};
 use crate::lexer::Tok;
 use crate::statement_text;
@@ -297,7 +296,7 @@ impl Parser<'_> {
                 let error = Error::not_supported("CREATE TASK and ALTER TASK within a task");
                 return Err(self.at_token(error, token));
             }
-            let statement = parse_statement(self.text, piece)?;
+            let statement = self.inner_statement(piece)?;
             if let (true, Statement::Transaction(_)) = (alone, &statement) {
                 let error = Error::invalid(format!(
                     "a task that contains only {} does nothing",

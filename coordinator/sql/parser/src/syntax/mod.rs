@@ -27,6 +27,8 @@ pub(crate) struct Parser<'a> {
     pub(crate) text: &'a str,
     pub(crate) tokens: &'a [Token],
     pub(crate) pos: usize,
+    /// The number of statements that enclose this one.
+    pub(crate) depth: usize,
 }
 
 /// A name as written.

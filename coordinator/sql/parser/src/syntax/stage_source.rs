@@ -8,7 +8,7 @@ use crate::lexer::Token;
 
 /// Parses `location [( NAME => value, … )]` at the start of the tokens. Also returns the number of tokens consumed.
 pub(crate) fn read_stage_source(text: &str, tokens: &[Token]) -> Result<(StageSource, usize)> {
-    let mut parser = Parser { text, tokens, pos: 0 };
+    let mut parser = Parser { text, tokens, pos: 0, depth: 0 };
     let source = parser.stage_source()?;
     Ok((source, parser.pos))
 }

@@ -55,6 +55,14 @@ fn settings_are_set_one_by_one_or_together() {
 }
 
 #[test]
+fn deeply_nested_statements_are_refused() {
+    for outer in ["SETTINGS () ", "SETTINGS () CREATE TASK t AS "] {
+        let error = refused(&(outer.repeat(1_000) + "SELECT 1"));
+        assert!(error.contains("statements are nested more than 16 deep"), "{outer}: {error}");
+    }
+}
+
+#[test]
 fn variables_are_set_from_values_and_queries() {
     for (sql, expected, rendered) in [
         ("SET VARIABLE A = 1 + 1", &["a"][..], "SELECT 1 + 1 AS \"1 + 1\""),
