@@ -17,6 +17,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/file-formats",
     "guide/iceberg-catalog",
     "guide/jobs-and-flight-sql",
+    "guide/keyed-tables",
     "guide/queries-and-preview",
     "guide/settings",
     "guide/stages",
