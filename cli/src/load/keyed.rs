@@ -330,6 +330,14 @@ impl<'a> Keyed<'a> {
         Ok(())
     }
 
+    /// Whether automatic refreshes work. They do not if it is the owner who lacks a privilege.
+    async fn is_healthy(&self) -> Result<bool> {
+        let ObjectRef { database, name } = stevedore_sql::parse_table_name(&self.table)?;
+        let healthy = vec![database.unwrap_or_else(|| "default".to_owned()), name];
+        let sql = "SELECT database, name FROM system.keyed_tables WHERE error IS NULL";
+        Ok(rows_of(&self.client.query(sql).await?)?.contains(&healthy))
+    }
+
     /// Waits until the table has all loaded changes.
     pub(super) async fn refresh(
         &self,
@@ -344,11 +352,8 @@ impl<'a> Keyed<'a> {
             result = self.client.query(&sql) => result.map_err(Error::without_position),
             () = interrupt.asked() => Err(Error::cancelled("interrupted")),
         };
-        // Other denials, such as the owner's, also stop the automatic refreshes.
-        let lacks_insert = |error: &Error| {
-            error.kind() == ErrorKind::PermissionDenied && error.message().contains("has no INSERT")
-        };
-        if result.as_ref().is_err_and(lacks_insert) {
+        let is_denied = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        if is_denied && self.is_healthy().await.unwrap_or(false) {
             print_note(&format!("table {name} refreshes by itself; waiting for that needs INSERT on it"));
             return Ok(());
         }
