@@ -354,7 +354,7 @@ impl<'a> Keyed<'a> {
         };
         let is_denied = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         if is_denied && self.is_healthy().await.unwrap_or(false) {
-            print_note(&format!("table {name} refreshes by itself; waiting for that needs INSERT on it"));
+            print_note(&format!("table {name} refreshes automatically; waiting for it needs INSERT"));
             return Ok(());
         }
         let batches = result.map_err(|error| {

@@ -375,5 +375,5 @@ def test_a_load_into_a_keyed_table_names_the_missing_privilege(server, a, b, tmp
     assert "SELECT on a keyed table" in load(1)
     assert "does not exist" not in load(1, "--key=id")
     a.sql(f"GRANT SELECT ON {a}.k TO ROLE {b}")
-    assert "refreshes by itself" in load(0)
+    assert "refreshes automatically" in load(0)
     wait_until(lambda: b.sql(f"SELECT * FROM {a}.k"))

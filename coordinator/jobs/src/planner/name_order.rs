@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 const PAGE: usize = 1_000;
 const REASON: &str = "a keyed table without SEQUENCE BY orders changes by file name";
 
-/// Checks the files that a job has claimed. The error names the file, so a pipe goes on with the others.
+/// Checks the files that a job has claimed. The error names the file, so a pipe continues with the others.
 pub(super) async fn check(replica: &Replica, job: JobId, store: &StoreIdentity) -> Result<()> {
     let view = replica.local();
     let Some(table) = jobs::job(&*view, job)?.and_then(|job| job.table) else { return Ok(()) };
