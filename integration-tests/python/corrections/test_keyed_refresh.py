@@ -94,7 +94,8 @@ def test_the_table_depends_only_on_the_loaded_rows(sql: Sql, folder: Path, name:
     def load(file: str) -> None:
         rows = random_rows()
         (directory / file).write_text("".join(",".join(map(str, row[:5])) + "\n" for row in rows))
-        sql(f"COPY INTO c FROM 'fs://{directory}/' FILES = ('{file}') FILE_FORMAT = (TYPE = CSV) FORCE = TRUE")
+        options = "FILE_FORMAT = (TYPE = CSV) FORCE = TRUE ON_CHANGE = APPEND"
+        sql(f"COPY INTO c FROM 'fs://{directory}/' FILES = ('{file}') {options}")
         changes.extend(row._replace(file=file, record=record) for record, row in enumerate(rows, 1))
 
     count = 0

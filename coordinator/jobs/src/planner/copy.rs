@@ -39,7 +39,7 @@ use super::deliveries::{self, Deliveries};
 use super::duplicates::Duplicates;
 use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
-use super::{name_order, other_routes};
+use super::{name_order, other_routes, ties};
 
 /// The limit per statement.
 const MAX_FILES: usize = 10_000_000;
@@ -81,6 +81,7 @@ pub(crate) async fn claim_files(
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
+    ties::check(&*replica.local(), job, rules)?;
     let mut notes = claim(replica, job, source, rules, fingerprint).await?;
     name_order::check(replica, job, &source.identity).await?;
     notes.extend(check_contents(replica, job, source, rules).await?);

@@ -38,5 +38,6 @@ pub mod spread;
 mod symlinks;
 #[doc(hidden)]
 pub mod table_size;
+mod ties;
 #[doc(hidden)]
 pub mod validation;
