@@ -209,7 +209,7 @@ fn check_layers(directory: &str) {
 
 #[test]
 fn modules_of_the_coordinator_import_only_those_below_them() {
-    for name in ["cluster", "tables", "jobs", "pipes", "admin"] {
+    for name in ["cluster", "tables", "jobs", "pipes", "admin", "bind"] {
         check_layers(&format!("coordinator/{name}"));
     }
 }

@@ -8,32 +8,22 @@
 
 mod access;
 mod accounts;
-mod audited;
-mod class;
-mod columns;
 mod core;
 mod delegates;
 mod dispatch;
-mod execution;
-mod external;
-mod formats;
 mod history;
 #[doc(hidden)]
 pub mod job_keys;
 mod jobs;
 mod listing;
 pub mod monitor;
-mod names;
 mod parse;
 mod query;
 mod registration;
 #[doc(hidden)]
 pub mod rest_catalog;
 mod result_columns;
-pub mod results;
 mod retries;
-mod rows;
-mod session;
 mod statement_results;
 mod statements;
 mod submit;
@@ -44,6 +34,8 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+pub use stevedore_bind::results;
+use stevedore_bind::{audited, class, columns, execution, external, formats, names, rows, session};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;

@@ -157,12 +157,12 @@ const TUNING: &[&str] = &[
 ];
 
 /// Whether a setting, in lower case, is one of these.
-pub(crate) fn only_tunes(name: &str) -> bool {
+pub fn only_tunes(name: &str) -> bool {
     TUNING.binary_search(&name).is_ok()
 }
 
 /// The note for a user who sets any of these.
-pub(crate) fn note<'a>(names: impl IntoIterator<Item = &'a String>) -> Option<String> {
+pub fn note<'a>(names: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let names: Vec<&str> = names.into_iter().map(String::as_str).filter(|name| only_tunes(name)).collect();
     let (what, does) = match names.len() {
         0 => return None,

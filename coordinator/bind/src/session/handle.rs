@@ -165,7 +165,8 @@ impl StatementHandle {
     }
 
     /// The values of `current_user()` and similar functions.
-    pub(crate) fn facts(&self) -> Session<'_> {
+    #[doc(hidden)]
+    pub fn facts(&self) -> Session<'_> {
         identity::facts(&self.user, &self.database, self.settings.get(IDENTIFY_AS))
     }
 
@@ -202,7 +203,8 @@ impl StatementHandle {
     }
 
     /// Returns a state that includes everything committed before the statement arrived. Contacts the leader once per statement.
-    pub(crate) async fn state(&self, replica: &Replica) -> Result<Arc<dyn ReadView>> {
+    #[doc(hidden)]
+    pub async fn state(&self, replica: &Replica) -> Result<Arc<dyn ReadView>> {
         // The statement may have begun its transaction since it caught up.
         if self.is_caught_up && self.transaction.is_none() {
             return Ok(replica.local());
@@ -212,7 +214,7 @@ impl StatementHandle {
 }
 
 /// The age of an id that contains the time of its creation, in milliseconds. Ids derived from keys contain none.
-pub(crate) fn age_ms(id: Uuid, clock: &dyn Clock) -> Option<i64> {
+pub fn age_ms(id: Uuid, clock: &dyn Clock) -> Option<i64> {
     let (seconds, nanos) = id.get_timestamp()?.to_unix();
     let real_ms = seconds.saturating_mul(1_000).saturating_add(u64::from(nanos / 1_000_000));
     let created_seconds = clock.to_clock_ms(i64::try_from(real_ms).ok()?) / 1_000;

@@ -5,9 +5,9 @@ use stevedore_parser::ast::{Change, GrantsFilter, MergeAction, Mutation, Unload}
 use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::results::Columns;
 
-pub(crate) const DATABASES: Columns = &[("name", Text)];
+pub const DATABASES: Columns = &[("name", Text)];
 
-pub(crate) const TABLES: Columns = &[
+pub const TABLES: Columns = &[
     ("name", Text),
     ("kind", Text),
     ("database", Text),
@@ -18,7 +18,7 @@ pub(crate) const TABLES: Columns = &[
 ];
 
 /// The columns of SHOW VIEWS and `system.views`.
-pub(crate) const VIEWS: Columns = &[
+pub const VIEWS: Columns = &[
     ("name", Text),
     ("database", Text),
     ("created_on", Timestamp),
@@ -27,25 +27,24 @@ pub(crate) const VIEWS: Columns = &[
     ("view_query", Text),
 ];
 
-pub(crate) const DESC_TABLE: Columns =
+pub const DESC_TABLE: Columns =
     &[("Field", Text), ("Type", Text), ("Null", Text), ("Default", Text), ("Extra", Text)];
-pub(crate) const SHOW_COLUMNS: Columns =
+pub const SHOW_COLUMNS: Columns =
     &[("Field", Text), ("Type", Text), ("Null", Text), ("Default", Text), ("Comment", Text)];
-pub(crate) const SHOW_CREATE: Columns = &[("Table", Text), ("Create Table", Text)];
-pub(crate) const CATALOGS: Columns = &[("Catalogs", Text)];
-pub(crate) const SHOW_CREATE_CATALOG: Columns = &[("Catalog", Text), ("Type", Text), ("Option", Text)];
-pub(crate) const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
-pub(crate) const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
+pub const SHOW_CREATE: Columns = &[("Table", Text), ("Create Table", Text)];
+pub const CATALOGS: Columns = &[("Catalogs", Text)];
+pub const SHOW_CREATE_CATALOG: Columns = &[("Catalog", Text), ("Type", Text), ("Option", Text)];
+pub const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
+pub const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
 /// The columns of SHOW CONNECTIONS.
-pub(crate) const CONNECTIONS: Columns = &[("name", Text), ("storage_type", Text), ("storage_params", Text)];
+pub const CONNECTIONS: Columns = &[("name", Text), ("storage_type", Text), ("storage_params", Text)];
 /// The columns of SHOW FILE FORMATS.
-pub(crate) const FILE_FORMATS: Columns = &[("name", Text), ("format_options", Text)];
+pub const FILE_FORMATS: Columns = &[("name", Text), ("format_options", Text)];
 /// The columns of SHOW SETTINGS.
-pub(crate) const SETTINGS: Columns =
-    &[("name", Text), ("value", Text), ("default", Text), ("description", Text)];
+pub const SETTINGS: Columns = &[("name", Text), ("value", Text), ("default", Text), ("description", Text)];
 
 /// The columns of SHOW STAGES.
-pub(crate) const STAGES: Columns = &[
+pub const STAGES: Columns = &[
     ("name", Text),
     ("stage_type", Text),
     ("storage_type", Text),
@@ -63,17 +62,17 @@ pub(crate) const STAGES: Columns = &[
 ];
 
 /// The columns of LIST.
-pub(crate) const FILES: Columns =
+pub const FILES: Columns =
     &[("name", Text), ("size", BigInt), ("md5", Text), ("last_modified", Timestamp), ("creator", Text)];
 /// The columns of REMOVE.
-pub(crate) const REMOVED: Columns = &[("name", Text)];
+pub const REMOVED: Columns = &[("name", Text)];
 /// The columns of PRESIGN; the headers are those that the request must carry, as JSON.
-pub(crate) const PRESIGNED: Columns = &[("method", Text), ("headers", Text), ("url", Text)];
+pub const PRESIGNED: Columns = &[("method", Text), ("headers", Text), ("url", Text)];
 /// The columns of SHOW VARIABLES.
-pub(crate) const VARIABLES: Columns = &[("name", Text), ("value", Text), ("type", Text)];
+pub const VARIABLES: Columns = &[("name", Text), ("value", Text), ("type", Text)];
 
 /// The columns of SHOW STREAMS and DESC STREAM.
-pub(crate) const SHOW_STREAMS: Columns = &[
+pub const SHOW_STREAMS: Columns = &[
     ("created_on", Timestamp),
     ("name", Text),
     ("database", Text),
@@ -87,7 +86,7 @@ pub(crate) const SHOW_STREAMS: Columns = &[
 ];
 
 /// The columns of SHOW WAREHOUSES.
-pub(crate) const WAREHOUSES: Columns = &[
+pub const WAREHOUSES: Columns = &[
     ("name", Text),
     ("state", Text),
     ("workers", Int),
@@ -98,7 +97,7 @@ pub(crate) const WAREHOUSES: Columns = &[
 ];
 
 /// The columns of SHOW TASKS.
-pub(crate) const TASKS: Columns = &[
+pub const TASKS: Columns = &[
     ("created_on", Timestamp),
     ("name", Text),
     ("id", UnsignedBigInt),
@@ -120,7 +119,7 @@ pub(crate) const TASKS: Columns = &[
 ];
 
 /// The columns of SHOW NOTIFICATION INTEGRATIONS.
-pub(crate) const INTEGRATIONS: Columns = &[
+pub const INTEGRATIONS: Columns = &[
     ("created_on", Timestamp),
     ("name", Text),
     ("type", Text),
@@ -130,7 +129,7 @@ pub(crate) const INTEGRATIONS: Columns = &[
 ];
 
 /// The columns of SHOW USERS.
-pub(crate) const USERS: Columns = &[
+pub const USERS: Columns = &[
     ("name", Text),
     ("hostname", Text),
     ("auth_type", Text),
@@ -140,7 +139,7 @@ pub(crate) const USERS: Columns = &[
 ];
 
 /// The columns of SHOW JOBS and `system.jobs`.
-pub(crate) const JOBS: Columns = &[
+pub const JOBS: Columns = &[
     ("id", Text),
     ("kind", Text),
     ("table_name", Text),
@@ -166,7 +165,7 @@ pub(crate) const JOBS: Columns = &[
 ];
 
 /// The columns of SHOW PROCESSLIST.
-pub(crate) const PROCESSES: Columns = &[
+pub const PROCESSES: Columns = &[
     ("id", Text),
     ("kind", Text),
     ("user", Text),
@@ -178,7 +177,7 @@ pub(crate) const PROCESSES: Columns = &[
 ];
 
 /// The columns of SHOW TOKENS.
-pub(crate) const TOKENS: Columns = &[
+pub const TOKENS: Columns = &[
     ("name", Text),
     ("user_name", Text),
     ("status", Text),
@@ -187,15 +186,15 @@ pub(crate) const TOKENS: Columns = &[
     ("created_on", Timestamp),
 ];
 /// The columns of CREATE TOKEN: the only time that the token is shown.
-pub(crate) const NEW_TOKEN: Columns =
+pub const NEW_TOKEN: Columns =
     &[("token_name", Text), ("user_name", Text), ("token_secret", Text), ("expires_at", Timestamp)];
 
 /// The columns of SHOW ROLES.
-pub(crate) const ROLES: Columns =
+pub const ROLES: Columns =
     &[("name", Text), ("inherited_roles", UnsignedBigInt), ("is_current", Boolean), ("is_default", Boolean)];
 
 /// The columns of SHOW GRANTS.
-pub(crate) const GRANTS: Columns = &[
+pub const GRANTS: Columns = &[
     ("privileges", Text),
     ("object_name", Text),
     ("object_id", UnsignedBigInt),
@@ -204,10 +203,10 @@ pub(crate) const GRANTS: Columns = &[
     ("grants", Text),
 ];
 /// The columns of SHOW GRANTS OF ROLE.
-pub(crate) const HOLDERS: Columns = &[("role", Text), ("granted_to", Text), ("grantee_name", Text)];
+pub const HOLDERS: Columns = &[("role", Text), ("granted_to", Text), ("grantee_name", Text)];
 
 /// The columns of SHOW GRANTS.
-pub(crate) fn grant_columns(shown: &GrantsFilter) -> Columns {
+pub fn grant_columns(shown: &GrantsFilter) -> Columns {
     match shown {
         GrantsFilter::Holders(_) => HOLDERS,
         GrantsFilter::Own | GrantsFilter::Of(_) | GrantsFilter::On(_) => GRANTS,
@@ -215,13 +214,12 @@ pub(crate) fn grant_columns(shown: &GrantsFilter) -> Columns {
 }
 
 /// The columns of OPTIMIZE TABLE.
-pub(crate) const OPTIMIZE_TABLE: Columns =
-    &[("action", Text), ("count", UnsignedBigInt), ("bytes", UnsignedBigInt)];
+pub const OPTIMIZE_TABLE: Columns = &[("action", Text), ("count", UnsignedBigInt), ("bytes", UnsignedBigInt)];
 /// The column of INSERT.
-pub(crate) const INSERT: Columns = &[("number of rows inserted", UnsignedBigInt)];
+pub const INSERT: Columns = &[("number of rows inserted", UnsignedBigInt)];
 
 /// The columns of COPY INTO a table.
-pub(crate) const COPY_INTO: Columns = &[
+pub const COPY_INTO: Columns = &[
     ("File", Text),
     ("Rows_loaded", Int),
     ("Errors_seen", Int),
@@ -229,7 +227,7 @@ pub(crate) const COPY_INTO: Columns = &[
     ("First_error_line", Int),
 ];
 
-pub(crate) const REVERT: Columns = &[
+pub const REVERT: Columns = &[
     ("file", Text),
     ("rows_deleted", BigInt),
     ("rows_updated", BigInt),
@@ -237,7 +235,7 @@ pub(crate) const REVERT: Columns = &[
     ("rejects_deleted", BigInt),
 ];
 
-pub(crate) const VERIFY: Columns = &[
+pub const VERIFY: Columns = &[
     ("file", Text),
     ("status", Text),
     ("rows_loaded", BigInt),
@@ -245,23 +243,21 @@ pub(crate) const VERIFY: Columns = &[
     ("rows_in_table", BigInt),
 ];
 
-pub(crate) const VERIFY_KEYED: Columns =
+pub const VERIFY_KEYED: Columns =
     &[("rows", BigInt), ("missing", BigInt), ("extra", BigInt), ("different", BigInt)];
-pub(crate) const REFRESH: Columns =
-    &[("rows_inserted", BigInt), ("rows_updated", BigInt), ("rows_deleted", BigInt)];
+pub const REFRESH: Columns = &[("rows_inserted", BigInt), ("rows_updated", BigInt), ("rows_deleted", BigInt)];
 
 /// The columns of EXPLAIN COPY INTO.
-pub(crate) const EXPLAIN_COPY: Columns =
+pub const EXPLAIN_COPY: Columns =
     &[("section", Text), ("name", Text), ("status", Text), ("number", BigInt), ("detail", Text)];
 /// The columns of COPY INTO a location.
-pub(crate) const UNLOADED: Columns =
+pub const UNLOADED: Columns =
     &[("rows_unloaded", UnsignedBigInt), ("input_bytes", UnsignedBigInt), ("output_bytes", UnsignedBigInt)];
 /// The columns of COPY INTO a location with DETAILED_OUTPUT.
-pub(crate) const UNLOADED_FILES: Columns =
-    &[("file_name", Text), ("file_size", BigInt), ("row_count", BigInt)];
+pub const UNLOADED_FILES: Columns = &[("file_name", Text), ("file_size", BigInt), ("row_count", BigInt)];
 
 /// The columns of COPY INTO a location.
-pub(crate) fn unload_columns(unload: &Unload) -> Columns {
+pub fn unload_columns(unload: &Unload) -> Columns {
     if unload.detailed_output { UNLOADED_FILES } else { UNLOADED }
 }
 
@@ -271,10 +267,10 @@ macro_rules! counts {
     };
 }
 
-pub(crate) const REPLACE: Columns = counts!("inserted", "deleted");
+pub const REPLACE: Columns = counts!("inserted", "deleted");
 
 /// Whether a statement can insert, update and delete rows. Its result has one column per possible action, in this order.
-pub(crate) fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
+pub fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
     let clauses = match &mutation.change {
         Change::Delete { .. } => return [false, false, true],
         Change::Update { .. } => return [false, true, false],
@@ -287,7 +283,7 @@ pub(crate) fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
     [inserts, updates, deletes]
 }
 
-pub(crate) fn mutation_columns(mutation: &Mutation) -> Columns {
+pub fn mutation_columns(mutation: &Mutation) -> Columns {
     match mutation_actions(mutation) {
         [true, true, true] => counts!("inserted", "updated", "deleted"),
         [true, true, false] => counts!("inserted", "updated"),

@@ -9,7 +9,7 @@ use crate::execution::Execution;
 use crate::session::handle::{NO_SESSION, StatementHandle};
 
 /// The user name for audit records; `None` without accounts, and for tasks that a role owns.
-pub(crate) fn user_of(who: &Identity) -> Option<&str> {
+pub fn user_of(who: &Identity) -> Option<&str> {
     match &who.principal {
         Principal::User(name) | Principal::Owner(Grantee::User(name)) => Some(name),
         Principal::Owner(Grantee::Role(_)) | Principal::Nobody => None,
@@ -30,7 +30,7 @@ fn session_of(handle: &StatementHandle) -> Option<String> {
 }
 
 /// Begins the entry of a statement that is being requested now.
-pub(crate) fn begin_entry(audit: &AuditLog, handle: &StatementHandle) -> Entry {
+pub fn begin_entry(audit: &AuditLog, handle: &StatementHandle) -> Entry {
     let mut entry = audit.begin(user_of(&handle.who));
     entry.role(handle.who.roles.current.as_deref());
     if let Some(session) = session_of(handle) {
@@ -41,7 +41,7 @@ pub(crate) fn begin_entry(audit: &AuditLog, handle: &StatementHandle) -> Entry {
 }
 
 /// Ends the entry of an executed statement, either now or after its last row.
-pub(crate) fn ended(entry: Entry, execution: Execution, is_read: bool) -> Execution {
+pub fn ended(entry: Entry, execution: Execution, is_read: bool) -> Execution {
     if !is_read {
         entry.done();
         return execution;

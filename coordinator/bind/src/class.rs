@@ -17,22 +17,22 @@ use crate::columns::statements::{
 use crate::results::Columns;
 
 /// EXPLAIN's flags: ANALYZE, VERBOSE.
-pub(crate) type Explain = Option<(bool, bool)>;
+pub type Explain = Option<(bool, bool)>;
 
 /// The classification of a statement.
 #[derive(Debug, Clone)]
-pub(crate) struct Class<'a> {
+pub struct Class<'a> {
     /// What it returns.
-    pub(crate) result_kind: ResultKind<'a>,
+    pub result_kind: ResultKind<'a>,
     /// Whether it runs as a job, whose id is the handle's.
-    pub(crate) is_job: bool,
+    pub is_job: bool,
     /// How it interacts with transactions.
-    pub(crate) joins: Joins,
+    pub joins: Joins,
 }
 
 /// What a statement returns.
 #[derive(Debug, Clone)]
-pub(crate) enum ResultKind<'a> {
+pub enum ResultKind<'a> {
     Nothing,
     /// Rows with these columns; it changes nothing.
     Rows(Columns),
@@ -50,7 +50,7 @@ pub(crate) enum ResultKind<'a> {
 
 /// How a statement interacts with transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Joins {
+pub enum Joins {
     /// It takes effect immediately and cannot be rolled back.
     Never,
     /// It may run in a transaction, and accesses no table.
@@ -80,7 +80,7 @@ fn reading(result_kind: ResultKind<'_>) -> Class<'_> {
 
 impl<'a> Class<'a> {
     /// Whether the statement's result is recorded for its retries: it changes something, and may do so without a job.
-    pub(crate) fn has_recorded_result(statement: &Statement) -> bool {
+    pub fn has_recorded_result(statement: &Statement) -> bool {
         match statement {
             // CREATE TABLE AS has no job if the table exists.
             Statement::CreateTable(_) | Statement::ConsumeStream { .. } | Statement::Kill { .. } => true,
@@ -95,7 +95,7 @@ impl<'a> Class<'a> {
     }
 
     /// Classifies a statement.
-    pub(crate) fn of(statement: &'a Statement) -> Self {
+    pub fn of(statement: &'a Statement) -> Self {
         match statement {
             Statement::Query(query) => reading(ResultKind::Query(query, None)),
             Statement::Explain { query, analyze, verbose } => {

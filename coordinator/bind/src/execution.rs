@@ -52,7 +52,8 @@ pub struct Execution {
 
 impl Execution {
     /// No rows.
-    pub(crate) fn nothing() -> Self {
+    #[doc(hidden)]
+    pub fn nothing() -> Self {
         Self {
             schema: Arc::new(Schema::empty()),
             batches: futures::stream::empty().boxed(),
@@ -62,7 +63,8 @@ impl Execution {
     }
 
     /// A result with rows that are already computed.
-    pub(crate) fn rows(columns: Columns, rows: &[Vec<Value>]) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn rows(columns: Columns, rows: &[Vec<Value>]) -> Result<Self> {
         let batch = batch_of(columns, rows)?;
         Ok(Self {
             schema: schema_of(columns),
@@ -73,11 +75,13 @@ impl Execution {
     }
 
     /// A result with no rows and a session change.
-    pub(crate) fn changing(change: SessionChange) -> Self {
+    #[doc(hidden)]
+    pub fn changing(change: SessionChange) -> Self {
         Self { session_change: Some(change), ..Self::nothing() }
     }
 
-    pub(crate) fn with_affected(mut self, affected: i64) -> Self {
+    #[doc(hidden)]
+    pub fn with_affected(mut self, affected: i64) -> Self {
         self.affected = Some(affected);
         self
     }

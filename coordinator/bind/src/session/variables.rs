@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result};
 use crate::results::Value;
 
 /// Renders a value as a constant expression.
-pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
+pub fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
     if array.is_null(0) {
         return Ok("NULL".to_owned());
     }
@@ -64,7 +64,7 @@ fn type_of(literal: &str) -> String {
 }
 
 /// The rows of SHOW VARIABLES.
-pub(crate) fn rows(variables: &Variables) -> impl Iterator<Item = Vec<Value>> {
+pub fn rows(variables: &Variables) -> impl Iterator<Item = Vec<Value>> {
     variables
         .iter()
         .map(|(name, value)| vec![name.as_str().into(), value.as_str().into(), type_of(value).into()])

@@ -10,7 +10,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs, OptionValue};
 use stevedore_types::{Error, Result};
 
-pub(crate) fn no_file_format(name: &str) -> Error {
+pub fn no_file_format(name: &str) -> Error {
     Error::not_found(format!("file format '{name}' does not exist"))
         .diagnosed(Code::MISSING_FILE_FORMAT)
         .about(name)
@@ -18,7 +18,7 @@ pub(crate) fn no_file_format(name: &str) -> Error {
 }
 
 /// A format by name, built in or created.
-pub(crate) fn named_format(view: &dyn ReadView, name: &str) -> Result<FileFormat> {
+pub fn named_format(view: &dyn ReadView, name: &str) -> Result<FileFormat> {
     if let Some(created) = catalog::file_format(view, name)? {
         return Ok(created.format);
     }
@@ -28,7 +28,7 @@ pub(crate) fn named_format(view: &dyn ReadView, name: &str) -> Result<FileFormat
 }
 
 /// Resolves the file format: the statement's, else the stage's, else Parquet.
-pub(crate) fn resolve_format(
+pub fn resolve_format(
     view: &dyn ReadView,
     statement: Option<&FileFormatRef>,
     stage: Option<&Stage>,
@@ -43,7 +43,7 @@ pub(crate) fn resolve_format(
 }
 
 /// The format that the statement or the stage declares; `None` if neither does, so that it must be detected.
-pub(crate) fn declared_format(
+pub fn declared_format(
     view: &dyn ReadView,
     statement: Option<&FileFormatRef>,
     stage: Option<&Stage>,
@@ -53,7 +53,7 @@ pub(crate) fn declared_format(
 }
 
 /// Rejects options that some coordinator does not support yet, because it would ignore them.
-pub(crate) fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result<()> {
+pub fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result<()> {
     let new = [
         ("LOSSLESS", 1, options.lossless()),
         ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
@@ -72,7 +72,7 @@ pub(crate) fn require_known_options(replica: &Replica, options: &CopyOptions) ->
 }
 
 /// Applies MATCH_BY_COLUMN_NAME to the format of a COPY.
-pub(crate) fn with_name_matching(mut format: FileFormat, options: &CopyOptions) -> Result<FileFormat> {
+pub fn with_name_matching(mut format: FileFormat, options: &CopyOptions) -> Result<FileFormat> {
     if options.match_by_column_name.is_none() {
         return Ok(format);
     }
@@ -95,7 +95,7 @@ pub(crate) fn with_name_matching(mut format: FileFormat, options: &CopyOptions) 
 }
 
 /// The warnings about a statement's format and copy options that have no effect.
-pub(crate) fn option_warnings(statement: &Statement) -> Vec<String> {
+pub fn option_warnings(statement: &Statement) -> Vec<String> {
     let of_format = |format: &Option<FileFormatRef>| match format {
         Some(FileFormatRef::Inline(format)) => format.warnings.clone(),
         _ => Vec::new(),
@@ -128,14 +128,14 @@ pub(crate) fn option_warnings(statement: &Statement) -> Vec<String> {
 const COPY_OPTIONS_JSON: &str = "json";
 
 /// COPY_OPTIONS as stored in the state: a single JSON string, so that nothing is lost in conversion.
-pub(crate) fn option_pairs(options: &CopyOptions) -> Vec<(String, OptionValue)> {
+pub fn option_pairs(options: &CopyOptions) -> Vec<(String, OptionValue)> {
     // Serializing a struct of optional plain values cannot fail.
     let json = serde_json::to_string(options).unwrap_or_default();
     vec![(COPY_OPTIONS_JSON.to_owned(), OptionValue::Text(json))]
 }
 
 /// The inverse of [`option_pairs`].
-pub(crate) fn copy_options_of(pairs: &[(String, OptionValue)]) -> Result<CopyOptions> {
+pub fn copy_options_of(pairs: &[(String, OptionValue)]) -> Result<CopyOptions> {
     match pairs.iter().find(|(name, _)| name == COPY_OPTIONS_JSON) {
         Some((_, OptionValue::Text(json))) => serde_json::from_str(json)
             .map_err(|e| Error::internal(format!("the copy options of a stage cannot be read: {e}"))),

@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result, scan_optimizations};
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
 
-pub(crate) struct Setting {
+pub struct Setting {
     pub name: &'static str,
     pub default: &'static str,
     pub description: &'static str,
@@ -18,7 +18,7 @@ pub(crate) struct Setting {
 }
 
 /// All settings, by name.
-pub(crate) const SETTINGS: &[Setting] = &[
+pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "numeric_cast_option",
         default: "rounding",
@@ -100,7 +100,7 @@ const TRANSACTION_IDLE_TIMEOUT: &str = "transaction_idle_timeout";
 pub const DEFAULT_IDLE_SECONDS: i64 = 600;
 
 /// How long a transaction that begins with these settings may be idle, in milliseconds.
-pub(crate) fn idle_limit_ms(settings: &BTreeMap<String, String>) -> i64 {
+pub fn idle_limit_ms(settings: &BTreeMap<String, String>) -> i64 {
     let seconds = settings.get(TRANSACTION_IDLE_TIMEOUT).and_then(|value| value.parse::<i64>().ok());
     seconds.unwrap_or(DEFAULT_IDLE_SECONDS).saturating_mul(1_000)
 }
@@ -109,7 +109,7 @@ pub(crate) fn idle_limit_ms(settings: &BTreeMap<String, String>) -> i64 {
 ///
 /// # Errors
 /// Invalid input, if the name is not valid.
-pub(crate) fn group_of(settings: &BTreeMap<String, String>) -> Result<WorkerGroup> {
+pub fn group_of(settings: &BTreeMap<String, String>) -> Result<WorkerGroup> {
     settings.get(WAREHOUSE).map_or_else(|| Ok(WorkerGroup::default()), |name| WorkerGroup::parse(name))
 }
 
@@ -118,12 +118,12 @@ fn one_of(value: &str, allowed: &[&str]) -> std::result::Result<(), String> {
 }
 
 /// Whether the setting exists and has an effect.
-pub(crate) fn is_known(name: &str) -> bool {
+pub fn is_known(name: &str) -> bool {
     SETTINGS.iter().any(|setting| setting.name == name)
 }
 
 /// Checks that a session may set this value; `None` resets to the default. Databend tuning settings accept any value.
-pub(crate) fn check(name: &str, value: Option<&str>) -> Result<()> {
+pub fn check(name: &str, value: Option<&str>) -> Result<()> {
     if only_tunes(name) {
         return Ok(());
     }

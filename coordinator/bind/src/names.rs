@@ -19,12 +19,12 @@ use crate::columns::system::{columns_of, is_virtual_database};
 use crate::session::handle::StatementHandle;
 
 /// Database and name of a reference.
-pub(crate) fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
+pub fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String, String) {
     (table.database.clone().unwrap_or_else(|| handle.database.clone()), table.name.clone())
 }
 
 /// A reference with its database.
-pub(crate) fn full_name(handle: &StatementHandle, table: &ObjectRef) -> ObjectRef {
+pub fn full_name(handle: &StatementHandle, table: &ObjectRef) -> ObjectRef {
     let (database, name) = qualified(handle, table);
     ObjectRef { database: Some(database), name }
 }
@@ -33,7 +33,7 @@ pub(crate) fn full_name(handle: &StatementHandle, table: &ObjectRef) -> ObjectRe
 ///
 /// # Errors
 /// Not found; unsupported for an external catalog; storage.
-pub(crate) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
+pub fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
     if is_virtual_database(name) || catalog::database(view, name)?.is_some() {
         return Ok(());
     }
@@ -49,7 +49,7 @@ pub(crate) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
     }
 }
 
-pub(crate) fn no_database(name: &str) -> Error {
+pub fn no_database(name: &str) -> Error {
     Error::not_found(format!("database '{name}' does not exist"))
         .diagnosed(Code::MISSING_DATABASE)
         .about(name)
@@ -60,11 +60,7 @@ pub(crate) fn no_database(name: &str) -> Error {
 ///
 /// # Errors
 /// Not found; invalid input, for a view or a stream; storage.
-pub(crate) fn existing_table(
-    view: &dyn ReadView,
-    handle: &StatementHandle,
-    table: &ObjectRef,
-) -> Result<Table> {
+pub fn existing_table(view: &dyn ReadView, handle: &StatementHandle, table: &ObjectRef) -> Result<Table> {
     let (database, name) = qualified(handle, table);
     if is_virtual_database(&database) {
         columns_of(&database, &name)?;
@@ -96,7 +92,7 @@ pub(crate) fn existing_table(
 }
 
 /// The view with this name, if there is one.
-pub(crate) fn view_of_name(
+pub fn view_of_name(
     state: &dyn ReadView,
     handle: &StatementHandle,
     name: &ObjectRef,
@@ -116,7 +112,7 @@ pub fn stream_of_name(
 }
 
 /// A stream that must exist, and the name of its database.
-pub(crate) fn require_stream(
+pub fn require_stream(
     view: &dyn ReadView,
     handle: &StatementHandle,
     stream: &ObjectRef,
@@ -132,7 +128,7 @@ pub(crate) fn require_stream(
 }
 
 /// Resolves the columns named in a statement against the table. Returns all columns if none are named.
-pub(crate) fn target_columns<'a>(
+pub fn target_columns<'a>(
     schema: &'a TableSchema,
     names: Option<&[String]>,
     table: &ast::ObjectRef,
@@ -158,7 +154,7 @@ pub(crate) fn target_columns<'a>(
     Ok(columns)
 }
 
-pub(crate) fn require_integration(view: &dyn ReadView, name: &str) -> Result<NotificationIntegration> {
+pub fn require_integration(view: &dyn ReadView, name: &str) -> Result<NotificationIntegration> {
     tasks::integration(view, name)?.ok_or_else(|| {
         Error::not_found(format!("notification integration '{name}' does not exist"))
             .about(name)
@@ -167,7 +163,7 @@ pub(crate) fn require_integration(view: &dyn ReadView, name: &str) -> Result<Not
 }
 
 /// The user or role that an account statement names.
-pub(crate) fn grantee_of(grantee: &ast::Grantee) -> Grantee {
+pub fn grantee_of(grantee: &ast::Grantee) -> Grantee {
     match grantee {
         ast::Grantee::Role(name) => Grantee::Role(name.clone()),
         ast::Grantee::User(name) => Grantee::User(name.clone()),
@@ -175,7 +171,7 @@ pub(crate) fn grantee_of(grantee: &ast::Grantee) -> Grantee {
 }
 
 /// The location that the argument of a table function names.
-pub(crate) fn location_of(text: &str, connection: Option<String>) -> Result<LocationRef> {
+pub fn location_of(text: &str, connection: Option<String>) -> Result<LocationRef> {
     let Some(stage) = text.strip_prefix('@') else {
         let storage_type = StorageType::of_uri(text)?;
         let connection = connection.map(|name| ConnectionRef::Named { name, storage_type });
@@ -197,7 +193,7 @@ pub(crate) fn location_of(text: &str, connection: Option<String>) -> Result<Loca
 }
 
 /// IF NOT EXISTS, OR REPLACE.
-pub(crate) fn mode_flags(mode: CreateMode) -> (bool, bool) {
+pub fn mode_flags(mode: CreateMode) -> (bool, bool) {
     (mode == CreateMode::IfNotExists, mode == CreateMode::OrReplace)
 }
 

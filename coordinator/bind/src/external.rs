@@ -30,10 +30,10 @@ const DOUBT_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A table of any catalog.
-pub(crate) struct ResolvedTable {
+pub struct ResolvedTable {
     /// That of an external table describes its current version, and has id 0 until the table is first loaded.
     record: Table,
-    pub(crate) external: Option<ExternalTable>,
+    pub external: Option<ExternalTable>,
 }
 
 impl Deref for ResolvedTable {
@@ -45,7 +45,7 @@ impl Deref for ResolvedTable {
 }
 
 impl ResolvedTable {
-    pub(crate) fn external(view: &dyn ReadView, table: ExternalTable) -> Result<Self> {
+    pub fn external(view: &dyn ReadView, table: ExternalTable) -> Result<Self> {
         let metadata = table.metadata();
         let link = external_catalogs::link_by_uuid(view, metadata.uuid())?;
         let known = link.map(|link| catalog::table_by_id(view, link.table)).transpose()?.flatten();
@@ -61,13 +61,13 @@ impl ResolvedTable {
         Ok(Self { record, external: Some(table) })
     }
 
-    pub(crate) fn into_record(self) -> Table {
+    pub fn into_record(self) -> Table {
         self.record
     }
 }
 
 /// Returns `None` for a name in the cluster's own catalog.
-pub(crate) fn external_name(
+pub fn external_name(
     view: &dyn ReadView,
     handle: &StatementHandle,
     name: &ObjectRef,
@@ -82,17 +82,17 @@ pub(crate) fn external_name(
 }
 
 /// Finds tables and their metadata, in the built-in catalog and in external ones.
-pub(crate) struct TableResolver {
-    pub(crate) context: Context,
+pub struct TableResolver {
+    pub context: Context,
 }
 
 impl TableResolver {
-    pub(crate) fn catalog_client(&self, name: &str) -> Result<Arc<RestClient>> {
+    pub fn catalog_client(&self, name: &str) -> Result<Arc<RestClient>> {
         external::client(&self.context.stores, &*self.context.replica.local(), name)
     }
 
     /// Checks that a database of an external catalog exists.
-    pub(crate) async fn require_external_database(&self, catalog: &str, database: &str) -> Result<()> {
+    pub async fn require_external_database(&self, catalog: &str, database: &str) -> Result<()> {
         if self.catalog_client(catalog)?.has_database(database).await? {
             return Ok(());
         }
@@ -103,7 +103,7 @@ impl TableResolver {
     }
 
     /// Returns `None` for a name in the cluster's own catalog.
-    pub(crate) async fn external_table(
+    pub async fn external_table(
         &self,
         view: &dyn ReadView,
         handle: &StatementHandle,
@@ -118,7 +118,7 @@ impl TableResolver {
         ExternalTable::load(self.catalog_client(&name.catalog)?, name).await.map(Some)
     }
 
-    pub(crate) async fn resolve_table(
+    pub async fn resolve_table(
         &self,
         view: &dyn ReadView,
         handle: &StatementHandle,
@@ -130,14 +130,14 @@ impl TableResolver {
         }
     }
 
-    pub(crate) async fn metadata_of(&self, table: &ResolvedTable) -> Result<TableMetadataRef> {
+    pub async fn metadata_of(&self, table: &ResolvedTable) -> Result<TableMetadataRef> {
         match &table.external {
             Some(external) => Ok(external.metadata().clone()),
             None => self.context.committer.load(&table.metadata_location).await,
         }
     }
 
-    pub(crate) async fn schema_of(&self, table: &ResolvedTable) -> Result<TableSchema> {
+    pub async fn schema_of(&self, table: &ResolvedTable) -> Result<TableSchema> {
         match &table.external {
             Some(external) => TableSchema::from_metadata(external.metadata())
                 .map_err(|error| error.context(format!("table '{}'", external.name))),
@@ -146,7 +146,7 @@ impl TableResolver {
     }
 
     /// Gives an external table a ledger under its current name. Also returns the cluster's writer id.
-    pub(crate) async fn link(&self, table: &ExternalTable) -> Result<(Link, Uuid)> {
+    pub async fn link(&self, table: &ExternalTable) -> Result<(Link, Uuid)> {
         let (uuid, name) = (table.metadata().uuid(), table.name.clone());
         let mut link = external_catalogs::link_by_uuid(&*self.context.replica.local(), uuid)?;
         if link.as_ref().is_none_or(|link| link.name != name) {
@@ -159,7 +159,7 @@ impl TableResolver {
 
     /// The record for a job that adds rows to the table. What would make the commit to an external table fail is reported
     /// here, before any file is read.
-    pub(crate) async fn open_for_load(&self, table: ResolvedTable) -> Result<Table> {
+    pub async fn open_for_load(&self, table: ResolvedTable) -> Result<Table> {
         let Some(external) = table.external else { return Ok(table.record) };
         external.check_writable()?;
         for uri in [external.location(), &external.data_location()] {
@@ -183,7 +183,7 @@ impl TableResolver {
         Ok(record)
     }
 
-    pub(crate) async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
+    pub async fn schema_of_table(&self, table: &Table) -> Result<TableSchema> {
         TableSchema::from_metadata(&*self.context.committer.head(&table.metadata_location).await?)
     }
 }

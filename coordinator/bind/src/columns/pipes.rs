@@ -4,7 +4,7 @@ use crate::results::ColumnKind::{Boolean, Text, Timestamp, UnsignedBigInt};
 use crate::results::Columns;
 
 /// The columns of SHOW PIPES, DESC PIPE and `system.pipes`.
-pub(crate) const PIPES: Columns = &[
+pub const PIPES: Columns = &[
     ("name", Text),
     ("state", Text),
     ("state_reason", Text),
@@ -47,7 +47,7 @@ pub(crate) const PIPES: Columns = &[
     ("last_warning_on", Timestamp),
 ];
 
-pub(crate) const PIPE_FILES: Columns = &[
+pub const PIPE_FILES: Columns = &[
     ("pipe", Text),
     ("file", Text),
     ("state", Text),
@@ -60,8 +60,8 @@ pub(crate) const PIPE_FILES: Columns = &[
     ("next_attempt_on", Timestamp),
 ];
 
-pub(crate) const PIPE_STATUS: Columns = &[("status", Text)];
-pub(crate) const FILES_ADOPTED: Columns = &[("files_marked", UnsignedBigInt)];
+pub const PIPE_STATUS: Columns = &[("status", Text)];
+pub const FILES_ADOPTED: Columns = &[("files_marked", UnsignedBigInt)];
 
 /// The columns of REFRESH and RETRY.
-pub(crate) const FILES_QUEUED: Columns = &[("files_queued", UnsignedBigInt)];
+pub const FILES_QUEUED: Columns = &[("files_queued", UnsignedBigInt)];

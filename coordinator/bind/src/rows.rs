@@ -10,13 +10,13 @@ use crate::execution::Execution;
 use crate::results::{Columns, Value, batch_of, schema_of};
 
 /// Limits on the rows that one statement may read and on their text in bytes. The result is sent in one message.
-pub(crate) const MAX_ROWS: usize = 100_000;
-pub(crate) const MAX_BYTES: usize = 24 << 20;
+pub const MAX_ROWS: usize = 100_000;
+pub const MAX_BYTES: usize = 24 << 20;
 /// The number of rows per batch, and of entries read from the state at a time.
-pub(crate) const PAGE: usize = 1_000;
+pub const PAGE: usize = 1_000;
 
 /// A system table that may exceed these limits, and is therefore read in pages.
-pub(crate) trait PagedScan: Send {
+pub trait PagedScan: Send {
     /// The table's name and the advice in the error for a query that needs too many rows.
     const NAME: &str;
     const HINT: &str;
@@ -32,7 +32,7 @@ pub(crate) trait PagedScan: Send {
 }
 
 /// Collects rows into batches, up to a limit.
-pub(crate) struct RowBuffer {
+pub struct RowBuffer {
     columns: Columns,
     batches: Vec<RecordBatch>,
     rows: Vec<Vec<Value>>,
@@ -42,12 +42,12 @@ pub(crate) struct RowBuffer {
 }
 
 impl RowBuffer {
-    pub(crate) fn new(columns: Columns, max_rows: usize) -> Self {
+    pub fn new(columns: Columns, max_rows: usize) -> Self {
         Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, max_rows }
     }
 
     /// Returns false if the limit is reached.
-    pub(crate) fn push(&mut self, row: Vec<Value>) -> Result<bool> {
+    pub fn push(&mut self, row: Vec<Value>) -> Result<bool> {
         let text = |value: &Value| if let Value::Text(text) = value { text.len() } else { 8 };
         self.bytes += row.iter().map(text).sum::<usize>();
         if self.count >= self.max_rows || self.bytes > MAX_BYTES {
@@ -61,7 +61,7 @@ impl RowBuffer {
         Ok(true)
     }
 
-    pub(crate) fn finish(mut self) -> Result<Vec<RecordBatch>> {
+    pub fn finish(mut self) -> Result<Vec<RecordBatch>> {
         if !self.rows.is_empty() || self.batches.is_empty() {
             self.batches.push(batch_of(self.columns, &self.rows)?);
         }
@@ -71,10 +71,8 @@ impl RowBuffer {
 
 impl Execution {
     /// A result that is too large for one message. Batches are built as the client reads them.
-    pub(crate) fn streamed(
-        columns: Columns,
-        rows: impl Iterator<Item = Vec<Value>> + Send + 'static,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn streamed(columns: Columns, rows: impl Iterator<Item = Vec<Value>> + Send + 'static) -> Self {
         let batches = futures::stream::iter(rows).chunks(PAGE).map(move |rows| batch_of(columns, &rows));
         Self { schema: schema_of(columns), batches: batches.boxed(), affected: None, session_change: None }
     }

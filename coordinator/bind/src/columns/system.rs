@@ -9,9 +9,9 @@ use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, Unsigned
 use crate::results::{ColumnKind, Columns};
 
 /// Databases that are not in the catalog.
-pub(crate) const VIRTUAL_DATABASES: [&str; 2] = ["information_schema", "system"];
+pub const VIRTUAL_DATABASES: [&str; 2] = ["information_schema", "system"];
 
-pub(crate) fn is_virtual_database(name: &str) -> bool {
+pub fn is_virtual_database(name: &str) -> bool {
     VIRTUAL_DATABASES.contains(&name)
 }
 
@@ -57,7 +57,7 @@ const COLUMNS: Columns = &[
     ("type", Text),
 ];
 
-pub(crate) const SCHEMATA: Columns = &[
+pub const SCHEMATA: Columns = &[
     ("catalog_name", Text),
     ("schema_name", Text),
     ("schema_owner", Text),
@@ -127,7 +127,7 @@ const WORKERS: Columns = &[
 ];
 
 /// The columns of `system.audit_log`.
-pub(crate) const AUDIT_LOG: Columns = &[
+pub const AUDIT_LOG: Columns = &[
     ("time", Timestamp),
     ("coordinator", Text),
     ("user", Text),
@@ -157,7 +157,7 @@ const MEMBERS: Columns = &[
 ];
 
 /// The columns of `system.load_history`.
-pub(crate) const LOAD_HISTORY: Columns = &[
+pub const LOAD_HISTORY: Columns = &[
     ("database", Text),
     ("table_name", Text),
     ("file_name", Text),
@@ -174,7 +174,7 @@ pub(crate) const LOAD_HISTORY: Columns = &[
     ("snapshot_id", BigInt),
 ];
 
-pub(crate) const LOAD_WARNINGS: Columns = &[
+pub const LOAD_WARNINGS: Columns = &[
     ("time", Timestamp),
     ("database", Text),
     ("table", Text),
@@ -208,7 +208,7 @@ const STREAMS: Columns = &[
 ];
 
 /// The columns of `system.table_health`.
-pub(crate) const HEALTH: Columns = &[
+pub const HEALTH: Columns = &[
     ("database", Text),
     ("table_name", Text),
     ("files", UnsignedBigInt),
@@ -223,7 +223,7 @@ pub(crate) const HEALTH: Columns = &[
 ];
 
 /// The columns of TASK_HISTORY.
-pub(crate) const TASK_HISTORY: Columns = &[
+pub const TASK_HISTORY: Columns = &[
     ("name", Text),
     ("id", UnsignedBigInt),
     ("owner", Text),
@@ -261,7 +261,7 @@ const TRANSACTIONS: Columns = &[
 ];
 
 /// All virtual tables, by database and name.
-pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
+pub const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("information_schema", "columns", INFORMATION_COLUMNS),
     ("information_schema", "keywords", &[("keywords", Text)]),
     ("information_schema", "schemata", SCHEMATA),
@@ -320,7 +320,7 @@ const KEYED_TABLES: Columns = &[
 ];
 
 /// The columns of `copy_history`.
-pub(crate) const COPY_HISTORY: Columns = &[
+pub const COPY_HISTORY: Columns = &[
     ("file_name", Text),
     ("content_length", UnsignedBigInt),
     ("last_modified", Timestamp),
@@ -335,7 +335,7 @@ pub(crate) const COPY_HISTORY: Columns = &[
 ];
 
 /// The columns of `system.snapshots`.
-pub(crate) const SNAPSHOTS: Columns = &[
+pub const SNAPSHOTS: Columns = &[
     ("snapshot_id", Text),
     ("previous_snapshot_id", Text),
     ("timestamp", Timestamp),
@@ -353,13 +353,13 @@ pub(crate) const SNAPSHOTS: Columns = &[
 ];
 
 /// The columns of `stream_status('s')`.
-pub(crate) const STATUS: Columns = &[("has_data", Boolean)];
+pub const STATUS: Columns = &[("has_data", Boolean)];
 
 /// The columns of a virtual table.
 ///
 /// # Errors
 /// Not found.
-pub(crate) fn columns_of(database: &str, name: &str) -> Result<Columns> {
+pub fn columns_of(database: &str, name: &str) -> Result<Columns> {
     VIRTUAL_TABLES
         .iter()
         .find(|(of, known, _)| *of == database && *known == name)
@@ -373,7 +373,7 @@ pub(crate) fn columns_of(database: &str, name: &str) -> Result<Columns> {
 }
 
 /// The name of a column's type.
-pub(crate) fn type_name(kind: ColumnKind) -> &'static str {
+pub fn type_name(kind: ColumnKind) -> &'static str {
     match kind {
         ColumnKind::Text => "VARCHAR",
         ColumnKind::Int => "INT",

@@ -1,0 +1,14 @@
+//! What a statement means before it runs: its session and class, the objects that it names, and the columns of its result.
+
+#![doc(hidden)]
+
+pub mod audited;
+pub mod class;
+pub mod columns;
+pub mod execution;
+pub mod external;
+pub mod formats;
+pub mod names;
+pub mod results;
+pub mod rows;
+pub mod session;
