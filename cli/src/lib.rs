@@ -9,6 +9,8 @@ pub mod config;
 #[doc(hidden)]
 pub mod events;
 pub mod instance;
+#[doc(hidden)]
+pub mod json_output;
 pub mod load;
 mod local_files;
 pub mod profile;

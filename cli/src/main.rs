@@ -20,7 +20,9 @@ fn raise_open_file_limit() {
 fn main() -> ExitCode {
     raise_open_file_limit();
     let cli = Cli::from_arguments();
-    match cli.run() {
+    let result = cli.run();
+    stevedore::json_output::finish(result.as_ref().err());
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             stevedore::events::emit_error(&error);
