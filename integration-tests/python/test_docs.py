@@ -160,8 +160,9 @@ def tour(tmp_path_factory):
 def test_the_tour_of_quickstart_comes_to_its_end(tour):
     # It checks its results itself, and fails where one is not as foretold.
     printed, _ = tour
-    for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE STREAM", "EXECUTE TASK", "VERIFY", "The tour took"):
+    for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE PIPE", "EXECUTE TASK", "VERIFY", "The tour took"):
         assert step in printed
+    assert len(printed.splitlines()) < 160
     assert f"{binary()} local --data-dir" in printed
     if "debug" in Path(binary()).parts:
         assert "These times are from a debug build" in printed

@@ -86,36 +86,6 @@ impl TourFolder {
     pub(super) fn instance(&self) -> PathBuf {
         self.root.join(INSTANCE)
     }
-
-    /// The newest metadata file of a table.
-    ///
-    /// # Errors
-    /// Not found; I/O errors.
-    pub(super) fn newest_metadata(&self, database: &str, table: &str) -> Result<PathBuf> {
-        let tables = self.instance().join("warehouse").join(database);
-        let mut newest: Option<(String, PathBuf)> = None;
-        let listing =
-            |folder: &Path| fs::read_dir(folder).context(|| format!("directory '{}'", folder.display()));
-        for folder in listing(&tables)? {
-            let folder = folder?;
-            let name = folder.file_name().to_string_lossy().into_owned();
-            // <table>-<uuid>
-            if name.strip_prefix(table).is_none_or(|rest| !rest.starts_with('-')) {
-                continue;
-            }
-            for file in listing(&folder.path().join("metadata"))? {
-                let file = file?;
-                let name = file.file_name().to_string_lossy().into_owned();
-                // 00003-<uuid>.metadata.json: the names sort by version.
-                if name.ends_with(".metadata.json") && newest.as_ref().is_none_or(|(best, _)| *best < name) {
-                    newest = Some((name, file.path()));
-                }
-            }
-        }
-        newest.map(|(_, path)| path).ok_or_else(|| {
-            Error::not_found(format!("table '{table}' has no metadata file under '{}'", tables.display()))
-        })
-    }
 }
 
 #[cfg(test)]
@@ -148,24 +118,5 @@ mod tests {
         assert!(error.contains("not empty") && error.contains("--data-dir"), "{error}");
         assert!(dir.path().join(FILES).join("precious.csv").exists());
         assert!(!dir.path().join(MARKER).exists());
-    }
-
-    #[test]
-    fn the_newest_metadata_is_found_among_tables_with_similar_names() {
-        let dir = tempfile::tempdir().unwrap();
-        let folder = TourFolder::prepare(&dir.path().join("tour")).unwrap();
-        for (table, file) in [
-            ("t-1", "00000-b.metadata.json"),
-            ("t-1", "00002-a.metadata.json"),
-            ("t-1", "snap-9.avro"),
-            ("t_more-2", "00009-a.metadata.json"),
-        ] {
-            let metadata = folder.instance().join("warehouse/default").join(table).join("metadata");
-            fs::create_dir_all(&metadata).unwrap();
-            fs::write(metadata.join(file), "").unwrap();
-        }
-        let newest = folder.newest_metadata("default", "t").unwrap();
-        assert!(newest.ends_with("t-1/metadata/00002-a.metadata.json"), "{}", newest.display());
-        assert!(folder.newest_metadata("default", "none").is_err());
     }
 }

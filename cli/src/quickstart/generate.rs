@@ -57,15 +57,9 @@ impl Default for Sizes {
 /// The results that queries over the generated rows must return.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Expected {
-    pub(super) sessions: u64,
     pub(super) frames: u64,
     pub(super) payloads: u64,
-    pub(super) embeddings: u64,
     pub(super) late_frames: u64,
-    /// Frames that are near misses.
-    pub(super) near_misses: u64,
-    /// Sum of all risk scores, in ten-thousandths.
-    pub(super) risk_sum: u64,
     /// Payloads above 100 km/h whose first detection is a pedestrian.
     pub(super) fast_pedestrians: u64,
     /// Near misses and hard brakes in the file that arrives later.
@@ -141,11 +135,6 @@ fn half(rows: u64, part: u64) -> Range<u64> {
 }
 
 fn expected(sizes: Sizes) -> Expected {
-    let (mut near_misses, mut risk_sum) = (0, 0);
-    for frame in (0..sizes.frames).map(events::frame) {
-        near_misses += u64::from(frame.event_type == "near_miss");
-        risk_sum += u64::from(frame.risk.unwrap_or(0));
-    }
     let fast = (0..sizes.payloads)
         .map(events::payload)
         .filter(|payload| payload.speed > 1_000 && payload.first_label == Some("pedestrian"));
@@ -153,13 +142,9 @@ fn expected(sizes: Sizes) -> Expected {
         .map(events::frame)
         .filter(|frame| matches!(frame.event_type, "near_miss" | "hard_brake"));
     Expected {
-        sessions: sizes.sessions,
         frames: sizes.frames,
         payloads: sizes.payloads,
-        embeddings: sizes.embeddings,
         late_frames: sizes.late_frames,
-        near_misses,
-        risk_sum,
         fast_pedestrians: fast.count() as u64,
         late_risky: late_risky.count() as u64,
     }
@@ -171,7 +156,10 @@ fn write_file(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<u64> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).context(named)?;
     }
-    fill(path).context(named)?;
+    // A pipe ignores this name, so it never sees an incomplete file.
+    let partial = path.with_extension("part");
+    fill(&partial).context(named)?;
+    fs::rename(&partial, path).context(named)?;
     Ok(fs::metadata(path).context(named)?.len())
 }
 
@@ -381,9 +369,7 @@ mod tests {
     #[test]
     fn the_full_sizes_hold_something_to_find() {
         let expected = expected(Sizes::default());
-        assert_eq!((expected.sessions, expected.frames), (200, 200_000));
-        assert_eq!((expected.payloads, expected.embeddings), (50_000, 50_000));
-        assert!(expected.near_misses > 100 && expected.fast_pedestrians > 100 && expected.risk_sum > 0);
+        assert!(expected.fast_pedestrians > 100);
         assert!(expected.late_risky > 10 && expected.late_risky < expected.late_frames);
     }
 }

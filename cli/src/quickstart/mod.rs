@@ -31,7 +31,7 @@ pub async fn run(data_dir: PathBuf) -> Result<()> {
     let started = Instant::now();
     let folder = blocking(move || TourFolder::prepare(&data_dir)).await?;
     println!(
-        "This tour runs in {}: sample files go in 'files', tables and the catalog in 'instance'.\n",
+        "This tour runs in {}: sample files go in 'files', tables and the catalog in 'instance'.",
         folder.root().display()
     );
 
@@ -53,7 +53,7 @@ pub async fn run(data_dir: PathBuf) -> Result<()> {
         InstanceConfig { allowed_fs_roots: vec![folder.files()], ..InstanceConfig::new(folder.instance()) };
     let instance =
         Instance::start(config, no_metrics()).await.context(|| "starting the instance".to_owned())?;
-    println!("{} ({} ms)\n", instance.url(), starting.elapsed().as_millis());
+    println!("{} ({} ms)", instance.url(), starting.elapsed().as_millis());
 
     let result = match Client::connect(&instance.url()).await {
         Ok(client) => {
@@ -65,7 +65,7 @@ pub async fn run(data_dir: PathBuf) -> Result<()> {
     let stopped = instance.stop().await;
     result?;
     stopped.context(|| "stopping the instance".to_owned())?;
-    println!("{}", report::farewell(&folder)?);
+    println!("{}", report::farewell(&folder));
     println!("The tour took {:.1} s.", started.elapsed().as_secs_f64());
     if cfg!(debug_assertions) {
         println!(

@@ -1,8 +1,6 @@
-//! The tour's closing text: where the tables are, how other programs can read them, and what to try next.
+//! The tour's closing text: what to try next.
 
 use std::path::Path;
-
-use stevedore_types::Result;
 
 use super::folder::TourFolder;
 
@@ -18,50 +16,25 @@ fn shell_word(path: &Path) -> String {
     if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Returns the closing text.
-///
-/// # Errors
-/// Fails if the table's metadata file is missing.
-pub(super) fn farewell(folder: &TourFolder) -> Result<String> {
-    let metadata = folder.newest_metadata("default", "frame_events")?;
-    let quoted = metadata.display().to_string().replace('\\', "\\\\").replace('"', "\\\"");
-    let sql_quoted = metadata.display().to_string().replace('\'', "''");
+pub(super) fn farewell(folder: &TourFolder) -> String {
     let instance = shell_word(&folder.instance());
     let files = shell_word(&folder.files());
     // Use the path that the program was started with, because after `cargo run` it is not on the PATH.
     let program = shell_word(std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).as_ref());
-    Ok(format!(
-        r#"── Where the tables are, and what to do next
-
-The latest Iceberg metadata file of frame_events is
-  {metadata}
-Other engines can read the table from that file:
-  PyIceberg   from pyiceberg.table import StaticTable
-              StaticTable.from_metadata("{quoted}").scan().to_arrow()
-  DuckDB      INSTALL iceberg; LOAD iceberg;
-              SELECT count(*) FROM iceberg_scan('{sql_quoted}');
-
-Start a server on the same data, and connect a shell to it:
+    format!(
+        "
+── Next steps
+Start a server on the same data. Its web console shows this pipeline at http://127.0.0.1:8902/
   {program} local --data-dir {instance} --allow-fs {files}
+In another terminal, load more samples or your own files, and open the SQL shell:
+  {program} load {files}/frame-events-csv --into csv_events
+  {program} load {files}/frame-events-ndjson --into json_events
+  {program} load {files}/embeddings --into embeddings
   {program} sql
-The server's web console shows the loads of this tour: http://127.0.0.1:8902/
-Or run the shell without a server:
-  {program} sql --data-dir {instance} --allow-fs {files}
-From Python, with the server running (pip install adbc-driver-flightsql pyarrow):
-  import adbc_driver_flightsql.dbapi as flightsql
-  with flightsql.connect("grpc://127.0.0.1:8900") as connection, connection.cursor() as cursor:
-      cursor.execute("SELECT event_type, count(*) FROM frame_events GROUP BY 1")
-      print(cursor.fetch_arrow_table())
-
-Try next:
-  SHOW CREATE TABLE frame_payloads;
-  SELECT payload:detections[0].box FROM frame_payloads LIMIT 5;
-  SHOW TASKS;      -- collect_risky_frames runs every minute while a server is up
-  CREATE TABLE near_misses AS SELECT * FROM frame_events WHERE event_type = 'near_miss';
-  For your own files: CREATE STAGE mine URL = 's3://bucket/path/' CONNECTION = (…);
-"#,
-        metadata = metadata.display(),
-    ))
+Other engines use the tables through the server's Iceberg REST catalog. In DuckDB:
+  ATTACH 'stevedore' AS lake (TYPE iceberg, ENDPOINT 'http://127.0.0.1:8902/iceberg', AUTHORIZATION_TYPE 'none');
+"
+    )
 }
 
 #[cfg(test)]

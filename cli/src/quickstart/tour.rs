@@ -14,10 +14,8 @@ use super::statements as sql;
 use crate::client::Client;
 use crate::shell::{self, Options};
 
-/// Maximum number of result rows printed.
-const SHOWN_ROWS: usize = 8;
-/// Timeout for a task run.
-const RUN_WITHIN: Duration = Duration::from_secs(60);
+/// How long to wait for the pipe or the task.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A tour over a fresh instance.
 pub(super) struct Tour<'a> {
@@ -85,8 +83,7 @@ impl<'a> Tour<'a> {
         expected: Expected,
         out: &'a mut (dyn Write + Send),
     ) -> Self {
-        let options = Options { max_rows: SHOWN_ROWS, ..Options::default() };
-        Self { client, folder, expected, out, options, steps: 0 }
+        Self { client, folder, expected, out, options: Options::default(), steps: 0 }
     }
 
     /// Runs all steps in order.
@@ -96,27 +93,22 @@ impl<'a> Tour<'a> {
     pub(super) async fn run(mut self) -> Result<()> {
         self.stage().await?;
         self.load().await?;
-        self.query().await?;
-        self.load_again().await?;
-        self.stream().await?;
+        self.transform().await?;
+        self.pipe().await?;
         self.task().await?;
-        self.text_formats().await?;
         self.bad_row().await?;
-        self.correction().await?;
-        self.print_heading("The tables that the tour created")?;
-        let tables = self.statement(sql::SHOW_TABLES).await?;
-        check("tables", tables.rows.len(), 8)
+        self.correction().await
     }
 
     fn print_heading(&mut self, heading: &str) -> Result<()> {
         self.steps += 1;
-        Ok(writeln!(self.out, "── {}. {heading}\n", self.steps)?)
+        Ok(writeln!(self.out, "\n── {}. {heading}", self.steps)?)
     }
 
     /// Prints a statement in full, runs it, prints its rows.
     async fn statement(&mut self, sql: &str) -> Result<ResultTable> {
         let indented = sql.replace('\n', "\n    ");
-        writeln!(self.out, "  > {indented};\n")?;
+        writeln!(self.out, "  > {indented};")?;
         self.out.flush()?;
         let first_line = sql.lines().next().unwrap_or_default();
         self.run_statement(sql).await.context(|| format!("statement '{first_line} …'"))
@@ -129,11 +121,16 @@ impl<'a> Tour<'a> {
         let batches: Vec<RecordBatch> = rows.batches.try_collect().await?;
         let elapsed = started.elapsed();
         let answer = ResultTable::of(&batches)?;
-        let count = (!rows.schema.fields().is_empty()).then_some(answer.rows.len() as u64);
-        let batches = futures::stream::iter(batches.into_iter().map(Ok)).boxed();
-        shell::render(&rows.schema, batches, &self.options, self.out).await?;
+        if rows.schema.fields().is_empty() {
+            return Ok(answer);
+        }
+        if !answer.rows.is_empty() {
+            let batches = futures::stream::iter(batches.into_iter().map(Ok)).boxed();
+            shell::render(&rows.schema, batches, &self.options, self.out).await?;
+        }
         let told = shell::job_details(self.client, statement.job_id.as_deref()).await;
-        writeln!(self.out, "{}{}\n", shell::footer(count, elapsed, true), told.skipped)?;
+        let footer = shell::footer(Some(answer.rows.len() as u64), elapsed, true);
+        writeln!(self.out, "{footer}{}", told.skipped)?;
         told.print_notes();
         Ok(answer)
     }
@@ -148,152 +145,74 @@ impl<'a> Tour<'a> {
     }
 
     async fn stage(&mut self) -> Result<()> {
-        self.print_heading("A connection describes how to reach storage; a stage points to files in it")?;
+        self.print_heading("A stage points to files, which you can query before loading them")?;
         self.statement(sql::CREATE_CONNECTION).await?;
         let files = self.folder.files();
         let files =
             files.to_str().ok_or_else(|| Error::invalid("the path of the files is not valid UTF-8"))?;
         self.statement(&sql::create_stage(files)).await?;
         let listed = self.statement(sql::LIST).await?;
-        check("files listed", listed.rows.len(), 13)?;
-        self.print_heading("You can query files before loading them; LIMIT stops reading early")?;
-        let preview = self.statement(sql::PREVIEW).await?;
-        check("rows of the preview", preview.rows.len(), 5)?;
-        self.statement(sql::CREATE_FILE_FORMAT).await?;
-        let preview = self.statement(sql::PREVIEW_CSV).await?;
-        check("rows of the CSV preview", preview.rows.len(), 3)
+        check("files listed", listed.rows.len(), 2)?;
+        check("rows of the preview", self.statement(sql::PREVIEW).await?.rows.len(), 2)
     }
 
     async fn load(&mut self) -> Result<()> {
-        self.print_heading(
-            "Tables are Apache Iceberg tables; VARIANT holds JSON, VECTOR(n) holds embeddings",
-        )?;
-        self.statement(sql::CREATE_SESSIONS).await?;
-        self.statement(&sql::create_events("frame_events")).await?;
-        self.statement(sql::CREATE_PAYLOADS).await?;
-        self.statement(sql::CREATE_EMBEDDINGS).await?;
-        self.print_heading("COPY INTO loads files in one transaction and can cast their values")?;
-        self.copy(sql::COPY_SESSIONS, 2, self.expected.sessions).await?;
+        self.print_heading("COPY INTO loads files into an Iceberg table, each exactly once")?;
+        self.statement(sql::CREATE_EVENTS).await?;
         self.copy(sql::COPY_EVENTS, 2, self.expected.frames).await?;
-        self.copy(sql::COPY_PAYLOADS, 2, self.expected.payloads).await?;
-        self.copy(sql::COPY_EMBEDDINGS, 2, self.expected.embeddings).await?;
-        let counts = self.statement(sql::COUNTS).await?;
-        let expected = &self.expected;
-        let expected = [expected.sessions, expected.embeddings, expected.frames, expected.payloads];
-        check(
-            "rows of the four tables",
-            counts.column("num_rows")?,
-            expected.map(|n| n.to_string()).iter().map(String::as_str).collect(),
-        )
-    }
-
-    async fn query(&mut self) -> Result<()> {
-        self.print_heading("Queries can join tables, read JSON paths and compute vector distances")?;
-        let routes = self.statement(sql::RISKY_ROUTES).await?;
-        check("near misses", routes.sum("near_misses")?, self.expected.near_misses)?;
-        let fast = self.statement(sql::FAST_DETECTIONS).await?;
-        let pedestrians: u64 = fast
-            .column("first_seen")?
-            .iter()
-            .zip(fast.column("frames")?)
-            .filter(|(label, _)| **label == "pedestrian")
-            .filter_map(|(_, frames)| frames.parse::<u64>().ok())
-            .sum();
-        check("pedestrians seen first above 100 km/h", pedestrians, self.expected.fast_pedestrians)?;
-        let nearest = self.statement(sql::NEAREST).await?;
-        check("nearest frames", nearest.rows.len(), 3)?;
-        let nearest = nearest.column("frame_id")?.first().copied().unwrap_or_default().to_owned();
-        let similar = self.statement(&sql::similar_frames(&nearest)).await?;
-        // A frame is its own nearest neighbor.
-        check("the most similar frame", similar.column("frame_id")?.first().copied(), Some(nearest.as_str()))
-    }
-
-    async fn load_again(&mut self) -> Result<()> {
-        self.print_heading("Running the same COPY again loads nothing: each file is loaded once")?;
         self.copy(sql::COPY_EVENTS, 0, 0).await
     }
 
-    async fn stream(&mut self) -> Result<()> {
-        self.print_heading("A stream tracks the changes to a table from now on")?;
+    async fn transform(&mut self) -> Result<()> {
+        self.print_heading("A load can select and cast columns; VARIANT holds JSON")?;
+        self.statement(sql::CREATE_PAYLOADS).await?;
+        self.copy(sql::COPY_PAYLOADS, 2, self.expected.payloads).await?;
+        let fast = self.statement(sql::FAST_PEDESTRIANS).await?;
+        check("pedestrians seen first above 100 km/h", fast.sum("frames")?, self.expected.fast_pedestrians)
+    }
+
+    async fn pipe(&mut self) -> Result<()> {
+        self.print_heading("A pipe loads files as they arrive, and a stream returns the new rows")?;
+        self.statement(sql::CREATE_PIPE).await?;
         self.statement(sql::CREATE_STREAM).await?;
+        writeln!(self.out, "A file arrives: {}", late_file_name())?;
         let (folder, expected) = (self.folder.files(), self.expected.clone());
-        let late_rows = expected.late_frames;
         super::blocking(move || late_file(&folder, &expected)).await?;
-        self.print_heading(&format!(
-            "A new file arrives ({}), and only that file is loaded",
-            late_file_name()
-        ))?;
-        self.copy(sql::COPY_EVENTS, 1, late_rows).await?;
+        self.wait_for("the pipe", sql::NEW_FRAMES).await?;
         let new = self.statement(sql::NEW_FRAMES).await?;
-        check("rows of the stream", new.sum("num_rows")?, late_rows)?;
-        check(
-            "changes other than inserts",
-            new.column("change$action")?.iter().any(|a| *a != "INSERT"),
-            false,
-        )
+        check("rows of the stream", new.sum("frames")?, self.expected.late_frames)
     }
 
     async fn task(&mut self) -> Result<()> {
-        self.print_heading(
-            "A task runs on a schedule; an INSERT that reads a stream consumes it in the same commit",
-        )?;
-        self.statement(sql::CREATE_RISKY).await?;
-        self.statement(sql::CREATE_TASK).await?;
-        self.statement(sql::RESUME_TASK).await?;
-        self.print_heading("EXECUTE TASK runs it now, without waiting for the schedule")?;
-        self.statement(sql::EXECUTE_TASK).await?;
-        self.wait_for_a_run().await?;
-        let runs = self.statement(sql::TASK_RUNS).await?;
-        check("the state of the run", runs.column("state")?, vec!["SUCCEEDED"])?;
+        self.print_heading("A task consumes the stream on a schedule; EXECUTE TASK runs it now")?;
+        for statement in [sql::CREATE_RISKY, sql::CREATE_TASK, sql::RESUME_TASK, sql::EXECUTE_TASK] {
+            self.statement(statement).await?;
+        }
+        self.wait_for("the task", sql::ENDED_RUNS).await?;
         let risky = self.statement(sql::RISKY).await?;
-        check(
-            "rows that the task consumed from the stream",
-            risky.sum("num_rows")?,
-            self.expected.late_risky,
-        )?;
-        check("rows left in the stream", risky.sum("left_in_the_stream")?, 0)
+        check("rows that the task collected", risky.sum("collected")?, self.expected.late_risky)?;
+        check("rows left in the stream", risky.sum("pending")?, 0)
     }
 
-    /// Waits until the task has run once.
-    async fn wait_for_a_run(&self) -> Result<()> {
+    /// Waits until the query `count` no longer returns 0.
+    async fn wait_for(&self, what: &str, count: &str) -> Result<()> {
         let started = Instant::now();
         loop {
-            let answer = ResultTable::of(&self.client.query(sql::ENDED_RUNS).await?)?;
-            if answer.rows.first().and_then(|row| row.first()).is_some_and(|ended| ended != "0") {
+            let answer = ResultTable::of(&self.client.query(count).await?)?;
+            if answer.rows.first().and_then(|row| row.first()).is_some_and(|count| count != "0") {
                 return Ok(());
             }
-            if started.elapsed() > RUN_WITHIN {
-                return Err(Error::internal(format!("the task did not finish within {RUN_WITHIN:?}")));
+            if started.elapsed() > TIMEOUT {
+                return Err(Error::internal(format!("{what} did not finish within {TIMEOUT:?}")));
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
-    }
-
-    async fn text_formats(&mut self) -> Result<()> {
-        self.print_heading("The same events from CSV and from NDJSON")?;
-        self.statement(&sql::create_events("frame_events_csv")).await?;
-        self.copy(sql::COPY_CSV, 2, self.expected.frames).await?;
-        self.statement(&sql::create_events("frame_events_ndjson")).await?;
-        self.copy(sql::COPY_NDJSON, 2, self.expected.frames).await?;
-        let compared = self.statement(sql::COMPARE).await?;
-        let rows = self.expected.frames.to_string();
-        check("rows from CSV and NDJSON", compared.column("num_rows")?, vec![rows.as_str(); 2])?;
-        for risk in compared.column("risk")? {
-            let found: f64 =
-                risk.parse().map_err(|_| Error::internal(format!("the sum '{risk}' is not a number")))?;
-            let expected = self.expected.risk_sum as f64 / 10_000.0;
-            if (found - expected).abs() > 0.001 {
-                return Err(Error::internal(format!(
-                    "sum of the risk scores: expected {expected}, found {found}"
-                )));
-            }
-        }
-        Ok(())
     }
 
     async fn bad_row(&mut self) -> Result<()> {
         self.print_heading("A file with a bad row: ON_ERROR = CONTINUE skips the row, and REJECTS keeps it")?;
         self.deliver(Some(BAD_LINE)).await?;
+        self.statement(sql::CREATE_VENDOR_EVENTS).await?;
         let answer = self.statement(sql::COPY_DELIVERY).await?;
         check("files of the load with a bad row", answer.rows.len(), 1)?;
         check("rows of the load with a bad row", answer.sum("Rows_loaded")?, BAD_FILE_ROWS - 1)?;
