@@ -1,8 +1,20 @@
 //! The layout of `--help`: examples first, then the common flags, then the others under headings.
 
+use std::io::Write;
+
 use clap::{Arg, Command};
+use clap_complete::Shell;
+use stevedore_types::Result;
 
 const TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}";
+
+/// The order of the program's help. Other subcommands follow the last group.
+const COMMAND_GROUPS: &[(&str, &[&str])] = &[
+    ("Commands", &["load", "sql", "quickstart", "apply", "verify", "put", "get"]),
+    ("Set up this client", &["login", "logout", "completion"]),
+    ("Run a server", &["local", "coordinator", "worker"]),
+    ("Operate a cluster", &["status"]),
+];
 
 /// By subcommand. The empty name is that of the program itself.
 const EXAMPLES: &[(&str, &[&str])] = &[
@@ -59,6 +71,13 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "certs --out certs --revoke worker-a",
         ],
     ),
+    (
+        "completion",
+        &[
+            "completion bash > ~/.local/share/bash-completion/completions/stevedore",
+            "completion fish > ~/.config/fish/completions/stevedore.fish",
+        ],
+    ),
     ("member", &["member list"]),
     ("seal", &["seal status"]),
     ("status", &["status --addr grpc+tls://db.example.com:8900", "status --check --warning-hours 1"]),
@@ -80,7 +99,8 @@ const SERVER_HEADINGS: &[(&str, &[&str])] = &[
 ];
 
 pub(super) fn arrange(program: Command) -> Command {
-    with_examples(program, "").mut_subcommands(|command| {
+    let template = TEMPLATE.replace("{all-args}", &(grouped_commands(&program) + "\nOptions:\n{options}"));
+    with_examples(program, "").help_template(template).mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
             "sql" | "load" | "verify" | "put" | "get" => CLIENT_HEADINGS,
@@ -89,6 +109,29 @@ pub(super) fn arrange(program: Command) -> Command {
         };
         with_examples(command, &name).mut_args(|arg| under_heading(arg, headings))
     })
+}
+
+fn grouped_commands(program: &Command) -> String {
+    let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let line = |command: &Command| {
+        format!("  {:width$}  {}\n", command.get_name(), command.get_about().cloned().unwrap_or_default())
+    };
+    let mut groups = Vec::new();
+    for (heading, names) in COMMAND_GROUPS {
+        let lines: String = names.iter().filter_map(|name| program.find_subcommand(name)).map(line).collect();
+        groups.push(format!("{heading}:\n{lines}"));
+    }
+    let is_listed = |name: &str| COMMAND_GROUPS.iter().any(|(_, names)| names.contains(&name));
+    let mut text = groups.join("\n");
+    text.extend(program.get_subcommands().filter(|command| !is_listed(command.get_name())).map(line));
+    text
+}
+
+pub(super) fn print_completion(shell: Shell, mut program: Command) -> Result<()> {
+    // The generator panics if a write fails.
+    let mut script: Vec<u8> = Vec::new();
+    clap_complete::generate(shell, &mut program, "stevedore", &mut script);
+    Ok(std::io::stdout().write_all(&script)?)
 }
 
 fn with_examples(command: Command, name: &str) -> Command {
@@ -118,6 +161,7 @@ mod tests {
         let word = regex::Regex::new(r"'([^']*)'|(\S+)").unwrap();
         for example in EXAMPLES.iter().flat_map(|(_, examples)| *examples) {
             let words = word.captures_iter(example).map(|found| found.extract::<1>().1[0]);
+            let words = words.take_while(|word| *word != ">");
             let parsed = arrange(Cli::command()).try_get_matches_from(["stevedore"].into_iter().chain(words));
             assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
         }

@@ -90,6 +90,8 @@ enum Command {
         #[arg(long, default_value = "./stevedore-quickstart")]
         data_dir: PathBuf,
     },
+    /// Print a script that completes commands and flags in a shell.
+    Completion { shell: clap_complete::Shell },
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -161,6 +163,7 @@ impl Cli {
             | Command::Get(_)
             | Command::Certs(_)
             | Command::Status(_)
+            | Command::Completion { .. }
             | Command::Quickstart { .. } => ("stevedore-sql", "error"),
         };
         let telemetry =
@@ -184,6 +187,7 @@ impl Cli {
                 Command::Get(args) => transfer::get(args).await,
                 Command::Certs(args) => certs::run(args),
                 Command::Status(args) => status::run(args).await,
+                Command::Completion { shell } => help::print_completion(shell, Self::command()),
                 Command::Quickstart { data_dir } => crate::quickstart::run(data_dir).await,
             }
         });
