@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::ast::{
     CATALOG, CatalogStatement, CopyOptions, CreatePipe, FunctionArg, Granted, GrantedOn, GrantsFilter,
-    Insert, InsertSource, KeyedAction, OWN_CATALOG, ObjectRef, PipeStatement, RelationRef, RelationTarget,
-    Statement, StreamStart,
+    Insert, InsertSource, KeyedAction, OWN_CATALOG, ObjectKind, ObjectRef, PipeStatement, RelationRef,
+    RelationTarget, Statement, StreamStart,
 };
 
 /// No stored name contains it.
@@ -196,7 +196,11 @@ impl Resolver<'_> {
             S::Query(query) | S::Explain { query, .. } | S::SetVariables { query, .. } => {
                 self.relations(&mut query.relations);
             }
-            S::WithSettings { statement, .. } => self.statement(statement),
+            S::WithSettings { statement, .. } | S::CreateOrAlter { create: statement, .. } => {
+                self.statement(statement)
+            }
+            S::ShowCreate { kind: ObjectKind::Database, name } => self.database(&mut name.name),
+            S::ShowCreate { kind: ObjectKind::Stream, name } => self.object(name),
             S::Grant(grant) | S::Revoke(grant) => {
                 if let Granted::Ownership(on) | Granted::Privileges { on, .. } = &mut grant.what {
                     self.granted(on);
@@ -224,6 +228,7 @@ impl Resolver<'_> {
             | S::ShowConnections { .. }
             | S::DropStage { .. }
             | S::DescStage { .. }
+            | S::ShowCreate { .. }
             | S::ShowCreateStage { .. }
             | S::ShowStages { .. }
             | S::CreateFileFormat { .. }

@@ -96,6 +96,8 @@ struct Blocks {
     depth: usize,
     /// Between `AS DECLARE` and its BEGIN.
     declares: bool,
+    /// The previous token was ALTER, as in EXPLAIN CREATE OR ALTER TASK.
+    after_alter: bool,
     /// The previous token was AS.
     after_as: bool,
     /// The previous token was END.
@@ -109,9 +111,10 @@ impl Blocks {
 
     fn see(&mut self, index: usize, token: &Token, next: Option<&Token>) {
         // CREATE [OR REPLACE] TASK, ALTER TASK
-        if index <= 3 && token.is_word("TASK") {
+        if (index <= 3 || (index == 4 && self.after_alter)) && token.is_word("TASK") {
             self.task = true;
         }
+        self.after_alter = token.is_word("ALTER");
         if !self.task {
             return;
         }

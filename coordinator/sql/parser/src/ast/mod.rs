@@ -7,6 +7,7 @@
 mod account;
 mod catalog;
 mod copy;
+mod definition;
 mod keyed;
 mod location;
 mod mutation;
@@ -32,6 +33,8 @@ pub(crate) use copy::DURATION_UNITS;
 pub use copy::{
     ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode, duration_text,
 };
+#[doc(hidden)]
+pub use definition::ObjectKind;
 #[doc(hidden)]
 pub use keyed::{CreateKeyed, KeyedAction, KeyedOption, KeyedStatement};
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
@@ -146,6 +149,19 @@ impl TransactionControl {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statement {
+    #[doc(hidden)]
+    CreateOrAlter {
+        /// A CREATE without OR REPLACE and IF NOT EXISTS.
+        create: Box<Statement>,
+        /// EXPLAIN.
+        is_dry_run: bool,
+    },
+    /// SHOW CREATE of the kinds that have no variant of their own.
+    #[doc(hidden)]
+    ShowCreate {
+        kind: ObjectKind,
+        name: ObjectRef,
+    },
     CreateDatabase {
         name: String,
         mode: CreateMode,
@@ -561,6 +577,9 @@ impl Statement {
     /// The statement's name in messages and metrics.
     pub fn name(&self) -> &'static str {
         match self {
+            Self::CreateOrAlter { is_dry_run: true, .. } => "EXPLAIN CREATE OR ALTER",
+            Self::CreateOrAlter { .. } => "CREATE OR ALTER",
+            Self::ShowCreate { .. } => "SHOW CREATE",
             Self::CreateDatabase { .. } => "CREATE DATABASE",
             Self::DropDatabase { .. } => "DROP DATABASE",
             Self::ShowDatabases { .. } => "SHOW DATABASES",

@@ -1,7 +1,7 @@
 //! Users, roles, GRANT and REVOKE.
 
 use stevedore_types::privilege::Privilege;
-use stevedore_types::secret::Secret;
+use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
@@ -11,6 +11,7 @@ use crate::ast::{
 use crate::catalog_names::marked;
 use crate::lexer::Tok;
 use crate::syntax::Parser;
+use crate::syntax::options::masked_secret;
 
 /// Databend's names for password hashing methods. Stevedore stores all passwords with a single, stronger method.
 const PASSWORD_KINDS: [&str; 3] = ["double_sha1_password", "sha256_password", "argon2id"];
@@ -66,7 +67,12 @@ impl Parser<'_> {
             }
         }
         self.expect_kw("BY")?;
-        Ok(Identified::By(Secret::new(self.string("the password, in single quotes")?)))
+        let token = self.peek();
+        let password = self.string("the password, in single quotes")?;
+        if password == MASK {
+            return Err(self.at_token(masked_secret(), token));
+        }
+        Ok(Identified::By(Secret::new(password)))
     }
 
     /// `[WITH option = value, …] …`.

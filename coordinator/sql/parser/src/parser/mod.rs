@@ -8,6 +8,7 @@ mod account;
 mod catalog;
 mod constraint;
 mod copy;
+mod definition;
 mod insert;
 mod keyed;
 mod kill;
@@ -205,6 +206,9 @@ impl Parser<'_> {
 
     fn explain(&mut self) -> Result<Statement> {
         self.pos += 1;
+        if self.eat_kws(&["CREATE", "OR", "ALTER"]) {
+            return self.create_or_alter(true);
+        }
         let (mut analyze, mut verbose) = (false, false);
         loop {
             if self.eat_kw("ANALYZE") {
@@ -249,7 +253,14 @@ impl Parser<'_> {
 
     fn create(&mut self) -> Result<Statement> {
         self.pos += 1;
+        if self.eat_kws(&["OR", "ALTER"]) {
+            return self.create_or_alter(false);
+        }
         let or_replace = self.eat_kws(&["OR", "REPLACE"]);
+        self.create_object(or_replace)
+    }
+
+    fn create_object(&mut self, or_replace: bool) -> Result<Statement> {
         let transient = self.eat_kw("TRANSIENT");
         if transient && !self.is_kw("TABLE") {
             return Err(self.expected("TABLE"));

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use stevedore_types::queue_kind::QueueKind;
-use stevedore_types::secret::Secret;
+use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
@@ -12,6 +12,7 @@ use crate::ast::{
 };
 use crate::lexer::Token;
 use crate::syntax::Parser;
+use crate::syntax::options::masked_secret;
 
 /// Each type is also the name of the clause with its options.
 const TYPES: [&str; 5] = ["WEBHOOK", "SQS", "AZURE_QUEUE", "PUBSUB", "HTTP"];
@@ -218,6 +219,9 @@ impl Parser<'_> {
             let not_text =
                 |_| self.at_token(Error::invalid(format!("option {} must be a string", pair.name)), at);
             let text = pair.value.as_text(&pair.name).map_err(not_text)?;
+            if text == MASK {
+                return Err(self.at_token(masked_secret(), at));
+            }
             let is_folded = pair.name == "CONNECTION_NAME" && !pair.exact;
             let text = if is_folded { text.to_lowercase() } else { text.to_owned() };
             self.once(&mut values[index], text, names[index], at)?;
@@ -237,6 +241,9 @@ impl Parser<'_> {
         for pair in self.option_list()? {
             let at = Some(pair.token);
             let value = pair.value.as_text(&pair.name).map_err(|e| self.at_token(e, at))?.to_owned();
+            if value.ends_with(MASK) {
+                return Err(self.at_token(masked_secret(), at));
+            }
             match pair.name.as_str() {
                 "URL" => self.once(&mut webhook.url, Secret::new(value), "url", at)?,
                 "METHOD" => {

@@ -60,24 +60,7 @@ impl Parser<'_> {
                 }
                 Statement::ShowColumns { table, like: self.like()? }
             }
-            "CREATE" => {
-                if self.is_kw("DATABASE") || self.is_kw("SCHEMA") {
-                    let what = self.name("TABLE")?.text.to_ascii_uppercase();
-                    self.skip_rest();
-                    return Ok(Statement::NotSupportedYet(format!("SHOW CREATE {what}")));
-                }
-                if self.eat_kw("STAGE") {
-                    Statement::ShowCreateStage { name: self.stage_name()? }
-                } else if self.eat_kw("CATALOG") {
-                    CatalogStatement::ShowCreate { name: self.external_catalog_name()? }.into()
-                } else if self.eat_kw("TASK") {
-                    Statement::ShowCreateTask { name: self.object_name("the name of a task")? }
-                } else if self.eat_kw("TABLE") || self.eat_kw("VIEW") {
-                    Statement::ShowCreateTable { table: self.object_ref("the name of a table")? }
-                } else {
-                    return Err(self.expected("TABLE, VIEW, STAGE, CATALOG or TASK"));
-                }
-            }
+            "CREATE" => self.show_create()?,
             "CONNECTIONS" => Statement::ShowConnections { like: self.like()? },
             "STAGES" => Statement::ShowStages { like: self.like()? },
             "FILE" => {
@@ -122,7 +105,7 @@ impl Parser<'_> {
     }
 
     /// `[@]name` or `[@]~`.
-    fn stage_name(&mut self) -> Result<String> {
+    pub(super) fn stage_name(&mut self) -> Result<String> {
         if let Some(Tok::At(at)) = self.peek().map(|token| &token.tok) {
             self.pos += 1;
             return Ok(if at.quoted { at.name.clone() } else { at.name.to_lowercase() });

@@ -24,7 +24,7 @@ fn duration(text: &str) -> Option<Duration> {
 
 impl Parser<'_> {
     /// `[FOR [USER] name]`.
-    fn for_user(&mut self) -> Result<Option<String>> {
+    pub(super) fn for_user(&mut self) -> Result<Option<String>> {
         if !self.eat_kw("FOR") {
             return Ok(None);
         }

@@ -28,7 +28,7 @@ pub(crate) fn storage_type_of(url: &str) -> Result<StorageType> {
     StorageType::of_uri(url)
 }
 
-fn masked_secret() -> Error {
+pub(crate) fn masked_secret() -> Error {
     Error::invalid(format!("{MASK} is the mask that replaces a secret in output"))
         .hint("write the real secret")
 }
