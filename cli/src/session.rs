@@ -12,11 +12,11 @@ use std::time::Duration;
 use arrow_flight::flight_service_client::FlightServiceClient;
 use arrow_flight::{Action, HandshakeRequest};
 use futures::future::BoxFuture;
-use http::header::AUTHORIZATION;
-use http::{HeaderValue, Request, Response};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, StatusCode};
 use parking_lot::RwLock;
 use stevedore_status::status_of;
-use stevedore_types::Error;
+use stevedore_types::{Error, ErrorKind};
 use tonic::body::Body;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{self, Channel};
@@ -58,8 +58,18 @@ pub(crate) async fn handshake(
     request.metadata_mut().insert("authorization", credentials.clone());
     let answer = FlightServiceClient::new(channel.clone()).handshake(request).await?;
     let headers = answer.metadata().clone().into_headers();
-    let token = headers.get(AUTHORIZATION).ok_or_else(|| Status::internal("the server returned no token"))?;
-    Ok(sensitive(token))
+    if let Some(token) = headers.get(AUTHORIZATION) {
+        return Ok(sensitive(token));
+    }
+    let is_grpc =
+        headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    Err(if is_grpc { Status::internal("the server returned no token") } else { wrong_port() })
+}
+
+fn wrong_port() -> Status {
+    let error =
+        Error::new(ErrorKind::Unsupported, "the address is not a client port; it may be the web console's");
+    status_of(error.hint("use the client port, which is 8900 by default: --addr grpc://HOST:8900"))
 }
 
 fn sensitive(token: &HeaderValue) -> HeaderValue {
@@ -148,6 +158,9 @@ impl Service<Request<Body>> for Session {
         let (answer, kept) = (self.channel.call(request), self.kept.clone());
         Box::pin(async move {
             let answer = answer.await?;
+            if answer.status() == StatusCode::NOT_FOUND {
+                return Ok(wrong_port().into_http());
+            }
             if let Some(newer) = answer.headers().get(AUTHORIZATION) {
                 *kept.token.write() = sensitive(newer);
             }

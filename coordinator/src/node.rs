@@ -480,7 +480,7 @@ impl Coordinator {
             tokio::join!(measured, measuring);
             Ok(())
         });
-        tracing::info!(%client_address, %cluster_address, ?http_address, "the coordinator is up");
+        tracing::info!(%client_address, %cluster_address, http_address = http_address.map(tracing::field::display), "the coordinator is up");
         Ok(Self {
             client_address,
             cluster_address,

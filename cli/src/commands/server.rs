@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use stevedore_server::tls::Authorities;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::AccountArgs;
@@ -168,6 +169,13 @@ async fn connect(
     }
 }
 
+fn suggest_connecting(error: Error) -> Error {
+    if !error.has_code(&Code::DATA_DIRECTORY_IN_USE) {
+        return error;
+    }
+    error.hint("if that is a server, omit --data-dir to connect to it; otherwise wait for it to finish")
+}
+
 impl ServerArgs {
     /// The local directories that an embedded instance writes to.
     pub(super) fn own_directories(&self) -> impl Iterator<Item = PathBuf> {
@@ -199,7 +207,9 @@ impl ServerArgs {
         network.install(NetworkArgs::default())?;
         let options =
             if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };
-        let instance = Instance::start_with(config, options, Default::default(), no_metrics()).await?;
+        let instance = Instance::start_with(config, options, Default::default(), no_metrics())
+            .await
+            .map_err(suggest_connecting)?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
             Ok(client) => run(client).await,

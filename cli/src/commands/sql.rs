@@ -26,6 +26,11 @@ pub(super) struct SqlArgs {
     /// Run the statements in this file.
     #[arg(short = 'f', long = "file")]
     file: Option<PathBuf>,
+    /// Start in this database, written as in USE.
+    #[arg(long)]
+    database: Option<String>,
+    #[arg(hide = true, value_name = "ARGUMENT", value_parser = refuse_argument)]
+    _argument: Option<String>,
     /// The output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
@@ -35,6 +40,10 @@ pub(super) struct SqlArgs {
     /// The string for NULL in CSV and TSV [default: \N in TSV; an empty field in CSV, where the empty string is ""]
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+}
+
+fn refuse_argument(_: &str) -> Result<String, &'static str> {
+    Err("pass statements with -e, as in stevedore sql -e 'SELECT 1', or a file with -f")
 }
 
 pub(super) async fn run(args: SqlArgs) -> Result<()> {
@@ -60,6 +69,10 @@ impl SqlArgs {
 }
 
 async fn speak(args: &SqlArgs, client: Client) -> Result<()> {
+    if let Some(database) = &args.database {
+        let used = client.query(&format!("USE {database}")).await;
+        used.map_err(|error| error.without_position().context("--database"))?;
+    }
     let options = Options { format: args.format, null: args.null.clone(), ..Options::default() };
     let ran = match args.script()? {
         Some(text) => run_script(args, &client, &text, &options).await,

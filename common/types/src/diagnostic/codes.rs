@@ -29,6 +29,7 @@ impl Code {
     pub const NO_MATCHING_FILE: Self = Self::new("no_matching_file");
 
     // Other errors.
+    pub const DATA_DIRECTORY_IN_USE: Self = Self::new("data_directory_in_use");
     pub const MISSING_BUCKET: Self = Self::new("missing_bucket");
     pub const MISSING_CATALOG: Self = Self::new("missing_catalog");
     pub const MISSING_DATABASE: Self = Self::new("missing_database");

@@ -9,6 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt as _;
 use stevedore_types::{Error, Result};
 
@@ -123,6 +124,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64, reclaim_every_ms: Optio
         Ok(Ok(db)) => db,
         locked if is_locked(&locked) => {
             return Err(Error::conflict(format!("another process uses the store in '{}'", folder.display()))
+                .diagnosed(Code::DATA_DIRECTORY_IN_USE)
                 .hint("stop it, or give this process its own data directory"));
         }
         Ok(Err(sled::Error::Io(e))) => {
