@@ -74,6 +74,13 @@ pub fn open_mark(text: &str) -> Option<char> {
     }
 }
 
+/// The byte range of each token. Only white space and comments are between them.
+#[doc(hidden)]
+pub fn token_ranges(text: &str) -> Result<Vec<std::ops::Range<usize>>> {
+    let tokens = tokenize(text).map_err(|failed| failed.error)?;
+    Ok(tokens.iter().map(|token| token.start..token.end).collect())
+}
+
 /// The last bracket that is not closed.
 pub(crate) fn open_bracket(tokens: &[Token]) -> Option<&Token> {
     let mut open = Vec::new();
