@@ -1,6 +1,8 @@
 //! Why a row is rejected, as fields. Its message is rendered from them.
 
 use std::fmt;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast};
@@ -34,15 +36,22 @@ pub enum FaultKind {
     CheckViolation,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The faults of a batch mostly differ only in their values, so they share the rest. Changing a shared field copies it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fault {
+    /// As the message shows it.
+    pub value: Option<String>,
+    template: Arc<Template>,
+}
+
+/// A [`Fault`] without its value.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Template {
     pub kind: FaultKind,
     /// The 1-based number and the name.
     pub column: Option<(usize, String)>,
     /// The type that the value should have.
     ty: String,
-    /// As the message shows it.
-    pub value: Option<String>,
     pub reason: String,
     /// The option that the reason or the advice suggests.
     pub option: Option<String>,
@@ -55,17 +64,53 @@ pub struct Fault {
     pub swallows_rows: bool,
 }
 
+impl Deref for Fault {
+    type Target = Template;
+
+    #[inline]
+    fn deref(&self) -> &Template {
+        &self.template
+    }
+}
+
+impl DerefMut for Fault {
+    fn deref_mut(&mut self) -> &mut Template {
+        Arc::make_mut(&mut self.template)
+    }
+}
+
+/// Wraps a change that does not concern the value, so that consecutive faults with equal templates share one result.
+pub fn once_per_template(change: impl Fn(Fault) -> Fault) -> impl FnMut(Fault) -> Fault {
+    let mut last: Option<(Arc<Template>, Fault)> = None;
+    move |fault: Fault| {
+        let Fault { value, template } = fault;
+        last.take_if(|(known, _)| *known != template);
+        let (_, changed) =
+            last.get_or_insert_with(|| (Arc::clone(&template), change(Fault { value: None, template })));
+        changed.with_value(value)
+    }
+}
+
 impl Fault {
     pub fn new(kind: FaultKind, reason: impl Into<String>) -> Self {
-        Self { kind, reason: reason.into(), ..Self::default() }
+        Self {
+            value: None,
+            template: Arc::new(Template { kind, reason: reason.into(), ..Template::default() }),
+        }
     }
 
     pub fn invalid_value(value: &str, ty: &impl fmt::Display, reason: &str) -> Self {
-        Self {
-            value: Some(cut(value).into_owned()),
-            ty: ty.to_string(),
-            ..Self::new(FaultKind::InvalidValue, reason)
-        }
+        Self::of_cast(Some(cut(value).into_owned()), ty.to_string(), reason.to_owned(), None)
+    }
+
+    fn of_cast(value: Option<String>, ty: String, reason: String, option: Option<String>) -> Self {
+        let template = Template { kind: FaultKind::InvalidValue, ty, reason, option, ..Template::default() };
+        Self { value, template: Arc::new(template) }
+    }
+
+    #[inline]
+    pub(crate) fn with_value(&self, value: Option<String>) -> Self {
+        Self { value, template: Arc::clone(&self.template) }
     }
 
     pub fn null_value(number: usize, name: &str, ty: &SqlType) -> Self {
@@ -103,7 +148,7 @@ impl Fault {
         let text = error.message_with_context();
         match error.diagnostic().filter(|_| text.len() == error.message().len()).cloned() {
             Some(Diagnostic { cast: Some(cast), value, option, .. }) => {
-                Self { ty: cast.to, value, option, ..Self::new(FaultKind::InvalidValue, cast.reason) }
+                Self::of_cast(value, cast.to, cast.reason, option)
             }
             _ => Self::new(FaultKind::Expression, text),
         }
@@ -113,8 +158,8 @@ impl Fault {
     #[must_use]
     pub fn into_expression_fault(self) -> Self {
         let hinted = self.hint_and_option().map(|(_, option)| option.to_owned());
-        let Self { ty, value, option, reason, .. } = self;
-        Self { ty, value, option: option.or(hinted), ..Self::new(FaultKind::InvalidValue, reason) }
+        let Template { ty, option, reason, .. } = Arc::unwrap_or_clone(self.template);
+        Self::of_cast(self.value, ty, reason, option.or(hinted))
     }
 
     /// A failed cast keeps its own type.
@@ -123,7 +168,8 @@ impl Fault {
         if self.ty.is_empty() {
             self.ty = ty.to_string();
         }
-        Self { column: Some((number, name.to_owned())), ..self }
+        self.column = Some((number, name.to_owned()));
+        self
     }
 
     pub fn column_name(&self) -> Option<&str> {
@@ -199,7 +245,7 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { ty, reason, .. } = self;
+        let Template { ty, reason, .. } = &*self.template;
         match (self.kind, &self.value, &self.column) {
             (FaultKind::Undescribed, ..) => {
                 f.write_str("invalid row; too many errors nearby to describe each")
@@ -230,10 +276,10 @@ pub struct RowFault {
     pub fault: Fault,
 }
 
-/// The faults of a batch. Most differ only in their value, so the rest is stored once.
+/// The faults of a batch.
 #[derive(Default, Serialize, Deserialize)]
 struct PackedFaults {
-    templates: Vec<Fault>,
+    templates: Vec<Arc<Template>>,
     /// The index of each fault's template, and its value.
     rows: Vec<(usize, Option<String>)>,
 }
@@ -242,31 +288,33 @@ impl PackedFaults {
     /// Bounds the search for a template.
     const RECENT: usize = 8;
 
-    fn push(&mut self, mut fault: Fault) {
-        let (value, count) = (fault.value.take(), self.templates.len());
-        let known = (0..count).rev().take(Self::RECENT).find(|index| self.templates[*index] == fault);
+    fn push(&mut self, Fault { value, template }: Fault) {
+        let count = self.templates.len();
+        let known = (0..count).rev().take(Self::RECENT).find(|index| self.templates[*index] == template);
         if known.is_none() {
-            self.templates.push(fault);
+            self.templates.push(template);
         }
         self.rows.push((known.unwrap_or(count), value));
     }
 
     fn unpack(self) -> impl Iterator<Item = Fault> {
         let Self { templates, rows } = self;
-        rows.into_iter()
-            .map(move |(index, value)| Fault { value, ..templates.get(index).cloned().unwrap_or_default() })
+        rows.into_iter().map(move |(index, value)| Fault {
+            value,
+            template: templates.get(index).cloned().unwrap_or_default(),
+        })
     }
 }
 
 impl DecodedBatch {
     /// Sets the rejected rows.
     pub(crate) fn with_faults(mut self, faults: Vec<RowFault>, spec: &DecodeSpec) -> Result<Self> {
-        let error = |RowFault { line, row, fault }: &RowFault| RowError {
+        let error = |(index, RowFault { line, row, fault }): (usize, &RowFault)| RowError {
             line: *line,
             row: *row,
-            message: fault.to_string(),
+            message: if spec.omits_messages && index > 0 { String::new() } else { fault.to_string() },
         };
-        self.errors = faults.iter().map(error).collect();
+        self.errors = faults.iter().enumerate().map(error).collect();
         if spec.keeps_faults && !faults.is_empty() {
             let mut packed = PackedFaults::default();
             faults.into_iter().for_each(|row| packed.push(row.fault));

@@ -5,11 +5,13 @@
 //! batch, including the rejected ones. Its keys are NULL, so it adds no value to any row. The records share the memory of the
 //! text block or of the file's columns, and only those that are asked for are formatted.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, DictionaryArray, RecordBatch, StructArray, UInt8Array,
+    Array, ArrayRef, AsArray, BinaryArray, DictionaryArray, LargeStringArray, LargeStringBuilder,
+    RecordBatch, StructArray, UInt8Array,
 };
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{Field, Schema};
@@ -56,22 +58,39 @@ impl SourceRecords {
     /// # Errors
     /// Internal if a row is not in the batch.
     pub fn format(&self, errors: &[RowError], spec: &DecodeSpec) -> Result<Vec<String>> {
-        let index = |error: &RowError| self.rows.binary_search(&error.row).map_err(|_| not_kept());
-        // Several rows of one record may be rejected.
-        let by_record = errors.chunk_by(|a, b| a.row == b.row);
-        let indexes = by_record.clone().map(|errors| index(&errors[0])).collect::<Result<Vec<_>>>()?;
-        let records = self.format_at(&indexes, spec)?.into_iter().zip(by_record);
-        Ok(records.flat_map(|(record, errors)| std::iter::repeat_n(record, errors.len())).collect())
+        let rows: Vec<u64> = errors.iter().map(|error| error.row).collect();
+        Ok(self.format_rows(&rows, spec)?.iter().flatten().map(str::to_owned).collect())
     }
 
-    fn format_at(&self, indexes: &[usize], spec: &DecodeSpec) -> Result<Vec<String>> {
-        if let Some(rows) = self.values.as_struct_opt() {
-            return Ok(json_objects(rows, indexes, &spec.cast));
+    /// Like [`Self::format`], for row numbers.
+    #[doc(hidden)]
+    pub fn format_rows(&self, rows: &[u64], spec: &DecodeSpec) -> Result<LargeStringArray> {
+        // Several rows of one record may be rejected.
+        let by_record = rows.chunk_by(|a, b| a == b);
+        let indexes = by_record.clone().map(|rows| self.index_of(rows[0])).collect::<Result<Vec<_>>>()?;
+        let mut texts = LargeStringBuilder::with_capacity(rows.len(), 0);
+        let mut append = |text: &str, rows: &[u64]| rows.iter().for_each(|_| texts.append_value(text));
+        if let Some(columns) = self.values.as_struct_opt() {
+            for (object, rows) in json_objects(columns, &indexes, &spec.cast).into_iter().zip(by_record) {
+                append(&object, rows);
+            }
+        } else {
+            let pieces = self.values.as_binary_opt::<i32>().ok_or_else(not_kept)?;
+            let dialect = spec.format.kind.is_delimited().then(|| Dialect::new(&spec.format));
+            for (index, rows) in indexes.into_iter().zip(by_record) {
+                append(&escaped(first_record(pieces.value(2 * index), dialect.as_ref())), rows);
+            }
         }
-        let pieces = self.values.as_binary_opt::<i32>().ok_or_else(not_kept)?;
-        let dialect = spec.format.kind.is_delimited().then(|| Dialect::new(&spec.format));
-        let record = |index: usize| escaped(first_record(pieces.value(2 * index), dialect.as_ref()));
-        Ok(indexes.iter().copied().map(record).collect())
+        Ok(texts.finish())
+    }
+
+    fn index_of(&self, row: u64) -> Result<usize> {
+        // Rows are consecutive unless the decoder filters them.
+        let guess = self.rows.first().map_or(0, |first| row.saturating_sub(*first)) as usize;
+        if self.rows.get(guess) == Some(&row) {
+            return Ok(guess);
+        }
+        self.rows.binary_search(&row).map_err(|_| not_kept())
     }
 }
 
@@ -112,12 +131,20 @@ fn attach(batch: &RecordBatch, records: ArrayRef) -> Result<RecordBatch> {
 /// Removes the record delimiter, and any blank lines and comments after it.
 fn first_record<'a>(text: &'a [u8], dialect: Option<&Dialect>) -> &'a [u8] {
     let Some(dialect) = dialect else { return text.strip_suffix(b"\r").unwrap_or(text) };
+    if let Some(record) = dialect.plain_record(text) {
+        return record;
+    }
     let mut end = 0;
     dialect.walk(text, 0, |field_end| end = field_end);
     &text[..end]
 }
 
-fn escaped(record: &[u8]) -> String {
+fn escaped(record: &[u8]) -> Cow<'_, str> {
+    if record.len() <= MAX_BYTES
+        && let Ok(text) = std::str::from_utf8(record)
+    {
+        return text.into();
+    }
     let mut text = String::new();
     for chunk in record[..record.len().min(MAX_BYTES + 1)].utf8_chunks() {
         text.push_str(chunk.valid());
@@ -125,7 +152,7 @@ fn escaped(record: &[u8]) -> String {
             let _ = write!(text, "\\x{byte:02X}");
         }
     }
-    truncated(text)
+    truncated(text).into()
 }
 
 fn truncated(mut text: String) -> String {

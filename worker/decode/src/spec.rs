@@ -142,6 +142,9 @@ pub struct DecodeSpec {
     /// Whether batches also carry the fields of their row errors.
     #[doc(hidden)]
     pub keeps_faults: bool,
+    /// Whether only the first row error of a batch gets a message, because the caller reads their fields.
+    #[doc(hidden)]
+    pub omits_messages: bool,
     /// Whether the last column gets the fields that the others do not take. See [`DecodeSpec::rescue_into`].
     #[doc(hidden)]
     pub rescues: bool,
@@ -210,6 +213,7 @@ impl DecodeSpec {
             records_per_member: None,
             keeps_records: false,
             keeps_faults: false,
+            omits_messages: false,
             rescues: false,
             row_paths: None,
             case_sensitive: false,

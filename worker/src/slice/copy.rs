@@ -160,6 +160,7 @@ impl Transforms {
         };
         let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
         let mut transform = transform
+            .without_decoder_messages()
             .with_foreign_types(self.foreign_types.clone())
             .with_shared_column(self.evolving.shared.clone());
         if let Some(rows) = self.batch_rows {

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
-use prost::Message;
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_files::read::FileTotals;
-use stevedore_proto::v1::{CopySource, RejectedRow};
+use stevedore_proto::v1::CopySource;
+use stevedore_types::rejects::RejectCode;
 use stevedore_types::{Error, Result};
 
+use super::reject_buffer::{Position, RejectBuffer};
 use super::rejects::FileQuota;
 use super::sources::{SourceColumn, run_of, sources_of};
 use crate::transform;
@@ -31,7 +32,7 @@ pub(super) trait LoadOutput: Send {
     /// See [`stevedore_files::write::TableWriter::write_group`].
     async fn write_group(&mut self, group: EncodedRowGroup, sources: Vec<Range<i64>>) -> Result<()>;
 
-    async fn reject(&mut self, rows: Vec<RejectedRow>) -> Result<()>;
+    async fn reject(&mut self, rows: RejectBuffer) -> Result<()>;
 }
 
 pub(super) struct LoadSink<'a> {
@@ -41,8 +42,7 @@ pub(super) struct LoadSink<'a> {
     column: SourceColumn,
     /// Set if rejected rows are kept.
     quota: Option<FileQuota>,
-    rejected: Vec<RejectedRow>,
-    rejected_bytes: usize,
+    rejected: RejectBuffer,
     discards_rows: bool,
 }
 
@@ -58,8 +58,7 @@ impl<'a> LoadSink<'a> {
             first_segment,
             column: SourceColumn::default(),
             quota,
-            rejected: Vec::new(),
-            rejected_bytes: 0,
+            rejected: RejectBuffer::default(),
             discards_rows: false,
         }
     }
@@ -144,36 +143,39 @@ impl<'a> LoadSink<'a> {
 
     /// Keeps the rejected rows of a batch, up to the limit of their file.
     pub(super) async fn reject_rows(&mut self, file: usize, rows: &transform::TableRows) -> Result<()> {
-        for row in rows.rejected().take(self.admit(file, rows.errors.len())) {
-            self.keep(file, row).await?;
+        for (index, error) in rows.errors.iter().enumerate().take(self.admit(file, rows.errors.len())) {
+            let position = Position {
+                task: file as u32,
+                line: rows.has_lines.then_some(error.line),
+                row: Some(error.row + 1),
+            };
+            let (column, code) = (error.column.as_deref(), error.fault.code());
+            self.rejected.push(position, column, code.name(), error, rows.raw_record(index));
+            self.flush_if_full().await?;
         }
         Ok(())
     }
 
     /// Keeps the error of a whole file, which counts as one rejected row.
     pub(super) async fn reject_file(&mut self, file: usize, error: &Error) -> Result<()> {
-        match self.admit(file, 1) {
-            0 => Ok(()),
-            _ => self.keep(file, transform::RejectedRow::of_file(error)).await,
+        if self.admit(file, 1) > 0 {
+            let position = Position { task: file as u32, line: None, row: None };
+            self.rejected.push(position, None, RejectCode::FileError.name(), error, None);
         }
+        self.flush_if_full().await
     }
 
     fn admit(&mut self, file: usize, rows: usize) -> usize {
         self.quota.as_mut().map_or(0, |quota| quota.take(file, rows))
     }
 
-    async fn keep(&mut self, file: usize, row: transform::RejectedRow) -> Result<()> {
-        let transform::RejectedRow { line, row, column, code, message, raw_record, .. } = row;
-        let error_code = code.name().to_owned();
-        let row = RejectedRow { task: file as u32, line, row, column, error_code, message, raw_record };
-        self.rejected_bytes += size_of::<RejectedRow>() + row.encoded_len();
-        self.rejected.push(row);
-        if self.rejected_bytes >= REJECTED_BYTES { self.flush().await } else { Ok(()) }
+    async fn flush_if_full(&mut self) -> Result<()> {
+        if self.rejected.bytes() >= REJECTED_BYTES { self.flush().await } else { Ok(()) }
     }
 
     /// Passes on the buffered rejected rows.
     pub(super) async fn flush(&mut self) -> Result<()> {
-        match std::mem::take(&mut self.rejected_bytes) {
+        match self.rejected.bytes() {
             0 => Ok(()),
             _ => self.output.reject(std::mem::take(&mut self.rejected)).await,
         }

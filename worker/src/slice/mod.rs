@@ -21,6 +21,7 @@ mod lineage;
 mod load_sink;
 mod mutate;
 mod pass_through;
+mod reject_buffer;
 mod rejects;
 mod report;
 mod sort_order;

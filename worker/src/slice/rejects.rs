@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::compute::filter;
 use arrow::datatypes::{Schema, SchemaRef};
+use stevedore_decode::selected;
 use stevedore_files::read::CpuPool;
 use stevedore_files::write::{BatchSink, TableWriter};
 use stevedore_iceberg::row_source::{self, Segment};
-use stevedore_proto::v1::{FileReport, FileTask, RejectedRow, Rejects, SliceSpec};
+use stevedore_proto::v1::{FileReport, FileTask, Rejects, SliceSpec};
 use stevedore_status::diagnostic_message;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic};
@@ -15,6 +17,7 @@ use stevedore_types::rejects::COLUMNS;
 use stevedore_types::sql_type::SqlType;
 
 use super::insert::Insert;
+use super::reject_buffer::{Position, RejectBuffer};
 use super::sources::{SourceColumn, checked_pack, segment_of};
 use super::{SliceRunner, attempt_of, missing, parse_target};
 
@@ -103,15 +106,18 @@ impl SliceRunner {
 }
 
 impl RejectsWriter {
-    pub(super) async fn write(&mut self, mut rows: Vec<RejectedRow>, offsets: Offsets) -> Result<()> {
-        rows.retain_mut(|row| {
+    pub(super) async fn write(&mut self, rows: RejectBuffer, offsets: Offsets) -> Result<()> {
+        let (mut rows, texts) = rows.finish();
+        let mut is_kept = Vec::with_capacity(rows.len());
+        for row in &mut rows {
             row.task += offsets.files as u32;
             row.line = row.line.map(|line| line + offsets.lines);
             row.row = row.row.map(|row| row + offsets.records);
-            self.quota.take(row.task as usize, 1) > 0
-        });
+            is_kept.push(self.quota.take(row.task as usize, 1) > 0);
+        }
         let format = Arc::clone(&self.format);
-        let batch = self.cpu.run_writing(move || format.batch(&rows)).await?;
+        let batch =
+            self.cpu.run_writing(move || format.batch(&rows, texts, &BooleanArray::from(is_kept))).await?;
         self.writer.write(batch).await
     }
 
@@ -134,26 +140,29 @@ impl RejectsWriter {
 
 impl RowFormat {
     /// CPU-bound.
-    fn batch(&self, rows: &[RejectedRow]) -> Result<RecordBatch> {
-        fn strings<'a>(
-            rows: &'a [RejectedRow],
-            value: impl Fn(&'a RejectedRow) -> Option<&'a str>,
-        ) -> ArrayRef {
-            Arc::new(rows.iter().map(value).collect::<StringArray>())
-        }
-        fn numbers(rows: &[RejectedRow], value: impl Fn(&RejectedRow) -> Option<u64>) -> ArrayRef {
+    fn batch(
+        &self,
+        rows: &[Position],
+        texts: [StringArray; 4],
+        is_kept: &BooleanArray,
+    ) -> Result<RecordBatch> {
+        fn numbers(rows: &[Position], value: impl Fn(&Position) -> Option<u64>) -> ArrayRef {
             Arc::new(rows.iter().map(|row| value(row).map(u64::cast_signed)).collect::<Int64Array>())
         }
+        let rows = selected(rows, is_kept);
+        let [column, code, message, raw_record] = texts.map(|texts| filter(&texts, is_kept));
+        let files: StringArray =
+            rows.iter().map(|row| self.files.get(row.task as usize).map(|file| &*file.name)).collect();
         let time = TimestampMicrosecondArray::from_value(self.time_us, rows.len());
-        let columns = vec![
-            strings(rows, |row| Some(&self.files.get(row.task as usize)?.name)),
-            numbers(rows, |row| row.line),
-            numbers(rows, |row| row.row),
-            strings(rows, |row| row.column.as_deref()),
-            strings(rows, |row| Some(&row.error_code)),
-            strings(rows, |row| Some(&row.message)),
-            strings(rows, |row| row.raw_record.as_deref()),
-            strings(rows, |_| Some(&self.job)),
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(files),
+            numbers(&rows, |row| row.line),
+            numbers(&rows, |row| row.row),
+            column?,
+            code?,
+            message?,
+            raw_record?,
+            Arc::new(StringArray::from_iter_values(std::iter::repeat_n(&self.job, rows.len()))),
             Arc::new(time.with_data_type(SqlType::Timestamp.to_arrow())),
         ];
         let batch = self.insert.apply(&RecordBatch::try_new(Arc::clone(&self.schema), columns)?, 0)?;

@@ -12,12 +12,13 @@ use stevedore_files::write::{BatchSink, FileOptions, TableWriter, WriteTarget, W
 use stevedore_iceberg::metrics_modes::MetricsModes;
 use stevedore_iceberg::{data_file_json, encryption, row_lineage, row_source};
 use stevedore_proto::v1::slice_spec::Source;
-use stevedore_proto::v1::{CopySource, RejectedRow, SliceSpec, TableTarget};
+use stevedore_proto::v1::{CopySource, SliceSpec, TableTarget};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::{Error, Result};
 
 use super::load_sink::LoadOutput;
 use super::mutate::needs_lineage;
+use super::reject_buffer::RejectBuffer;
 use super::rejects::{Offsets, RejectsWriter};
 use super::{SliceRunner, TargetTable, attempt_of, missing};
 
@@ -142,7 +143,7 @@ impl LoadOutput for DirectOutput<'_> {
         self.writers.target.write_group(group, sources).await
     }
 
-    async fn reject(&mut self, rows: Vec<RejectedRow>) -> Result<()> {
+    async fn reject(&mut self, rows: RejectBuffer) -> Result<()> {
         let rejects = self.writers.rejects.as_mut().ok_or_else(|| missing("the rejects table"))?;
         rejects.write(rows, self.offsets).await
     }

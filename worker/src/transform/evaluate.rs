@@ -12,7 +12,7 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::cast::cast_column;
 use stevedore_compute::row_errors::{self, Evaluated, is_fatal};
 use stevedore_decode::cast::CastContext;
-use stevedore_decode::fault::{Fault, FaultKind, RowFault};
+use stevedore_decode::fault::{Fault, FaultKind, RowFault, once_per_template};
 use stevedore_decode::selected;
 use stevedore_decode::source_records::SourceRecords;
 use stevedore_decode::spec::{DecodedBatch, Member, OutputColumn, RowError};
@@ -35,13 +35,6 @@ pub(super) struct Reject<'a> {
 
 /// Rejects by row index in the current batch. The first one for a row is kept.
 pub(super) type Rejects<'a> = BTreeMap<usize, Reject<'a>>;
-
-impl Output {
-    fn reject(&self, fault: Fault) -> Reject<'_> {
-        let name = &self.column.name;
-        Reject { column: Some(name), fault: fault.in_column(self.number, name, &self.column.ty) }
-    }
-}
 
 pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFile) -> Result<TableRows> {
     let input_bytes = decoded.input_bytes;
@@ -72,12 +65,10 @@ impl Rows {
             transform.spec.keeps_records.then(|| SourceRecords::detach(&mut decoded)).transpose()?;
         let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, .. } = decoded;
         let mut failures = Failures { errors: Vec::new(), records, member };
-        failures.add(faults.into_iter().map(|RowFault { line, row, fault }| BadRow {
-            line,
-            row,
-            column: table_column(transform, &fault),
-            fault,
-            ..BadRow::default()
+        let mut last_name = None;
+        failures.add(faults.into_iter().map(|RowFault { line, row, fault }| {
+            let column = table_column(transform, &fault).map(|name| shared_name(&mut last_name, name));
+            BadRow { line, row, position: String::new(), is_in_archive: false, column, fault }
         }));
         let mut rejects = Rejects::new();
         let batch = input_batch(transform, &batch, &numbers, &mut defaulted, file, &mut rejects)?;
@@ -174,6 +165,7 @@ impl Rows {
             return Ok(columns);
         }
         let keep = not(&row_errors::mask(self.numbers.len(), rejects.keys().copied()))?;
+        let mut last_name = None;
         failures.add(rejects.into_iter().map(|(index, Reject { column, fault })| {
             let items = self.items.iter().map(|items| items[index]).filter(|item| *item > 0);
             let items: Vec<_> = items.map(|item| item.to_string()).collect();
@@ -181,7 +173,8 @@ impl Rows {
                 if items.is_empty() { String::new() } else { format!("item {}: ", items.join(".")) };
             let [line, row] =
                 [&self.lines, &self.numbers].map(|numbers| numbers.get(index).copied().unwrap_or(0));
-            BadRow { line, row, position, is_in_archive: false, column: column.map(str::to_owned), fault }
+            let column = column.map(|name| shared_name(&mut last_name, name));
+            BadRow { line, row, position, is_in_archive: false, column, fault }
         }));
         self.retain(&keep)?;
         columns.iter().map(|column| Ok(filter(column, &keep)?)).collect()
@@ -229,18 +222,24 @@ impl Failures {
     ) -> Result<TableRows> {
         let mut errors: Vec<BadRow> = self.errors.drain(..count).collect();
         let format = &transform.spec.format;
-        let mut positions: Vec<RowError> = errors
-            .iter()
-            .map(|error| RowError { line: error.line, row: error.row, message: String::new() })
-            .collect();
-        let records = match &self.records {
-            Some(records) => records.format(&positions, &transform.spec)?,
-            None => Vec::new(),
-        };
-        for (error, position) in errors.iter_mut().zip(&mut positions) {
-            position.locate(self.member.as_ref(), names_elements(format));
-            error.position.insert_str(0, &position.message);
-            error.is_in_archive = self.member.is_some() && format.kind != FormatKind::Xlsx;
+        let rows: Vec<u64> = errors.iter().map(|error| error.row).collect();
+        let records = self
+            .records
+            .as_ref()
+            .map(|records| records.format_rows(&rows, &transform.spec).map(Box::new))
+            .transpose()?;
+        let names_element = names_elements(format);
+        if names_element || self.member.is_some() {
+            for error in &mut errors {
+                let mut position = RowError {
+                    line: error.line,
+                    row: error.row,
+                    message: std::mem::take(&mut error.position),
+                };
+                position.locate(self.member.as_ref(), names_element);
+                error.position = position.message;
+                error.is_in_archive = self.member.is_some() && format.kind != FormatKind::Xlsx;
+            }
         }
         Ok(TableRows {
             batch,
@@ -254,12 +253,18 @@ impl Failures {
 }
 
 /// If the decoder applies a cast such as `$1::INT`, its fault names the field instead of the table's column.
-fn table_column(transform: &Transform, fault: &Fault) -> Option<String> {
+fn table_column<'a>(transform: &'a Transform, fault: &'a Fault) -> Option<&'a str> {
     let ((number, name), spec) = (fault.column.as_ref()?, &transform.spec);
     let is_named =
-        |(index, decoded): (usize, &OutputColumn)| decoded.name == *name && spec.number(index) == *number;
+        |(index, decoded): (usize, &OutputColumn)| spec.number(index) == *number && decoded.name == *name;
     let decoded = spec.columns.iter().enumerate().position(is_named);
-    decoded.and_then(|index| transform.decoded_for.get(index)?.clone()).or_else(|| Some(name.clone()))
+    decoded.and_then(|index| transform.decoded_for.get(index)?.as_deref()).or(Some(name.as_str()))
+}
+
+/// Copies a name only if it differs from the last.
+fn shared_name(last: &mut Option<Arc<str>>, name: &str) -> Arc<str> {
+    last.take_if(|last| **last != *name);
+    Arc::clone(last.get_or_insert_with(|| name.into()))
 }
 
 fn input_batch<'a>(
@@ -378,9 +383,7 @@ fn column<'a>(
                 CastContext { column_number: output.number, column_name: output.column.name.clone() };
             let cast =
                 cast_column(format.as_ref(), &values, &field, &output.column.ty, &output.cast, &context)?;
-            for (row, fault) in cast.rejects {
-                rejects.entry(row).or_insert(output.reject(fault));
-            }
+            Purpose::Output(output).reject(cast.rejects, rejects);
             match direct.and_then(|index| defaulted.get(index)).and_then(Option::as_ref) {
                 Some(mask) if mask.true_count() > 0 => fill(&cast.values, mask, output)?,
                 _ => cast.values,
@@ -388,10 +391,9 @@ fn column<'a>(
         }
     };
     if !output.column.nullable && values.null_count() > 0 {
-        for row in (0..rows).filter(|row| values.is_null(*row)) {
-            let fault = || Fault::null_value(output.number, &output.column.name, &output.column.ty);
-            rejects.entry(row).or_insert_with(|| output.reject(fault()));
-        }
+        let fault = Fault::null_value(output.number, &output.column.name, &output.column.ty);
+        let nulls = (0..rows).filter(|row| values.is_null(*row));
+        Purpose::Output(output).reject(nulls.map(|row| (row, fault.clone())), rejects);
     }
     Ok(values)
 }
@@ -405,7 +407,7 @@ fn reject_foreign<'a>(output: &'a Output, values: &ArrayRef, stored: &DataType, 
         if let Err(error) = to_storage(&values.slice(row, 1), stored) {
             let mut fault = Fault::of_expression(&error);
             fault.kind = FaultKind::InvalidValue;
-            rejects.entry(row).or_insert(output.reject(fault));
+            Purpose::Output(output).reject([(row, fault)], rejects);
         }
     }
 }
@@ -442,13 +444,20 @@ enum Purpose<'a> {
 }
 
 impl<'a> Purpose<'a> {
-    fn reject(self, mut fault: Fault) -> Reject<'a> {
-        match self {
-            Self::Output(output) => output.reject(fault),
+    fn reject(self, faults: impl IntoIterator<Item = (usize, Fault)>, rejects: &mut Rejects<'a>) {
+        let column = match self {
+            Self::Output(output) => Some(output.column.name.as_str()),
+            Self::Clause(_) => None,
+        };
+        let mut located = once_per_template(|mut fault| match self {
+            Self::Output(output) => fault.in_column(output.number, &output.column.name, &output.column.ty),
             Self::Clause(clause) => {
                 fault.reason.extend([", in ", clause]);
-                Reject { column: None, fault }
+                fault
             }
+        });
+        for (row, fault) in faults {
+            rejects.entry(row).or_insert_with(|| Reject { column, fault: located(fault) });
         }
     }
 }
@@ -461,8 +470,6 @@ fn evaluate<'a>(
     purpose: Purpose<'a>,
 ) -> Result<ArrayRef> {
     let Evaluated { values, errors } = row_errors::evaluate(expr, batch, is_fatal)?;
-    for (row, cause) in errors {
-        rejects.entry(row).or_insert_with(|| purpose.reject(cause.into_fault()));
-    }
+    purpose.reject(row_errors::into_faults(errors), rejects);
     Ok(values)
 }

@@ -199,6 +199,13 @@ impl Transform {
         self
     }
 
+    /// For a caller that passes decoded batches to the transform without reading their errors.
+    #[must_use]
+    pub(crate) fn without_decoder_messages(mut self) -> Self {
+        self.spec.omits_messages = true;
+        self
+    }
+
     pub(crate) fn with_shared_column(mut self, shared: SharedColumn) -> Self {
         self.spec.shared = shared;
         self
@@ -286,7 +293,7 @@ impl Transform {
             row_numbers: decoded.row_numbers.clone(),
             errors: Vec::new(),
             input_bytes: decoded.input_bytes,
-            records: Vec::new(),
+            records: None,
             has_lines: self.spec.format.kind.is_text(),
         })
     }

@@ -1,6 +1,9 @@
 //! The result of transforming a batch: the table's rows with their positions in the file, and the rejected rows.
 
-use arrow::array::RecordBatch;
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{LargeStringArray, RecordBatch};
 use stevedore_decode::fault::Fault;
 use stevedore_types::Error;
 use stevedore_types::diagnostic::Diagnostic;
@@ -17,9 +20,9 @@ pub(crate) struct TableRows {
     pub(crate) errors: Vec<BadRow>,
     /// The stored bytes attributed to these rows, for progress reporting.
     pub(crate) input_bytes: u64,
-    /// The raw record of each error. Empty unless the transform keeps raw records.
-    pub(super) records: Vec<String>,
-    pub(super) has_lines: bool,
+    /// The raw record of each error, if the transform keeps raw records.
+    pub(super) records: Option<Box<LargeStringArray>>,
+    pub(crate) has_lines: bool,
 }
 
 /// A row that the decoder or the transform rejected.
@@ -33,17 +36,24 @@ pub(crate) struct BadRow {
     pub(crate) position: String,
     pub(crate) is_in_archive: bool,
     /// The table's column or, for a field that is not decoded for one table column, the field.
-    pub(crate) column: Option<String>,
+    pub(crate) column: Option<Arc<str>>,
     pub(crate) fault: Fault,
+}
+
+impl fmt::Display for BadRow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.position)?;
+        fmt::Display::fmt(&self.fault, f)
+    }
 }
 
 impl BadRow {
     pub(crate) fn message(&self) -> String {
-        format!("{}{}", self.position, self.fault)
+        self.to_string()
     }
 
     pub(crate) fn diagnostic(&self) -> Diagnostic {
-        self.column.iter().fold(self.fault.diagnostic(), Diagnostic::with_column)
+        self.column.as_deref().into_iter().fold(self.fault.diagnostic(), Diagnostic::with_column)
     }
 }
 
@@ -84,12 +94,17 @@ impl RejectedRow {
 
 impl TableRows {
     pub(crate) fn memory_bytes(&self) -> usize {
-        let texts =
-            self.errors.iter().flat_map(|error| [&error.position, &error.fault.reason]).chain(&self.records);
+        let texts = self.errors.iter().flat_map(|error| [&error.position, &error.fault.reason]);
         self.batch.get_array_memory_size()
             + size_of_val(&self.row_numbers[..])
             + size_of_val(&self.errors[..])
             + texts.map(String::len).sum::<usize>()
+            + self.records.as_ref().map_or(0, |records| records.value_data().len())
+    }
+
+    /// That of one of `errors`.
+    pub(crate) fn raw_record(&self, index: usize) -> Option<&str> {
+        self.records.as_ref().map(|records| records.value(index))
     }
 
     /// Describes each of `errors`.
@@ -98,15 +113,15 @@ impl TableRows {
             RejectedRow {
                 line: self.has_lines.then_some(error.line),
                 row: Some(error.row + 1),
-                column: error.column.clone(),
+                column: error.column.as_deref().map(str::to_owned),
                 code: error.fault.code(),
                 message: error.message(),
-                raw_record: self.records.get(index).cloned(),
+                raw_record: self.raw_record(index).map(str::to_owned),
                 field: error
                     .fault
                     .column_name()
-                    .map(str::to_owned)
-                    .or_else(|| error.column.clone().filter(|_| error.fault.value.is_some())),
+                    .or(error.column.as_deref().filter(|_| error.fault.value.is_some()))
+                    .map(str::to_owned),
                 value: error.fault.value.clone(),
                 // The row cannot be found without its member.
                 reason: if error.is_in_archive { error.message() } else { error.fault.explanation() },

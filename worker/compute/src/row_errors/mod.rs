@@ -12,7 +12,7 @@ use arrow::array::{Array, ArrayRef, BooleanArray, BooleanBufferBuilder, RecordBa
 use arrow::compute::{concat, nullif};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
-use stevedore_decode::fault::Fault;
+use stevedore_decode::fault::{Fault, once_per_template};
 use stevedore_types::{Error, ErrorKind, Result};
 
 pub use self::collector::{report, report_casts};
@@ -36,13 +36,14 @@ impl Cause {
             Self::Other(error) => error,
         }
     }
+}
 
-    pub fn into_fault(self) -> Fault {
-        match self {
-            Self::Cast(fault) => fault.into_expression_fault(),
-            Self::Other(error) => Fault::of_expression(&error),
-        }
-    }
+pub fn into_faults(errors: Vec<(usize, Cause)>) -> impl Iterator<Item = (usize, Fault)> {
+    let mut of_cast = once_per_template(Fault::into_expression_fault);
+    errors.into_iter().map(move |(row, cause)| match cause {
+        Cause::Cast(fault) => (row, of_cast(fault)),
+        Cause::Other(error) => (row, Fault::of_expression(&error)),
+    })
 }
 
 #[derive(Debug)]

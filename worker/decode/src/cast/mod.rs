@@ -29,6 +29,7 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
+use crate::errors::cut;
 use crate::fault::Fault;
 use crate::parse::datetime::Zone;
 use crate::spec::CastOptions;
@@ -93,14 +94,19 @@ pub fn cast_with_faults(
     let mut rejects = Vec::new();
     let values = convert(array, from, to, &Env::new(options)?, &mut rejects)?;
     sort_and_dedup_rejects(&mut rejects);
-    let to = if rejects.is_empty() { String::new() } else { to.to_string() };
-    let typed = |reject: Reject| {
-        let mut fault = Fault::invalid_value(&reject.value, &to, "");
-        fault.reason = reject.reason.into_owned();
-        fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
-        fault.option = reject.option;
-
-        (reject.row, fault)
+    let mut last: Option<Fault> = None;
+    let typed = |Reject { row, mut value, reason, option }: Reject| {
+        last.take_if(|last| last.reason != reason || last.option != option);
+        let similar = last.get_or_insert_with(|| {
+            let mut fault = Fault::invalid_value("", to, &reason);
+            fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
+            fault.option = option;
+            fault
+        });
+        if let Cow::Owned(shown) = cut(&value) {
+            value = shown;
+        }
+        (row, similar.with_value(Some(value)))
     };
     Ok((values, rejects.into_iter().map(typed).collect()))
 }

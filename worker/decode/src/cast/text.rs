@@ -16,7 +16,7 @@ use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant}
 use crate::Padded;
 use crate::errors::cut;
 use crate::parse::binary::parse_binary;
-use crate::parse::hints::with_hint;
+use crate::parse::hints::ColumnHints;
 use crate::parse::notation::Notation;
 use crate::parse::parse_boolean;
 use crate::parse::postgres_array::{ArrayConverter, is_array};
@@ -85,10 +85,13 @@ pub(super) fn from_text(
     let is_from_file = rules.notation.source.is_some();
     let hints = if env.options.hints_all { usize::MAX } else { MAX_HINTS };
     if let Some(values) = parsed {
+        let mut known = ColumnHints::default();
         for reject in rejects[first..].iter_mut().take(if is_from_file { hints } else { 0 }) {
-            let (reason, option) =
-                with_hint(strings.value(reject.row).as_bytes(), to, &reject.reason, &rules.notation);
-            (reject.reason, reject.option) = (reason.into(), option);
+            let text = strings.value(reject.row).as_bytes();
+            if let Some((reason, option)) = known.explain(text, to, &reject.reason, &rules.notation).cloned()
+            {
+                (reject.reason, reject.option) = (reason.into(), option);
+            }
         }
         return Ok(values);
     }

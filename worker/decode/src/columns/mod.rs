@@ -23,11 +23,12 @@ use stevedore_types::{Error, Result};
 use crate::Padded;
 use crate::cells::{Cell, Cells, PeekedField};
 use crate::csv::cells::CsvCells;
+use crate::errors::cut;
 use crate::fault::{Fault, FaultKind};
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::datetime::Zone;
-use crate::parse::hints::with_hint;
+use crate::parse::hints::ColumnHints;
 use crate::parse::notation::Notation;
 use crate::parse::values::{TextRules, ValueText, WithParser, with_parser};
 use crate::parse::{Reason, lossy_head};
@@ -120,6 +121,35 @@ pub(crate) struct Rejects {
     errors: Vec<(usize, Fault)>,
     described: usize,
     describes_all: bool,
+    undescribed: Fault,
+    unparsed: UnparsedValues,
+}
+
+/// Describes values that failed to parse. Consecutive ones usually have the same column and reason.
+#[derive(Debug, Default)]
+struct UnparsedValues {
+    last: Option<Fault>,
+    hints: ColumnHints,
+}
+
+impl UnparsedValues {
+    fn describe(&mut self, column: &ColumnInfo, value: &[u8], reason: &str) -> Fault {
+        let last_column = self.last.as_ref().and_then(|last| last.column.as_ref());
+        if last_column.is_some_and(|(number, name)| *number != column.number || *name != column.name) {
+            *self = Self::default();
+        }
+        let (reason, option) = match self.hints.explain(value, &column.ty, reason, &column.notation) {
+            Some((reason, option)) => (reason.as_str(), option.as_deref()),
+            None => (reason, None),
+        };
+        self.last.take_if(|last| last.reason != reason || last.option.as_deref() != option);
+        let similar = self.last.get_or_insert_with(|| {
+            let mut fault = column.invalid_value(b"", reason);
+            fault.option = option.map(str::to_owned);
+            fault
+        });
+        similar.with_value(Some(cut(&lossy_head(value)).into_owned()))
+    }
 }
 
 impl Rejects {
@@ -130,6 +160,10 @@ impl Rejects {
     /// Rejects a row, unless it is already rejected.
     #[cold]
     pub(crate) fn reject(&mut self, row: usize, fault: impl FnOnce() -> Fault) {
+        self.reject_with(row, |_| fault());
+    }
+
+    fn reject_with(&mut self, row: usize, fault: impl FnOnce(&mut UnparsedValues) -> Fault) {
         let (word, bit) = (row / 64, 1 << (row % 64));
         if self.flags.len() <= word {
             self.flags.resize(word + 1, 0);
@@ -140,7 +174,8 @@ impl Rejects {
         self.flags[word] |= bit;
         self.described += 1;
         let is_described = self.describes_all || self.described <= DESCRIBED_ERRORS;
-        self.errors.push((row, if is_described { fault() } else { Fault::default() }));
+        self.errors
+            .push((row, if is_described { fault(&mut self.unparsed) } else { self.undescribed.clone() }));
     }
 
     pub(crate) fn contains(&self, row: usize) -> bool {
@@ -181,12 +216,7 @@ impl Marks<'_> {
     #[cold]
     fn unparsed(&mut self, row: usize, value: &[u8], reason: &str) {
         let column = self.column;
-        self.rejects.reject(self.base + row, || {
-            let (reason, option) = with_hint(value, &column.ty, reason, &column.notation);
-            let mut fault = column.invalid_value(value, &reason);
-            fault.option = option;
-            fault
-        });
+        self.rejects.reject_with(self.base + row, |unparsed| unparsed.describe(column, value, reason));
     }
 
     /// Marks a row whose value is not valid in the file's encoding.

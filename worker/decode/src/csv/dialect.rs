@@ -337,6 +337,16 @@ impl Dialect {
         }
     }
 
+    /// The first record without its delimiter, if it is one line that needs no [walk](Self::walk) over its fields.
+    pub(crate) fn plain_record<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        let end = memchr3(self.record_end, self.quote.unwrap_or(b'\\'), b'\\', bytes)?;
+        let is_plain = bytes[end] == self.record_end
+            && matches!(self.delimiter[..], [delimiter] if delimiter != b'\r')
+            && self.carriage_return != CarriageReturn::Required
+            && !(self.brackets || self.fixed.is_some() || self.is_comment(bytes));
+        is_plain.then(|| &bytes[..self.field_end(bytes, 0, end)])
+    }
+
     /// The offset after the closing quote of a field whose content begins at `at`.
     fn closing_quote(&self, bytes: &[u8], mut at: usize, quote: u8) -> Option<usize> {
         loop {

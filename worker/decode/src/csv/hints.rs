@@ -1,5 +1,7 @@
 //! Adds a remedy to the error of a row that is probably not data, or whose quotes are. Marks records that absorbed other rows.
 
+use std::borrow::Cow;
+
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
 
 use super::dialect::{Dialect, Ending};
@@ -34,7 +36,12 @@ impl RecordHints<'_> {
             let text = &bytes[start..];
             let line = &text[..memchr::memchr(record_end, text).unwrap_or(text.len())];
             self.advise(&mut error.fault, line.strip_suffix(b"\r").unwrap_or(line), error.line);
-            error.fault.swallows_rows = self.dialect.quote.is_some() && self.swallows_rows(text);
+            if self.dialect.quote.is_some()
+                && self.dialect.plain_record(text).is_none()
+                && self.swallows_rows(text)
+            {
+                error.fault.swallows_rows = true;
+            }
         }
     }
 
@@ -78,7 +85,9 @@ impl RecordHints<'_> {
 
     fn advise(&self, fault: &mut Fault, line: &[u8], number: u64) {
         let Self { block, dialect, format, .. } = self;
-        let start = String::from_utf8_lossy(&line[..line.len().min(LABEL_BYTES)]);
+        let start = &line[..line.len().min(LABEL_BYTES)];
+        // Strict validation is several times faster.
+        let start = std::str::from_utf8(start).map_or_else(|_| String::from_utf8_lossy(start), Cow::Borrowed);
         if block.header.as_ref().is_some_and(|header| header.is_repeated_by(line)) {
             looks_like(fault, "the header", "SKIP_REPEATED_HEADERS = TRUE", "");
         } else if format.kind != FormatKind::Xlsx && is_rule(line, &dialect.delimiter) {

@@ -90,7 +90,7 @@ pub(crate) fn is_rule(line: &[u8], delimiter: &[u8]) -> bool {
 /// Whether the line is a message such as `(3 rows affected)`.
 pub(crate) fn is_row_count(line: &str) -> bool {
     static PATTERN: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(ROW_COUNT).ok());
-    (line.contains(" row") || line.contains(" record"))
+    line.trim_start_matches(|c: char| matches!(c, ' ' | '(' | '0'..='9')).starts_with('r')
         && PATTERN.as_ref().is_some_and(|pattern| pattern.is_match(line))
 }
 
@@ -104,7 +104,9 @@ fn split_label(line: &str) -> (&str, &str, &str) {
 
 fn starts_with_any(line: &str, phrases: &[&str]) -> bool {
     let label = split_label(line).1.to_lowercase();
-    let mut rests = phrases.iter().filter_map(|phrase| label.strip_prefix(phrase));
+    let first = label.bytes().next();
+    let candidates = phrases.iter().filter(|phrase| Some(phrase.as_bytes()[0]) == first);
+    let mut rests = candidates.filter_map(|phrase| label.strip_prefix(phrase));
     rests.any(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 
@@ -114,7 +116,8 @@ fn is_any(field: &str, phrases: &[&str]) -> bool {
 
 /// Whether the line starts like a footer. It may still be data: `Total Care Ltd`.
 pub(crate) fn starts_like_footer(line: &str) -> bool {
-    starts_with_any(line, TOTALS) || starts_with_any(line, TRAILERS) || is_row_count(line)
+    let may_have_label = !line.starts_with(|c: char| c.is_ascii_digit());
+    may_have_label && (starts_with_any(line, TOTALS) || starts_with_any(line, TRAILERS)) || is_row_count(line)
 }
 
 /// Whether the whole field is a label such as `Total:`.

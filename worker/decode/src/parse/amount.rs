@@ -50,8 +50,11 @@ impl Currency {
 
 /// Returns the well-known currency symbol of an amount, or the empty string.
 pub(crate) fn currency_in(text: &str) -> &str {
-    let symbol =
-        text.trim_matches(|c: char| c.is_ascii_digit() || c.is_whitespace() || "+-−().,'’".contains(c));
+    let symbol = text.trim_matches(|c: char| {
+        c.is_ascii_digit()
+            || c.is_whitespace()
+            || matches!(c, '+' | '-' | '−' | '(' | ')' | '.' | ',' | '\'' | '’')
+    });
     let is_sign = |c: char| matches!(c, '$' | '£' | '¥' | '￥' | '฿' | '\u{20a0}'..='\u{20c0}');
     let is_country = |prefix: &str| {
         ["", "US", "R", "A", "AU", "C", "CA", "HK", "NZ", "S", "MX", "NT", "CN"].contains(&prefix)

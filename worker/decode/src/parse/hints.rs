@@ -17,12 +17,27 @@ use super::pattern::KnownPattern;
 use super::{INVALID_DIGIT, INVALID_NUMBER};
 use crate::errors::VALUE_CHARS;
 
-/// Returns the reason why a field is invalid, followed by a hint if there is one, and the option that it suggests.
-#[cold]
-pub(crate) fn with_hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Hint {
-    match hint(text, ty, reason, notation) {
-        Some((hint, option)) => (format!("{reason}; {hint}"), option),
-        None => (reason.to_owned(), None),
+/// Finds the hints for one column. It remembers the last, because a marker such as `N/A` tends to repeat.
+#[derive(Debug, Default)]
+pub(crate) struct ColumnHints {
+    /// The text, its reason and the result.
+    last: Option<(Vec<u8>, String, Hint)>,
+}
+
+impl ColumnHints {
+    /// If there is a hint, returns the reason why a field is invalid followed by the hint, and the option that it suggests.
+    pub(crate) fn explain(
+        &mut self,
+        text: &[u8],
+        ty: &SqlType,
+        reason: &str,
+        notation: &Notation,
+    ) -> Option<&Hint> {
+        if !self.last.as_ref().is_some_and(|(known, why, _)| known == text && why == reason) {
+            let (hint, option) = hint(text, ty, reason, notation)?;
+            self.last = Some((text.to_vec(), reason.to_owned(), (format!("{reason}; {hint}"), option)));
+        }
+        self.last.as_ref().map(|(.., hint)| hint)
     }
 }
 

@@ -34,6 +34,7 @@ use super::segments::SegmentNumbers;
 use super::task::WITHDRAWAL_LEVEL;
 use super::verdict::{FileRules, Verdict};
 use crate::slice::load_sink::{LoadOutput, LoadSink};
+use crate::slice::reject_buffer::RejectBuffer;
 use crate::slice::rejects::Offsets;
 use crate::slice::sources::segment_of;
 use crate::slice::unreadable::{discard_attempt, for_load, is_reported_unreadable};
@@ -394,10 +395,11 @@ impl Holder<'_> {
         while let Some(message) = messages.try_next().await? {
             let decode = move || {
                 RejectedRows::decode(message)
+                    .map(RejectBuffer::from_proto)
                     .map_err(|e| Error::internal(format!("decoding rejected rows: {e}")))
             };
             let rejects = runner.resources.cpu.run_writing(decode).await?;
-            self.writers.at(offsets).reject(rejects.rows).await?;
+            self.writers.at(offsets).reject(rejects).await?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_files::spool::Spool;
 use stevedore_files::write::{BatchSink, Splitter, TableWriter, send_to_holder};
 use stevedore_proto::v1::lane_output::Output;
-use stevedore_proto::v1::{ArrowRows, LaneOutput, ReadPortion, RejectedRow, RejectedRows, Retention};
+use stevedore_proto::v1::{ArrowRows, LaneOutput, ReadPortion, Retention};
 use stevedore_types::Result;
 use tokio::sync::mpsc;
 
@@ -20,6 +20,7 @@ use super::retained::{Buckets, Retained};
 use super::shuffle::{are_in_few_partitions, distribute};
 use crate::slice::SliceRunner;
 use crate::slice::load_sink::LoadOutput;
+use crate::slice::reject_buffer::RejectBuffer;
 
 /// Rows are worth a row group once they reach either size.
 const GROUP_ROWS: usize = 16 << 10;
@@ -146,7 +147,7 @@ impl LoadOutput for PortionSink<'_> {
         self.writer.write_group(group, sources).await
     }
 
-    async fn reject(&mut self, rows: Vec<RejectedRow>) -> Result<()> {
-        send_to_holder(self.out, Output::Rejects(RejectedRows { rows })).await
+    async fn reject(&mut self, rows: RejectBuffer) -> Result<()> {
+        send_to_holder(self.out, Output::Rejects(rows.into_proto())).await
     }
 }

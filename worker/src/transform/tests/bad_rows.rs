@@ -109,7 +109,7 @@ fn assert_equals_row_by_row(expr: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) {
             }
         }
     }
-    let found: Vec<_> = together.errors.into_iter().map(|(row, cause)| (row, cause.into_fault())).collect();
+    let found: Vec<_> = row_errors::into_faults(together.errors).collect();
     assert_eq!(found, expected, "{expr}");
 }
 

@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringBuilder, make_c
 use arrow::compute::{SortOptions, interleave, nullif};
 use arrow::datatypes::{DataType, Field, Float64Type};
 use stevedore_decode::cast::{CastContext, natural_type, try_cast};
-use stevedore_decode::fault::Fault;
+use stevedore_decode::fault::{Fault, once_per_template};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
@@ -39,9 +39,11 @@ pub fn cast_column(
 ) -> Result<Cast> {
     let Some(format) = format else { return kernel::cast_column(array, field, to, options, context) };
     let mut cast = format.cast(array, field, to, options)?;
-    for (_, fault) in &mut cast.rejects {
+    let mut named = once_per_template(|mut fault| {
         fault.column = Some((context.column_number, context.column_name.clone()));
-    }
+        fault
+    });
+    cast.rejects = cast.rejects.into_iter().map(|(row, fault)| (row, named(fault))).collect();
     Ok(cast)
 }
 

@@ -1,6 +1,7 @@
 //! The raw records and error codes of rejected rows.
 
 use super::*;
+use crate::csv::dialect::{Dialect, Ending};
 use crate::errors::{code_of, parts};
 use crate::source_records::SourceRecords;
 
@@ -92,7 +93,43 @@ fn every_error_of_a_block_is_described() {
     assert_eq!(rejected(&csv(&["a INT"]), "x\n".repeat(1500).as_bytes()), ["invalid_value a: x"; 1500]);
 }
 
+/// The faults of a load, which does not render their messages.
+fn faults(text: &str) -> Vec<crate::fault::Fault> {
+    let spec =
+        DecodeSpec { keeps_faults: true, omits_messages: true, ..csv(&["a TINYINT", "b DOUBLE", "c DATE"]) };
+    let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
+    let blocks = blocks_within(&spec, text.as_bytes(), TextLimits::default(), 1 << 20).unwrap();
+    let batches = blocks.into_iter().flat_map(|block| decoder.decode(block).unwrap());
+    batches.flat_map(|batch| batch.faults()).map(|row| row.fault).collect()
+}
+
 proptest! {
+    #[test]
+    fn a_fault_does_not_depend_on_its_neighbours(
+        records in proptest::collection::vec(proptest::array::uniform3(proptest::sample::select(vec![
+            "1", "1", "1", "300", "x", "y", "N/A", "--", "$5", "\"1,234\"", "31/12/2024", "Total",
+        ])), 1..12),
+    ) {
+        // The first line is never taken for a footer.
+        let of = |lines: &str| faults(&format!("1,1,2024-01-01\n{lines}"));
+        let lines: Vec<String> = records.iter().map(|fields| fields.join(",") + "\n").collect();
+        prop_assert_eq!(of(&lines.concat()), Vec::from_iter(lines.iter().flat_map(|line| of(line))));
+    }
+
+    #[test]
+    fn a_plain_record_ends_where_its_walk_does(
+        text in "[a,\t \r\n\"#\\\\]{0,4}\r?\n[a\"]?",
+        kind in proptest::sample::select(vec![FormatKind::Csv, FormatKind::Tsv]),
+        trim in any::<bool>(),
+    ) {
+        let dialect = Dialect { trim, comment: b"#".to_vec(), ..Dialect::new(&FileFormat::defaults(kind)) };
+        if let Some(plain) = dialect.plain_record(text.as_bytes()) {
+            let mut end = 0;
+            let record = dialect.walk(text.as_bytes(), 0, |field_end| end = field_end);
+            prop_assert_eq!((end, record.ending, record.inner_lines), (plain.len(), Ending::Delimiter, 0));
+        }
+    }
+
     #[test]
     fn every_record_is_a_piece_of_the_input_in_order(
         pieces in proptest::collection::vec(proptest::sample::select(vec![
