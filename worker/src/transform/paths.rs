@@ -1,7 +1,9 @@
 //! Replaces the JSON paths of a SELECT with columns, which are extracted in one pass over each document.
 //!
-//! The decoder extracts the paths of `$1` if nothing reads it whole, and a FLATTEN those of its elements. The transform extracts
-//! the others. Casts stay where they are, so they see only the rows that reach them.
+//! The decoder extracts the paths of `$1` if nothing reads it whole, and those of the elements of its first FLATTEN where
+//! possible. Otherwise a FLATTEN extracts the paths of its elements, and the transform the others.
+//!
+//! Casts stay where they are, so they see only the rows that reach them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -30,6 +32,8 @@ struct Document {
     /// Whether it is `$1` or a part of it, but still as written in the file.
     is_unsorted: bool,
     is_in_filter: bool,
+    /// The paths of the elements of its flattened array, if they can replace its text.
+    element_paths: Option<Arc<PathSet>>,
 }
 
 impl Document {
@@ -108,6 +112,13 @@ impl Documents {
         }
         elements.replace_in_next(later, projection)?;
         elements.add_outputs(level);
+        if let (Some(row), Some(options)) = (self.0.get_mut(WHOLE_ROW), &level.expansion.json)
+            && is_unsorted
+            && options.arrays
+            && !level.expansion.outputs.contains(&ElementColumn::Path)
+        {
+            row.element_paths.clone_from(&options.value_paths);
+        }
         Ok(())
     }
 
@@ -149,8 +160,13 @@ impl Documents {
             for (column, (name, document)) in &documents {
                 if is_early == (document.is_unsorted || document.is_in_filter) {
                     let columns = document.columns();
-                    fields.extend(columns.keys().map(|name| SqlType::Variant.to_field(name, true)));
-                    let paths = PathSet::new(columns.into_values().cloned());
+                    let paths = PathSet::with_elements(
+                        columns.values().copied().cloned(),
+                        document.element_paths.clone(),
+                    );
+                    for (name, field) in columns.keys().zip(&paths.fields()) {
+                        fields.push(field.as_ref().clone().with_name(name.as_str()));
+                    }
                     if document.is_unsorted {
                         of_decoder = Some(Arc::clone(&paths));
                     }

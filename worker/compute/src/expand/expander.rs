@@ -6,7 +6,7 @@ use arrow::array::{
     Array, ArrayRef, AsArray, Int64Array, Int64Builder, ListArray, RecordBatch, RecordBatchOptions,
     StringArray, UInt32Array,
 };
-use arrow::compute::{cast, take};
+use arrow::compute::{cast, interleave, take};
 use arrow::datatypes::{DataType, SchemaRef};
 use stevedore_decode::json::paths::PathColumns;
 use stevedore_decode::spec::DecodeSpec;
@@ -32,7 +32,8 @@ pub struct Expander {
 }
 
 enum Elements {
-    Json(StringArray, Box<JsonWalk>),
+    /// The lists have the paths of the elements that the decoder has extracted. The text of those rows is NULL.
+    Json(StringArray, Box<JsonWalk>, Option<Box<ListArray>>),
     Lists(Vec<ListArray>),
 }
 
@@ -55,10 +56,17 @@ impl Expander {
         schema: SchemaRef,
     ) -> Result<Self> {
         let elements = match (&expansion.json, arguments) {
-            (Some(options), [values]) => Elements::Json(
-                natural_array(values, &DataType::Utf8)?.as_string().clone(),
-                Box::new(JsonWalk::new(options, &expansion.outputs)?),
-            ),
+            (Some(options), [values]) => {
+                let (texts, extracted) = match values.as_struct_opt().map(|parts| parts.columns()) {
+                    Some([texts, lists]) => (texts, Some(Box::new(as_list(lists)?))),
+                    _ => (values, None),
+                };
+                Elements::Json(
+                    natural_array(texts, &DataType::Utf8)?.as_string().clone(),
+                    Box::new(JsonWalk::new(options, &expansion.outputs)?),
+                    extracted,
+                )
+            }
             _ => Elements::Lists(arguments.iter().map(as_list).collect::<Result<_>>()?),
         };
         let (mut row_bytes, bounds) = (vec![0; numbers.len()], Vec::from_iter(0..=numbers.len()));
@@ -97,7 +105,7 @@ impl Expander {
                     self.has_dropped_rows |= is_empty;
                     continue;
                 }
-                if let Elements::Json(_, walk) = &mut self.elements {
+                if let Elements::Json(_, walk, _) = &mut self.elements {
                     walk.append_nulls();
                 }
             }
@@ -125,9 +133,12 @@ impl Expander {
     fn add_outputs(&mut self, columns: &mut Vec<ArrayRef>, parents: &[u32], positions: &[u32]) -> Result<()> {
         let outputs = self.expansion.outputs.iter();
         match &mut self.elements {
-            Elements::Json(_, walk) => {
+            Elements::Json(_, walk, extracted) => {
                 let indexes = walk.indexes.as_mut().map(Int64Builder::finish);
-                let paths = walk.paths.as_mut().map_or(Ok(Vec::new()), PathColumns::finish)?;
+                let mut paths = walk.paths.as_mut().map_or(Ok(Vec::new()), PathColumns::finish)?;
+                if let Some(lists) = extracted {
+                    paths = merge_paths(lists, &paths, parents, positions)?;
+                }
                 let seq = |row: &u32| self.numbers[*row as usize].cast_signed() + 1;
                 columns.extend(outputs.map(|output| -> ArrayRef {
                     if let ElementColumn::ValuePath(path) = output {
@@ -173,7 +184,12 @@ impl Elements {
     /// Moves to an element of a row, if there is one. Returns the bytes that it adds beyond those of the input.
     fn advance(&mut self, row: usize, index: u32) -> Option<usize> {
         match self {
-            Self::Json(values, walk) => {
+            Self::Json(_, walk, Some(lists)) if lists.value_length(row) > 0 => {
+                element(lists, row, index)?;
+                walk.append_extracted(index);
+                Some(0)
+            }
+            Self::Json(values, walk, _) => {
                 if index == 0 && values.is_valid(row) {
                     walk.begin(values.value(row));
                 }
@@ -185,6 +201,34 @@ impl Elements {
             Self::Lists(lists) => lists.iter().any(|list| element(list, row, index).is_some()).then_some(0),
         }
     }
+}
+
+/// Combines the extracted paths of a batch's elements with those of its other rows.
+fn merge_paths(
+    lists: &ListArray,
+    walked: &[ArrayRef],
+    parents: &[u32],
+    positions: &[u32],
+) -> Result<Vec<ArrayRef>> {
+    let extracted = lists.values().as_struct().columns();
+    let index = |(row, position): (&u32, &u32)| {
+        Some(element(lists, *row as usize, position.checked_sub(1)?)? as usize)
+    };
+    let mut indexes = parents.iter().zip(positions).map(index);
+    if walked.iter().all(|column| column.is_empty()) {
+        let first = indexes.next().flatten().unwrap_or(0);
+        return Ok(extracted.iter().map(|column| column.slice(first, parents.len())).collect());
+    }
+    let mut others = 0;
+    let place = |index: Option<usize>| match index {
+        Some(index) => (0, index),
+        None => {
+            others += 1;
+            (1, others - 1)
+        }
+    };
+    let places: Vec<(usize, usize)> = indexes.map(place).collect();
+    extracted.iter().zip(walked).map(|(a, b)| Ok(interleave(&[a.as_ref(), b.as_ref()], &places)?)).collect()
 }
 
 /// The position of a row's element among the values of all lists.

@@ -107,6 +107,13 @@ impl JsonWalk {
         Some(bytes)
     }
 
+    /// Appends the key and the index of an array's element whose paths are already extracted.
+    #[inline]
+    pub(super) fn append_extracted(&mut self, index: u32) {
+        self.texts.iter_mut().for_each(|(_, builder)| builder.append_null());
+        self.indexes.iter_mut().for_each(|indexes| indexes.append_value(index.into()));
+    }
+
     pub(super) fn append_nulls(&mut self) {
         self.texts.iter_mut().for_each(|(_, builder)| builder.append_null());
         self.indexes.iter_mut().for_each(Int64Builder::append_null);

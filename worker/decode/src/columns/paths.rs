@@ -54,9 +54,10 @@ impl Builder for RowPathsColumn {
 
     fn append_json(&mut self, cells: &JsonCells<'_>, marks: &mut Marks<'_>) {
         let has_null_if = !cells.format.null_if.is_empty();
+        let elements = cells.records.element_paths();
         for row in 0..cells.rows() {
             match cells.records.paths(row) {
-                Some(locations) => self.columns.append_located(cells.bytes, locations, |value| {
+                Some(locations) => self.columns.append_located(cells.bytes, locations, elements, |value| {
                     has_null_if && cells.is_in_null_if(value, &mut self.scratch)
                 }),
                 None => self.append_whole(cells, row, marks),

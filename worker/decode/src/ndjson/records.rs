@@ -274,6 +274,11 @@ impl<'a> Records<'a> {
         self.record(row).and(self.paths.as_ref())?.of_row(row)
     }
 
+    /// The locations within the flattened arrays of all current records.
+    pub(crate) fn element_paths(&self) -> &[Location] {
+        self.paths.as_ref().map(RowPaths::elements).unwrap_or_default()
+    }
+
     /// Returns where each remaining record is in the block, whether or not it is valid.
     pub(crate) fn into_bounds(mut self) -> impl Iterator<Item = Range<usize>> {
         let (bytes, skips_nulls) = (self.bytes, self.skips_nulls);

@@ -24,6 +24,11 @@ impl RowPaths {
 
     pub(super) fn clear(&mut self) {
         self.locations.clear();
+        self.scanner.elements.clear();
+    }
+
+    pub(super) fn elements(&self) -> &[Location] {
+        &self.scanner.elements
     }
 
     /// Adds a record. Returns whether it is certainly valid as a whole row, including the parts that no path reads.

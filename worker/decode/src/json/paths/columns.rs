@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, NullBufferBuilder, StringArray};
+use arrow::array::{ArrayRef, ListArray, NullBufferBuilder, StringArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use stevedore_types::Result;
 
-use super::{Form, Location, PathScanner, PathSet};
+use super::{Flattened, Form, Location, PathScanner, PathSet};
 use crate::Padded;
 use crate::json::sorted::write_sorted;
 use crate::variant::{MAX_NESTING, path_of};
@@ -17,6 +17,7 @@ pub struct PathColumns {
     scanner: PathScanner,
     locations: Vec<Location>,
     columns: Vec<Column>,
+    elements: ElementLists,
 }
 
 impl PathColumns {
@@ -26,6 +27,7 @@ impl PathColumns {
             scanner: PathScanner::new(set, MAX_NESTING),
             locations: vec![Location::default(); set.nodes.len()],
             columns: set.paths.iter().map(|_| Column::new(rows)).collect(),
+            elements: ElementLists::new(set),
         }
     }
 
@@ -47,14 +49,14 @@ impl PathColumns {
     /// if the value needs [`Self::append_text`].
     pub fn try_append(&mut self, buffer: &[u8], within: Range<usize>) -> Option<usize> {
         let end = self.scan(buffer, within)?;
-        push_row(&mut self.columns, &self.set, buffer, &self.locations, |_| false);
+        self.push_scanned(buffer);
         Some(end)
     }
 
     /// `buffer` starts with the document.
     pub(super) fn append_padded(&mut self, document: &str, buffer: &[u8]) {
         if self.scan(buffer, 0..document.len()) == Some(document.len()) {
-            push_row(&mut self.columns, &self.set, buffer, &self.locations, |_| false);
+            self.push_scanned(buffer);
         } else {
             self.append_text(document);
         }
@@ -66,21 +68,29 @@ impl PathColumns {
         &mut self,
         buffer: &[u8],
         locations: &[Location],
+        elements: &[Location],
         is_null: impl FnMut(&[u8]) -> bool,
     ) {
-        push_row(&mut self.columns, &self.set, buffer, locations, is_null);
+        push_row(&mut self.columns, &mut self.elements, &self.set, buffer, locations, elements, is_null);
+    }
+
+    #[inline(always)]
+    fn push_scanned(&mut self, buffer: &[u8]) {
+        let Self { set, scanner, locations, columns, elements } = self;
+        push_row(columns, elements, set, buffer, locations, &scanner.elements, |_| false);
     }
 
     #[inline(always)]
     fn scan(&mut self, buffer: &[u8], within: Range<usize>) -> Option<usize> {
         buffer.get(within.start).filter(|first| matches!(first, b'{' | b'['))?;
         self.locations.fill(Location::default());
+        self.scanner.elements.clear();
         self.scanner.scan(buffer, within, &mut self.locations)
     }
 
     /// Makes room for `factor` times the text so far, so that growing does not copy it repeatedly.
     pub(crate) fn reserve_multiple(&mut self, factor: usize) {
-        for Column { values, .. } in &mut self.columns {
+        for Column { values, .. } in self.columns.iter_mut().chain(&mut self.elements.columns) {
             values.reserve_exact(values.len() * factor.saturating_sub(1));
         }
     }
@@ -94,22 +104,75 @@ impl PathColumns {
     /// # Errors
     /// A document was not UTF-8.
     pub fn finish(&mut self) -> Result<Vec<ArrayRef>> {
-        self.columns.iter_mut().map(|column| std::mem::replace(column, Column::new(0)).finish()).collect()
+        let mut arrays = finish_all(&mut self.columns)?;
+        if let Some(array) = &self.set.flattened {
+            arrays[array.path] = self.elements.finish(array, Arc::clone(&arrays[array.path]))?;
+        }
+        Ok(arrays)
+    }
+}
+
+fn finish_all(columns: &mut [Column]) -> Result<Vec<ArrayRef>> {
+    columns.iter_mut().map(|column| std::mem::replace(column, Column::new(0)).finish()).collect()
+}
+
+/// The elements of a [`Flattened`] array.
+struct ElementLists {
+    columns: Vec<Column>,
+    /// For each row up to the last that has any.
+    lengths: Vec<usize>,
+}
+
+impl ElementLists {
+    fn new(set: &PathSet) -> Self {
+        let paths = set.flattened.iter().flat_map(|array| &array.elements.paths);
+        Self { columns: paths.map(|_| Column::new(0)).collect(), lengths: Vec::new() }
+    }
+
+    fn push(&mut self, row: usize, set: &PathSet, buffer: &[u8], locations: &[Location]) {
+        let elements = locations.chunks_exact(set.nodes.len());
+        self.lengths.resize(row, 0);
+        self.lengths.push(elements.len());
+        for element in elements {
+            for (column, (path, node)) in self.columns.iter_mut().zip(&set.paths) {
+                match element[*node].range() {
+                    Some(value) => column.push(Padded::new(buffer, value), path.form),
+                    None => column.push_null(),
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self, array: &Flattened, texts: ArrayRef) -> Result<ArrayRef> {
+        self.lengths.resize(texts.len(), 0);
+        let offsets = OffsetBuffer::from_lengths(self.lengths.drain(..));
+        let items = StructArray::try_new(array.elements.fields(), finish_all(&mut self.columns)?, None)?;
+        let lists: ArrayRef = Arc::new(ListArray::try_new(array.item(), offsets, Arc::new(items), None)?);
+        Ok(Arc::new(StructArray::try_new(array.fields(), vec![texts, lists], None)?))
     }
 }
 
 #[inline(always)]
 fn push_row(
     columns: &mut [Column],
+    lists: &mut ElementLists,
     set: &PathSet,
     buffer: &[u8],
     locations: &[Location],
+    elements: &[Location],
     mut is_null: impl FnMut(&[u8]) -> bool,
 ) {
-    for (column, (path, node)) in columns.iter_mut().zip(&set.paths) {
+    for (index, (column, (path, node))) in columns.iter_mut().zip(&set.paths).enumerate() {
         match locations[*node].range().map(|value| Padded::new(buffer, value)) {
             Some(value) if path.steps.len() == 1 && is_null(value.bytes()) => {
                 column.push(b"null"[..].into(), path.form)
+            }
+            Some(_)
+                if let Some(array) = set.flattened.as_ref().filter(|array| array.path == index)
+                    && let Some(located) = locations[array.first_node].range() =>
+            {
+                lists.push(column.nulls.len(), &array.elements, buffer, &elements[located]);
+                column.push_null();
             }
             Some(value) => column.push(value, path.form),
             None => column.push_null(),

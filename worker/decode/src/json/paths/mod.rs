@@ -9,7 +9,7 @@ mod scanner;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
-use arrow::datatypes::Fields;
+use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 pub use columns::PathColumns;
 pub(crate) use scanner::{Location, PathScanner};
 use stevedore_types::sql_type::SqlType;
@@ -40,6 +40,28 @@ pub struct PathSet {
     paths: Vec<(Path, usize)>,
     /// The first is the root.
     nodes: Vec<Node>,
+    flattened: Option<Flattened>,
+}
+
+/// An array whose elements have their own paths extracted in the same pass.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Hash)]
+struct Flattened {
+    /// The index of the array's path.
+    path: usize,
+    node: usize,
+    elements: Arc<PathSet>,
+    /// From here on, the nodes are those of `elements`.
+    first_node: usize,
+}
+
+impl Flattened {
+    fn item(&self) -> FieldRef {
+        Arc::new(Field::new_struct("item", self.elements.fields(), true))
+    }
+
+    fn fields(&self) -> Fields {
+        vec![Field::new("text", DataType::Utf8, true), Field::new_list("elements", self.item(), true)].into()
+    }
 }
 
 /// The steps that continue from a value, each with its node. Both lists are sorted for binary search.
@@ -77,7 +99,14 @@ impl Node {
 
 impl PathSet {
     pub fn new(paths: impl IntoIterator<Item = Path>) -> Arc<Self> {
-        let mut set = Self { paths: Vec::new(), nodes: vec![Node::default()] };
+        Self::with_elements(paths, None)
+    }
+
+    /// Also extracts paths from the elements at the path with [`Form::SortedUnlessArray`], unless another path indexes it.
+    ///
+    /// Its column is then a struct. Each row has either the text of the value, or a list with the paths of each element.
+    pub fn with_elements(paths: impl IntoIterator<Item = Path>, elements: Option<Arc<Self>>) -> Arc<Self> {
+        let mut set = Self { paths: Vec::new(), nodes: vec![Node::default()], flattened: None };
         for path in paths {
             let mut node = 0;
             for step in &path.steps {
@@ -86,6 +115,18 @@ impl PathSet {
                 set.nodes.extend((node == unused).then(Node::default));
             }
             set.paths.push((path, node));
+        }
+        let array = set.paths.iter().position(|(path, node)| {
+            path.form == Form::SortedUnlessArray && set.nodes[*node].elements.is_empty()
+        });
+        if let Some((path, elements)) = array.zip(elements) {
+            let first_node = set.nodes.len();
+            set.nodes.extend(elements.nodes.iter().map(|node| Node {
+                members:
+                    node.members.iter().map(|(name, child)| (name.clone(), first_node + child)).collect(),
+                elements: node.elements.iter().map(|(index, child)| (*index, first_node + child)).collect(),
+            }));
+            set.flattened = Some(Flattened { path, node: set.paths[path].1, elements, first_node });
         }
         Arc::new(set)
     }
@@ -101,7 +142,11 @@ impl PathSet {
 
     /// The fields of a struct that holds the extracted columns.
     pub fn fields(&self) -> Fields {
-        (0..self.count()).map(|index| SqlType::Variant.to_field(&index.to_string(), true)).collect()
+        let field = |index: usize| match &self.flattened {
+            Some(array) if array.path == index => Field::new_struct(index.to_string(), array.fields(), true),
+            _ => SqlType::Variant.to_field(&index.to_string(), true),
+        };
+        (0..self.count()).map(field).collect()
     }
 
     /// Takes JSON documents, or the struct that a decoder returns for [`crate::spec::DecodeSpec::row_paths`].

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use wide::u8x16;
 
-use super::{Node, PathSet};
+use super::{Flattened, Node, PathSet};
 use crate::json::scan::{skip_space, skip_string, skip_value};
 use crate::json::unescape::unescape;
 use crate::variant::MAX_NESTING;
@@ -19,6 +19,8 @@ const GAP_BYTES: usize = 32;
 const MAX_GAPS: usize = 512;
 /// Values on no path are predicted too. They share this many extra nodes, which have no steps.
 const SKIP_NODES: usize = 64;
+/// An array that needs more locations than this, or more than one for every four bytes, is left as text. That bounds memory.
+const MAX_ELEMENT_LOCATIONS: usize = 1 << 16;
 
 /// The start and end of a value. The default stands for a missing one.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,13 +67,16 @@ pub(crate) struct PathScanner {
     gaps: Vec<Vec<Gap>>,
     name: Vec<u8>,
     max_nesting: usize,
+    /// The locations of each element of the flattened arrays since the caller cleared them. A document has its range of these
+    /// in place of the location of [`Flattened::first_node`].
+    pub(crate) elements: Vec<Location>,
 }
 
 impl PathScanner {
     pub(crate) fn new(set: &Arc<PathSet>, max_nesting: usize) -> Self {
         let (gaps, max_nesting) =
             (vec![Vec::new(); set.nodes.len() + SKIP_NODES], max_nesting.min(MAX_NESTING));
-        Self { set: Arc::clone(set), gaps, name: Vec::new(), max_nesting }
+        Self { set: Arc::clone(set), gaps, name: Vec::new(), max_nesting, elements: Vec::new() }
     }
 
     /// The number of locations for each document.
@@ -91,7 +96,14 @@ impl PathScanner {
     ) -> Option<usize> {
         // The bytes after the value only let its end be read in whole words.
         let bytes = &buffer[..buffer.len().min(within.end + GAP_BYTES)];
-        let mut walk = Walk { nodes: &self.set.nodes, gaps: &mut self.gaps, name: &mut self.name, locations };
+        let mut walk = Walk {
+            nodes: &self.set.nodes,
+            gaps: &mut self.gaps,
+            name: &mut self.name,
+            locations,
+            flattened: self.set.flattened.as_ref(),
+            elements: &mut self.elements,
+        };
         walk.value(bytes, within.start, 0, self.max_nesting).filter(|end| *end <= within.end)
     }
 }
@@ -102,6 +114,8 @@ struct Walk<'a> {
     gaps: &'a mut [Vec<Gap>],
     name: &'a mut Vec<u8>,
     locations: &'a mut [Location],
+    flattened: Option<&'a Flattened>,
+    elements: &'a mut Vec<Location>,
 }
 
 impl Walk<'_> {
@@ -152,18 +166,33 @@ impl Walk<'_> {
         if *bytes.get(at)? == b']' {
             return Some(at + 1);
         }
+        let mut element_node =
+            self.flattened.filter(|array| array.node == node).map(|array| array.first_node);
+        let first = self.elements.len();
         loop {
-            let end = match wanted.next_if(|(wanted, _)| *wanted == index) {
-                Some((_, child)) => self.value(bytes, at, *child, nesting)?,
+            let child = wanted.next_if(|(wanted, _)| *wanted == index).map(|(_, child)| *child);
+            let end = match child.or(element_node) {
+                Some(child) => self.value(bytes, at, child, nesting)?,
                 None => self.read(bytes, at, self.skip_node(node, 0), nesting)?,
             };
+            if let Some(root) = element_node {
+                self.elements.extend(self.locations[root..].iter_mut().map(std::mem::take));
+                if self.elements.len() - first > MAX_ELEMENT_LOCATIONS.min((end - start) / 4) {
+                    self.elements.truncate(first);
+                    element_node = None;
+                }
+            }
             at = skip_space(bytes, end);
             match bytes.get(at)? {
                 b',' => (at, index) = (skip_space(bytes, at + 1), index + 1),
-                b']' => return Some(at + 1),
+                b']' => break,
                 _ => return None,
             }
         }
+        if let Some(root) = element_node {
+            self.locations[root] = Location(first as u32, self.elements.len() as u32);
+        }
+        Some(at + 1)
     }
 
     #[inline(never)]

@@ -73,7 +73,42 @@ fn batches(spec: &DecodeSpec, text: &[u8]) -> Vec<DecodedBatch> {
     blocks.into_iter().flat_map(|block| decoder.decode(block).unwrap()).collect()
 }
 
+/// Extracts paths from the elements at `a`, and returns the text and the elements of each row.
+fn flattened(documents: &StringArray, paths: &[Vec<PathStep>]) -> Vec<ArrayRef> {
+    let array = Path { steps: vec![PathStep::Field("a".into())], form: Form::SortedUnlessArray };
+    let set = PathSet::with_elements([array], Some(set_of(paths, Form::AsWritten)));
+    set.extract(documents).unwrap()[0].as_struct().columns().to_vec()
+}
+
+#[test]
+fn arrays_that_need_too_many_locations_remain_text() {
+    let array = |element: &str, count| format!("{{\"a\":[{}]}}", vec![element; count].join(","));
+    let object = r#"{"b":1234}"#;
+    let documents = StringArray::from(vec![array("0", 9), array(object, 40_000), array(object, 3)]);
+    let columns = flattened(&documents, &[vec![PathStep::Field("b".into())]]);
+    assert_eq!(columns[1].as_list::<i32>().value_offsets(), [0, 0, 0, 3]);
+    assert_eq!(columns[0].null_count(), 1);
+}
+
 proptest! {
+    #[test]
+    fn paths_of_elements_are_those_of_the_text_of_their_array(elements in documents(), paths in paths()) {
+        // The spaces allow enough locations.
+        let document = |elements: &[String]| format!("{{\"a\":[{:500}{}]}}", "", elements.join(","));
+        let documents = StringArray::from(Vec::from_iter(elements.chunks(3).map(document)));
+        let columns = flattened(&documents, &paths);
+        for (row, document) in documents.iter().flatten().enumerate() {
+            let array = path_of(document, &[PathStep::Field("a".into())]).unwrap_or_default();
+            let extracted = columns[1].as_list::<i32>().value(row);
+            if extracted.is_empty() {
+                prop_assert_eq!(columns[0].as_string::<i32>().value(row).is_empty(), array.is_empty());
+            } else {
+                let elements = StringArray::from(Vec::from_iter(crate::variant::scan::elements(array)));
+                prop_assert_eq!(extracted.as_struct().columns(), one_by_one(&elements, &paths));
+            }
+        }
+    }
+
     #[test]
     fn paths_of_a_column_are_the_same_for_any_text(documents in documents(), paths in paths()) {
         let rows = documents.len();
