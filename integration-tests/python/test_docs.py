@@ -106,6 +106,17 @@ def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
             run_page(connection, page, {"fs:///data/": f"fs://{folder}/"})
 
 
+def test_the_reference_names_every_system_table_and_the_columns_that_it_lists(connection):
+    page = (DOCS / "guide/system-tables.md").read_text(encoding="utf-8")
+    tables = [next(iter(row.values())) for row in run(connection, "SHOW TABLES FROM system")]
+    assert [table for table in tables if f"`{table}`" not in page] == []
+    rows = dict(re.findall(r"^\| `(\w+)` \| (?!See )(.*)", page, re.MULTILINE))
+    assert "workers" in tables and "workers" in rows
+    for table in rows.keys() & tables:
+        columns = {row["Field"] for row in run(connection, f"DESC system.{table}")}
+        assert set(re.findall(r"`(\w+)`", rows[table])) == columns, table
+
+
 def test_the_quickstart_has_the_same_statements_in_both_languages():
     def shown(page):
         return [(re.sub(r"--.*", "--", sql), expected) for _, sql, expected, _ in statements(page, ("", "s3", "no-run"))]
