@@ -79,14 +79,18 @@ def server(tmp_path, samples):
         yield server
 
 
+def s3_client(endpoint):
+    keys = {"aws_access_key_id": "key", "aws_secret_access_key": "secret", "region_name": "us-east-1"}
+    return boto3.client("s3", endpoint_url=endpoint, **keys)
+
+
 @pytest.fixture(scope="module")
 def s3_endpoint():
     moto = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
     moto.start()
     try:
         endpoint = f"http://127.0.0.1:{moto.get_host_and_port()[1]}"
-        keys = {"aws_access_key_id": "key", "aws_secret_access_key": "secret", "region_name": "us-east-1"}
-        client = boto3.client("s3", endpoint_url=endpoint, **keys)
+        client = s3_client(endpoint)
         client.create_bucket(Bucket="acme")
         client.put_object(Bucket="acme", Key="orders/1.csv", Body=ORDERS)
         yield endpoint
@@ -251,6 +255,13 @@ def test_a_scheduler_loads_once_with_its_token(server, connection, s3_endpoint, 
         shell(command, environment)
         assert count(connection, "orders") == 10
     shell("stevedore verify orders s3://acme/orders/ --connection aws", environment)
+    bucket = s3_client(s3_endpoint)
+    try:
+        bucket.put_object(Bucket="acme", Key="orders/1.csv", Body=guide_files.orders(1, 7).encode())
+        shell(command, environment)
+        assert count(connection, "orders") == 7
+    finally:
+        bucket.put_object(Bucket="acme", Key="orders/1.csv", Body=ORDERS)
 
 
 def test_an_insert_with_an_idempotency_key_runs_once(server, connection):
