@@ -37,6 +37,7 @@ use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use self::needs::is_operators;
 pub(crate) use self::needs::{Need, Needs, On, needs};
+pub(crate) use self::touched::redacted_url;
 use crate::class::{Class, ResultKind};
 use crate::columns::system::is_virtual_database;
 use crate::formats::no_file_format;

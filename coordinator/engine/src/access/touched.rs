@@ -50,7 +50,7 @@ pub(super) fn touch(
 }
 
 /// A URL without the parts that may be secret: the user info and the query string.
-fn redacted_url(url: &str) -> String {
+pub(crate) fn redacted_url(url: &str) -> String {
     let url = url.split('?').next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://").filter(|_| AzureUri::parse(url).is_none()) else {
         return url.to_owned();

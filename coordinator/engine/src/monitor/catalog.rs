@@ -5,6 +5,7 @@ use futures::FutureExt;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::Identity;
+use stevedore_state::external_catalogs;
 use stevedore_types::Result;
 
 use super::{Monitor, Problem, ProblemFilter};
@@ -14,7 +15,7 @@ use crate::names::existing_table;
 use crate::results::batch_of;
 use crate::session::handle::StatementHandle;
 
-fn handle_of(who: &Identity) -> StatementHandle {
+pub(super) fn handle_of(who: &Identity) -> StatementHandle {
     let handle = StatementHandle::new(String::new(), String::new(), String::new(), String::new());
     StatementHandle { who: who.clone(), ..handle }
 }
@@ -41,6 +42,13 @@ impl Monitor {
             Some(task) => tasks::runs_of(view, task, &awaited),
             None => tasks::last_runs(view, &awaited),
         }
+    }
+
+    /// The external catalogs that a user may see.
+    #[doc(hidden)]
+    pub async fn catalog_names(&self, who: &Identity) -> Result<Vec<String>> {
+        let catalogs = external_catalogs::catalogs(&*self.access.seen(who).await?)?;
+        Ok(catalogs.into_iter().map(|catalog| catalog.name).collect())
     }
 
     /// What needs attention, the most urgent first.

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::progress::display_phase;
+use stevedore_parser::script::copy_source;
 use stevedore_state::accounts::{Grantee, Identity, Rights, Seen};
 use stevedore_state::jobs::{self, IndexedJob, Job, JobKind, JobPhase, JobSpec, JobSummary};
 use stevedore_state::pipes::{self, PipeId};
@@ -61,6 +62,60 @@ impl LoadState {
     }
 }
 
+// A superset of `LoadFilter`, which is released and cannot grow.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LoadSearch {
+    pub state: Option<LoadOutcome>,
+    /// Any part of the `source` or the `pipe`, in any case.
+    pub source: Option<String>,
+    /// Only loads that were created at or after this time.
+    pub since: Option<DateTime<Utc>>,
+    /// Only loads that were created before this time.
+    pub until: Option<DateTime<Utc>>,
+    /// Only the batches of this pipe.
+    pub pipe: Option<String>,
+    /// Only loads into the existing tables of this database.
+    pub database: Option<String>,
+    /// Only loads into tables that now have this name.
+    pub table: Option<String>,
+    /// Lists all jobs. The default is COPY INTO a table and REVERT, without the runs of pipes and tasks that found no files.
+    pub all_kinds: bool,
+    /// The `next_page_token` of the previous page.
+    pub page_token: Option<String>,
+    /// Loads per page, from 1 to 1,000. The default is 100.
+    pub limit: Option<usize>,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LoadOutcome {
+    /// Not ended.
+    Running,
+    /// Aborted, or committed with rejected rows or failed files.
+    Failed,
+    /// Committed without errors.
+    Succeeded,
+    Cancelled,
+}
+
+impl LoadSearch {
+    /// Checks what the index of jobs does not have.
+    fn accepts(&self, load: &StoredLoad) -> bool {
+        let has_state = match self.state {
+            Some(LoadOutcome::Succeeded) => load.phase == JobPhase::Committed,
+            Some(LoadOutcome::Cancelled) => load.phase == JobPhase::Cancelled,
+            _ => true,
+        };
+        let has_source = self.source.as_deref().map(str::to_lowercase).is_none_or(|wanted| {
+            load.source.iter().chain(&load.pipe).any(|text| text.to_lowercase().contains(&wanted))
+        });
+        has_state && has_source && self.until.is_none_or(|until| time(load.job.created_on_ms) < until)
+    }
+}
+
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct LoadPage {
@@ -81,6 +136,9 @@ pub struct Load {
     pub database: Option<String>,
     /// The table's current name, or its name at the time if it is dropped or hidden. Null for an unload.
     pub table: Option<String>,
+    /// The stage or URL that a COPY reads, as in its statement.
+    #[doc(hidden)]
+    pub source: Option<String>,
     /// The pipe of a batch, unless it is dropped or hidden.
     pub pipe: Option<String>,
     /// Null without accounts, and for maintenance.
@@ -223,6 +281,7 @@ pub(super) struct StoredLoad {
     spec: JobSpec,
     phase: JobPhase,
     table: Option<(String, String)>,
+    source: Option<String>,
     pipe: Option<String>,
     failed_files: Option<u64>,
 }
@@ -250,6 +309,7 @@ impl<'a> LoadReader<'a> {
         Ok(StoredLoad {
             phase: display_phase(view, &job)?,
             table: self.tables.get(job.table)?.cloned().or(recorded),
+            source: if job.kind == JobKind::Copy { copy_source(&spec.statement) } else { None },
             pipe: jobs::load_options(view, job.id)?.pipe.and_then(|id| self.pipes.get(&id).cloned()),
             failed_files: jobs::job_statistics(view, job.id)?.map(|statistics| statistics.failed_files),
             job,
@@ -258,13 +318,13 @@ impl<'a> LoadReader<'a> {
     }
 
     /// Also returns the number of the last job examined, unless the search is complete.
-    fn search(&mut self, filter: &LoadFilter) -> Result<(Vec<StoredLoad>, Option<u64>)> {
+    fn search(&mut self, filter: &LoadSearch) -> Result<(Vec<StoredLoad>, Option<u64>)> {
         let limit = page_limit(filter.limit)?;
         let mut before: Option<u64> = filter.page_token.as_deref().map(parse_token).transpose()?;
         if let Some(name) = &filter.pipe {
             pipes::require_pipe(&*Seen::by(self.rights), name)?;
         }
-        let index = if filter.state == Some(LoadState::Running) {
+        let index = if filter.state == Some(LoadOutcome::Running) {
             jobs::indexed_live_jobs
         } else {
             jobs::indexed_jobs
@@ -277,6 +337,14 @@ impl<'a> LoadReader<'a> {
             }
             for entry in entries {
                 let load = self.select(&entry, filter)?;
+                if load
+                    .as_ref()
+                    .zip(filter.since)
+                    .is_some_and(|(load, since)| time(load.job.created_on_ms) < since)
+                {
+                    return Ok((found, None));
+                }
+                let load = load.filter(|load| filter.accepts(load));
                 if self.cost > SEARCH_BUDGET || (load.is_some() && found.len() == limit) {
                     return Ok((found, before));
                 }
@@ -286,7 +354,7 @@ impl<'a> LoadReader<'a> {
         }
     }
 
-    fn select(&mut self, entry: &IndexedJob, filter: &LoadFilter) -> Result<Option<StoredLoad>> {
+    fn select(&mut self, entry: &IndexedJob, filter: &LoadSearch) -> Result<Option<StoredLoad>> {
         self.cost += 1;
         if let Some(summary) = &entry.summary
             && !self.matches(summary, filter)?
@@ -307,12 +375,13 @@ impl<'a> LoadReader<'a> {
         self.read(job, spec).map(Some)
     }
 
-    fn matches(&mut self, job: &JobSummary, filter: &LoadFilter) -> Result<bool> {
+    fn matches(&mut self, job: &JobSummary, filter: &LoadSearch) -> Result<bool> {
         let allows =
             |wanted: &Option<String>, name: Option<&String>| wanted.is_none() || wanted.as_ref() == name;
         let is_load = matches!(job.kind, JobKind::Copy | JobKind::Revert) && !job.is_idle;
         let is_candidate = (is_load || filter.all_kinds)
-            && (job.has_failed || filter.state != Some(LoadState::Failed))
+            && (job.has_failed || filter.state != Some(LoadOutcome::Failed))
+            && (!job.has_failed || filter.state != Some(LoadOutcome::Succeeded))
             && allows(&filter.pipe, job.pipe.and_then(|id| self.pipes.get(&id)));
         if !is_candidate {
             return Ok(false);
@@ -333,7 +402,27 @@ impl<'a> LoadReader<'a> {
 impl Monitor {
     /// Lists the jobs that the user may see in SHOW JOBS.
     pub async fn loads(&self, who: &Identity, filter: &LoadFilter) -> Result<LoadPage> {
-        let (rights, filter) = (self.access.rights(who).await?, filter.clone());
+        let LoadFilter { state, pipe, database, table, all_kinds, page_token, limit } = filter.clone();
+        let state = state.map(|state| match state {
+            LoadState::Running => LoadOutcome::Running,
+            LoadState::Failed => LoadOutcome::Failed,
+        });
+        let search = LoadSearch {
+            state,
+            pipe,
+            database,
+            table,
+            all_kinds,
+            page_token,
+            limit,
+            ..LoadSearch::default()
+        };
+        self.search_loads(who, search).await
+    }
+
+    #[doc(hidden)]
+    pub async fn search_loads(&self, who: &Identity, filter: LoadSearch) -> Result<LoadPage> {
+        let rights = self.access.rights(who).await?;
         let (found, last) = blocking(move || LoadReader::new(&rights)?.search(&filter)).await??;
         let loads: Vec<_> = found.into_iter().map(|stored| self.current_load(stored)).collect();
         Ok(LoadPage {
@@ -357,6 +446,7 @@ impl Monitor {
             kind: job.kind.into(),
             database,
             table,
+            source: stored.source,
             pipe: stored.pipe,
             user: spec.asked_by.map(|asked| asked.by.name().to_owned()),
             warehouse: job.group.to_string(),

@@ -5,6 +5,8 @@
 
 pub mod activity;
 mod catalog;
+#[doc(hidden)]
+pub mod data_flow;
 pub mod directory;
 pub mod files;
 pub mod load_details;
@@ -14,6 +16,8 @@ pub mod loads;
 mod paging;
 pub mod rejects;
 mod retry;
+#[doc(hidden)]
+pub mod schemas;
 pub mod selection;
 
 use std::collections::BTreeMap;

@@ -162,6 +162,17 @@ pub fn position_of_name(text: &str, name: &str) -> Option<Position> {
     Some(Position { line: found.line, column: found.column })
 }
 
+/// The stage or URL that a recorded COPY reads. The text may be masked or truncated, so it is not parsed.
+#[doc(hidden)]
+pub fn copy_source(text: &str) -> Option<String> {
+    let tokens = tokenize(text).unwrap_or_else(|failed| failed.tokens);
+    tokens.windows(2).filter(|pair| pair[0].is_word("FROM")).find_map(|pair| match &pair[1].tok {
+        Tok::At(_) | Tok::Uri(_) => Some(text_of(text, &pair[1..]).to_owned()),
+        Tok::Str(location) if location.starts_with('@') || location.contains("://") => Some(location.clone()),
+        _ => None,
+    })
+}
+
 /// The name as the statement spells it in double quotes, if that is on the right of a comparison or in VALUES, where a
 /// string may have been meant.
 pub fn double_quoted_operand(text: &str, name: &str) -> Option<String> {
