@@ -3,9 +3,9 @@
 import "./forms.js";
 import "./live.js";
 import "./upload.js";
-import { localizeTimes } from "./page.js";
+import { prepare } from "./page.js";
 
-localizeTimes(document);
+prepare(document);
 
 document.addEventListener("keydown", (event) => {
   const { target, key } = event;

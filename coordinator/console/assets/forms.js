@@ -9,9 +9,13 @@ let search = new AbortController();
 
 /** @param {HTMLFormElement} form */
 function fieldsOf(form) {
-  return new URLSearchParams(
+  const fields = new URLSearchParams(
     [...new FormData(form)].flatMap(([name, value]) => (value ? [[name, String(value)]] : [])),
   );
+  for (const { type, name, value } of form.querySelectorAll("input")) {
+    if (type === "datetime-local" && value) fields.set(name, new Date(value).toISOString().slice(0, 16));
+  }
+  return fields;
 }
 
 /** @param {HTMLFormElement} form */

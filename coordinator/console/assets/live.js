@@ -4,11 +4,13 @@ import { fetchPage, showMessage, update } from "./page.js";
 
 const TIMEOUT_MS = 20_000;
 
-// A refresh that began before a form was sent would show the earlier state again.
+// A refresh that began before a form was changed or sent would show the earlier state again.
 let isOutdated = false;
-document.addEventListener("submit", () => {
-  isOutdated = true;
-});
+for (const type of ["input", "submit"]) {
+  document.addEventListener(type, () => {
+    isOutdated = true;
+  });
+}
 
 function schedule() {
   const seconds = document.getElementById("content")?.dataset.refresh;
@@ -29,7 +31,8 @@ async function refresh() {
     reportOutage(page.querySelector("#failure p")?.textContent ?? response.statusText);
   } else {
     showMessage("outage", null);
-    if (!isOutdated) update("content", page);
+    // The start of a long search must not replace its results.
+    if (!isOutdated && !page.querySelector("[data-continue]")) update("content", page);
   }
 }
 

@@ -13,11 +13,39 @@ const FORMATS = {
 };
 
 /** @param {Document} page */
-export function localizeTimes(page) {
+export function prepare(page) {
+  localizeTimes(page);
+  labelCells(page);
+}
+
+/**
+ * Gives cells their headings, for narrow screens. A cell without a value gets an empty one.
+ * @param {Document} page
+ */
+function labelCells(page) {
+  for (const table of page.querySelectorAll(":not(.result) > table")) {
+    const headings = table.querySelectorAll("th");
+    for (const row of table.querySelectorAll("tr")) {
+      let column = 0;
+      for (const cell of row.querySelectorAll("td")) {
+        cell.dataset.label = /^–?$/.test(cell.textContent ?? "") ? "" : (headings[column]?.textContent ?? "");
+        column += cell.colSpan;
+      }
+    }
+  }
+}
+
+/** @param {Document} page */
+function localizeTimes(page) {
   for (const element of page.querySelectorAll("time")) {
     const time = new Date(element.dateTime);
     const unit = element.dataset.unit ?? (time.getFullYear() === new Date().getFullYear() ? "thisYear" : "otherYear");
     element.textContent = FORMATS[unit]?.format(time) ?? element.dateTime;
+  }
+  for (const field of page.querySelectorAll("[type=datetime-local][value]")) {
+    const time = new Date(`${field.getAttribute("value")}Z`);
+    time.setUTCMinutes(time.getUTCMinutes() - time.getTimezoneOffset());
+    field.setAttribute("value", time.toJSON()?.slice(0, 16) ?? "");
   }
 }
 
@@ -30,8 +58,10 @@ export function localizeTimes(page) {
 export async function fetchPage(url, options) {
   const response = await fetch(url, options);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // The parser runs no scripts, so it has created these elements.
+  for (const fallback of page.querySelectorAll("noscript")) fallback.replaceChildren();
   if (!page.getElementById("content")) throw new Error(`status ${response.status}`);
-  localizeTimes(page);
+  prepare(page);
   return { response, page };
 }
 
@@ -51,7 +81,10 @@ export function update(id, page) {
  * @param {ChildNode} next
  */
 function patch(current, next) {
-  if (current.isEqualNode(next)) return;
+  // The user may be typing in a search form.
+  if (current.isEqualNode(next) || [current, next].every((node) => node instanceof Element && node.role === "search")) {
+    return;
+  }
   if (!(current instanceof Element && next instanceof Element) || !isSameElement(current, next)) {
     current.replaceWith(next);
     return;

@@ -17,6 +17,7 @@ const FILES: &[(&str, &str)] = embedded![
     "theme.css",
     "layout.css",
     "components.css",
+    "graph.css",
     "logo.svg",
     "theme.js",
     "console.js",

@@ -37,5 +37,6 @@ pub fn routes(backend: Backend) -> Router {
         .method_not_allowed_fallback(failure::wrong_method)
         .route_layer(from_fn_with_state(backend.clone(), guard::protect))
         .merge(assets::routes())
+        .fallback(pages::unknown_path)
         .with_state(backend)
 }

@@ -12,7 +12,8 @@ use stevedore_coordinator::engine::monitor::directory::DirectoryFilter;
 use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::load_details::LoadDetails;
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
-use stevedore_coordinator::engine::monitor::loads::LoadFilter;
+use stevedore_coordinator::engine::monitor::loads::LoadSearch;
+use stevedore_coordinator::engine::monitor::schemas::SchemaVersion;
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
 use stevedore_types::{Error, Result};
 
@@ -22,7 +23,9 @@ use crate::resources::preview::{Selection, preview};
 use crate::resources::proposal::{ProposalRequest, propose};
 use crate::resources::rejected_rows::RejectedRowFilter;
 use crate::resources::tables::TableName;
-use crate::resources::{cluster, keyed_tables, loads, pipes, rejected_rows, stages, streams, tables, tasks};
+use crate::resources::{
+    cluster, keyed_tables, loads, pipeline, pipes, rejected_rows, stages, streams, tables, tasks,
+};
 use crate::rows::Rows;
 use crate::script::Script;
 use crate::user::User;
@@ -107,6 +110,7 @@ lists! {
     Pipes { pipes: pipes::Pipe }
     Problems { problems: Problem }
     Results { results: Rows }
+    Schemas { schemas: SchemaVersion }
     Snapshots { snapshots: tables::Snapshot }
     Stages { stages: stages::Stage }
     Streams { streams: streams::Stream }
@@ -137,7 +141,7 @@ pub(super) fn all() -> Builder {
 fn load_operations(api: &mut Builder) {
     api.get(
         ("/loads", "listLoads", "Lists loads, newest first"),
-        |user, _: Empty, filter: LoadFilter| async move { user.monitor().loads(&user.who(), &filter).await },
+        |user, _: Empty, search: LoadSearch| async move { user.monitor().search_loads(&user.who(), search).await },
     );
     api.submit(
         ("/loads", "submitLoad", "Starts a COPY INTO or another job"),
@@ -211,6 +215,12 @@ fn table_operations(api: &mut Builder) {
             Ok(Snapshots { snapshots: tables::snapshots(&user, &table).await? })
         },
     );
+    api.get(
+        ("/tables/{database}/{table}/schemas", "listSchemas", "Lists the changes of columns, newest first"),
+        |user, TableName { database, table }, _: Empty| async move {
+            Ok(Schemas { schemas: user.monitor().schema_history(&user.who(), &database, &table).await? })
+        },
+    );
     api.post(
         ("/tables/{database}/{table}/verify", "verifyTable", "Compares a table with a stage"),
         |user, table: TableName, verify: Verify| async move { verify.run(&user, &table).await },
@@ -228,6 +238,10 @@ fn table_operations(api: &mut Builder) {
 }
 
 fn pipeline_operations(api: &mut Builder) {
+    api.get(
+        ("/pipeline", "getPipeline", "Returns the objects that feed each other, with state and lag"),
+        |user, _: Empty, _: Empty| async move { pipeline::get(&user).await },
+    );
     api.get(("/pipes", "listPipes", "Lists pipes"), |user, _: Empty, _: Empty| async move {
         Ok(Pipes { pipes: pipes::list(&user).await? })
     });

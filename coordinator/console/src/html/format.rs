@@ -27,6 +27,11 @@ pub(crate) fn bytes(size: u64) -> String {
     ByteSize(size).display().si().to_string().replace(".0 ", " ")
 }
 
+/// In the binary units in which memory is configured.
+pub(crate) fn memory(size: u64) -> String {
+    ByteSize(size).display().iec().to_string().replace(".0 ", " ")
+}
+
 pub(crate) fn duration(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),

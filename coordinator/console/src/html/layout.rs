@@ -19,6 +19,8 @@ pub(crate) struct Section {
 
 impl Section {
     pub(crate) const OVERVIEW: Self = Self::new("", "Overview", "M3 3v14h14M7 13V9m4 4V5m4 8V8");
+    pub(crate) const PIPELINE: Self =
+        Self::new("pipeline", "Pipeline", "M2 8h4v4H2zM14 3h4v4h-4zM14 13h4v4h-4zM6 10h4m4-5h-4v10h4");
     pub(crate) const FILES: Self =
         Self::new("files", "Find a file", "M9 3a6 6 0 1 0 0 12A6 6 0 0 0 9 3m4.5 10.5L17 17");
     pub(crate) const LOADS: Self = Self::new("loads", "Loads", "M10 3v9M6 8l4 4 4-4M3 13v4h14v-4");
@@ -39,7 +41,7 @@ impl Section {
 }
 
 const NAVIGATION: [&[Section]; 4] = [
-    &[Section::OVERVIEW, Section::FILES, Section::LOADS],
+    &[Section::OVERVIEW, Section::PIPELINE, Section::FILES, Section::LOADS],
     &[Section::STAGES, Section::TABLES],
     &[Section::PIPES, Section::TASKS, Section::STREAMS],
     &[Section::CLUSTER, Section::SQL],
@@ -137,7 +139,7 @@ impl Page {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     title { (self.title) " · Stevedore" }
                     link rel="icon" href=(assets::url("logo.svg"));
-                    @for name in ["theme.css", "layout.css", "components.css"] {
+                    @for name in ["theme.css", "layout.css", "components.css", "graph.css"] {
                         link rel="stylesheet" href=(assets::url(name));
                     }
                     script src=(assets::url("theme.js")) {}

@@ -3,6 +3,7 @@
 pub(crate) mod charts;
 mod control_characters;
 pub(crate) mod format;
+pub(crate) mod graph;
 pub(crate) mod layout;
 pub(crate) mod url;
 pub(crate) mod widgets;

@@ -143,6 +143,25 @@ pub(crate) fn or_error<T>(result: Result<T>, render: impl FnOnce(T) -> Markup) -
     result.map_or_else(|error| error_message(&(&error).into()), render)
 }
 
+/// The query parameter with which a page includes its [`deferred`] part.
+pub(crate) const WAIT: &str = "wait";
+
+/// The part of a page that may be slow. The page opens with a message in its place, and the browser then requests it.
+pub(crate) async fn deferred(
+    here: &Url,
+    message: &str,
+    part: impl Future<Output = Result<Markup>>,
+) -> Markup {
+    let complete = here.get(WAIT).is_empty().then(|| here.with(WAIT, "true"));
+    let content = match &complete {
+        Some(address) => {
+            html! { p.card.empty.waiting { (message) noscript { " " a href=(address) { "Continue" } } } }
+        }
+        None => or_error(part.await, |part| part),
+    };
+    html! { div #result.sections aria-live="polite" data-continue=[complete] { (content) } }
+}
+
 /// A card with text to copy.
 pub(crate) fn code_card(title: &str, code: &str) -> Markup {
     card_with(
@@ -191,6 +210,17 @@ pub(crate) fn text_field(text: &str, name: &str, value: &str, placeholder: &str)
         div.field {
             label for=(name) { (text) }
             input id=(name) name=(name) value=(value) placeholder=(placeholder) spellcheck="false" autocomplete="off";
+        }
+    }
+}
+
+/// The script converts the value from and to the browser's time zone.
+pub(crate) fn time_field(text: &str, name: &str, value: Option<DateTime<Utc>>) -> Markup {
+    let value = value.map(|time| time.format("%Y-%m-%dT%H:%M").to_string());
+    html! {
+        div.field.narrow {
+            label for=(name) { (text) }
+            input id=(name) name=(name) type="datetime-local" max="9999-01-01T00:00" value=[value];
         }
     }
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::{PageResult, REFRESH_SECONDS};
-use crate::html::format::bytes;
+use crate::html::format::{bytes, memory};
 use crate::html::layout::{Page, Section};
 use crate::html::widgets::{badge, card, number_cell, or_dash, table, warnings};
 use crate::resources::cluster::{self, Coordinator, Worker};
@@ -61,10 +61,10 @@ fn worker_table(workers: &[Worker]) -> Markup {
             td {
                 div.gauge {
                     progress max=(worker.memory_budget) value=(worker.memory_used) aria-label="Memory in use" {}
-                    span { (bytes(worker.memory_used)) " of " (bytes(worker.memory_budget)) }
+                    span { (memory(worker.memory_used)) " of " (memory(worker.memory_budget)) }
                 }
             }
-            @for free in [worker.memory_free, worker.disk_free] { td.number { (or_dash(free.map(bytes))) } }
+            @for free in [worker.memory_free.map(memory), worker.disk_free.map(bytes)] { td.number { (or_dash(free)) } }
         }
     })
 }

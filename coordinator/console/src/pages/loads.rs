@@ -1,8 +1,8 @@
 //! Lists of loads.
 
+use chrono::NaiveDateTime;
 use maud::{Markup, html};
-use stevedore_coordinator::engine::monitor::loads::{Load, LoadPhase};
-use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadPage};
+use stevedore_coordinator::engine::monitor::loads::{Load, LoadKind, LoadPage, LoadPhase, LoadSearch};
 use stevedore_state::accounts::Object;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
@@ -12,20 +12,44 @@ use crate::html::format::{bytes, count, duration, label, seconds};
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
 use crate::html::widgets::{
-    badge, load_link, number_cell, pager, problem_cell, short_id, table, table_link, tabs, time,
+    badge, hidden_fields, load_link, number_cell, pager, problem_cell, select_field, short_id, table,
+    table_link, text_field, time, time_field,
 };
-use crate::request::Query;
 use crate::user::User;
 
-pub(super) async fn list(user: User, here: Url, Query(filter): Query<LoadFilter>) -> PageResult {
-    let page = user.monitor().loads(&user.who(), &LoadFilter { limit: PAGE_SIZE, ..filter }).await?;
-    let first = here.with("page_token", "");
-    let filters = html! {
-        (tabs("Kind", &first, "all_kinds", here.get("all_kinds"), &[("", "Loads and reverts"), ("true", "All jobs")]))
-        (tabs("State", &first, "state", here.get("state"), &[("", "All"), ("running", "Running"), ("failed", "Failed")]))
+const STATES: [(&str, &str); 5] = [
+    ("", "Any"),
+    ("running", "Running"),
+    ("succeeded", "Succeeded"),
+    ("failed", "Failed"),
+    ("cancelled", "Cancelled"),
+];
+
+pub(super) async fn list(user: User, mut here: Url) -> PageResult {
+    for name in ["since", "until"] {
+        // The form sends UTC without seconds or a zone.
+        if let Ok(time) = NaiveDateTime::parse_from_str(here.get(name), "%Y-%m-%dT%H:%M") {
+            here = here.with(name, &time.and_utc().to_rfc3339());
+        }
+    }
+    let search = LoadSearch { limit: PAGE_SIZE, ..here.parameters()? };
+    let page = user.monitor().search_loads(&user.who(), search.clone()).await?;
+    let token = page.next_page_token.as_deref().filter(|_| page.loads.is_empty());
+    let continuation = token.map(|token| here.with("page_token", token));
+    let content = html! {
+        form.fields role="search" data-instant {
+            (hidden_fields(&here, &["pipe", "database", "table"]))
+            (text_field("Source", "source", here.get("source"), "Stage, URL or pipe"))
+            (select_field("Status", "state", here.get("state"), STATES))
+            (time_field("Started after", "since", search.since))
+            (time_field("Started before", "until", search.until))
+            (select_field("Kind", "all_kinds", here.get("all_kinds"), [("", "Loads and reverts"), ("true", "All jobs")]))
+            noscript { button { "Apply" } }
+        }
+        div #result.card data-continue=[continuation] { (load_table(&page, &here)) }
+        (visibility_note(&user).await?)
     };
-    let content = html! { div.card { (load_table(&page, &here)) } (visibility_note(&user).await?) };
-    Ok(Page::of(Section::LOADS).actions(filters).refresh(REFRESH_SECONDS).render(&user, content))
+    Ok(Page::of(Section::LOADS).refresh(REFRESH_SECONDS).render(&user, content))
 }
 
 pub(super) async fn visibility_note(user: &User) -> Result<Markup> {
@@ -38,8 +62,18 @@ pub(super) async fn visibility_note(user: &User) -> Result<Markup> {
 }
 
 pub(super) fn load_table(page: &LoadPage, here: &Url) -> Markup {
-    let headings =
-        ["Load", "Table", "Kind", "Status", "#Files", "#Rows", "#Rejected", "#Size", "Started", "#Duration"];
+    let headings = [
+        "Load",
+        "Status",
+        "Table",
+        "Source",
+        "#Files",
+        "#Rows",
+        "#Rejected",
+        "#Size",
+        "Started",
+        "#Duration",
+    ];
     let if_empty = if page.next_page_token.is_some() {
         "No loads yet. The next page has older ones."
     } else {
@@ -48,14 +82,12 @@ pub(super) fn load_table(page: &LoadPage, here: &Url) -> Markup {
     let rows = table(&headings, &page.loads, if_empty, |load| {
         html! {
             td { (load_link(&load.id)) }
-            td { (table_link(load.database.as_deref(), load.table.as_deref())) }
-            td {
-                @match &load.pipe {
-                    Some(pipe) => a href=(url(&["pipes", pipe])) { "Pipe " (pipe) },
-                    None => (label(load.kind.as_str())),
-                }
-            }
             td { (load_status(load)) }
+            td { (table_link(load.database.as_deref(), load.table.as_deref())) }
+            td.text {
+                @match &load.source { Some(source) => (source), None => (label(load.kind.as_str())) }
+                @if let Some(pipe) = &load.pipe { small { a href=(url(&["pipes", pipe])) { "Pipe " (pipe) } } }
+            }
             (number_cell(load.files_total))
             @if load.rows == 0 && load.rows_deleted > 0 {
                 td.number { "−" (count(load.rows_deleted)) }
@@ -80,6 +112,7 @@ pub(super) fn load_status(load: &Load) -> Markup {
     badge(match load.phase {
         LoadPhase::Committed if has_errors(load) && load.rows == 0 => "rejected",
         LoadPhase::Committed if has_errors(load) => "partially_loaded",
+        LoadPhase::Committed if load.kind == LoadKind::Copy && load.files_total == 0 => "no_new_files",
         phase => phase.as_str(),
     })
 }

@@ -7,6 +7,7 @@ mod keyed_tables;
 mod load;
 mod loads;
 mod overview;
+mod pipeline;
 mod pipes;
 mod preview;
 mod revert;
@@ -14,14 +15,16 @@ pub(crate) mod sign_in;
 mod sql;
 mod stages;
 mod streams;
+mod table_list;
 mod tables;
 mod tasks;
 mod verify;
 
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use http::{StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri};
 use maud::html;
+use stevedore_coordinator::api::web::header;
 
 use crate::Routes;
 use crate::failure::Failure;
@@ -39,6 +42,7 @@ const PAGE_SIZE: Option<usize> = Some(50);
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .route("/", get(overview::show))
+        .route("/pipeline", get(pipeline::show))
         .route("/files", get(files::search))
         .route("/loads", get(loads::list))
         .route("/loads/{id}", get(load::show))
@@ -48,7 +52,7 @@ pub(crate) fn routes() -> Routes {
         .route("/stages/{stage}", get(stages::browse))
         .route("/stages/{stage}/preview", get(preview::show))
         .route("/stages/{stage}/load", get(preview::show_proposal).post(sql::run_load))
-        .route("/tables", get(tables::list))
+        .route("/tables", get(table_list::show))
         .route("/tables/{database}/{table}", get(tables::show))
         .route("/tables/{database}/{table}/revert", get(revert::dry_run).post(revert::run))
         .route("/tables/{database}/{table}/verify", post(verify::run))
@@ -62,6 +66,15 @@ pub(crate) fn routes() -> Routes {
         .route("/cluster", get(cluster::show))
         .route("/sql", get(sql::show).post(sql::run))
         .route("/sign-out", post(sign_in::sign_out))
+}
+
+/// Serves every unknown path of the HTTP port without the guard, so it shows nothing of the request or the cluster.
+pub(crate) async fn unknown_path(headers: HeaderMap) -> Response {
+    if !header(&headers, "accept").is_some_and(|types| types.contains("text/html")) {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    let content = html! { p { "This page does not exist. " a href="/" { "Open the overview" } "." } };
+    (StatusCode::NOT_FOUND, Page::new("Not Found").render_alone(content)).into_response()
 }
 
 /// The response to a failed request. `repeatable` is its address if it was a GET.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter};
+use stevedore_coordinator::engine::monitor::data_flow::{Flows, ObjectKind};
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::Load;
 use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
@@ -23,6 +24,7 @@ use crate::html::widgets::{
 };
 use crate::request::Query;
 use crate::resources::cluster::Cluster;
+use crate::resources::pipeline::{problem_state, problem_subject};
 use crate::resources::pipes::Pipe;
 use crate::resources::tasks::Task;
 use crate::resources::{cluster, keyed_tables, pipes, tasks};
@@ -52,14 +54,19 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
         tasks::list(&user),
         cluster::get(&user)
     )?;
+    let failures =
+        card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed, &tasks));
+    let day_ago_ms = user.engine().replica().now_ms() - 24 * 3_600_000;
+    let has_new_failure = failed.iter().any(|(load, _)| load.created_on.timestamp_millis() > day_ago_ms);
     let content = html! {
         (warnings(&cluster.problems))
         @if !problems.is_empty() { (problem_card(&problems)) }
+        @if has_new_failure { (failures) }
         (volume(&activity))
         (card_with("Running loads", view_all("/loads?state=running"), running_table(&running.loads)))
-        (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes))))
+        (card_with("Pipes", view_all("/pipes"), pipe_table(&most_urgent(pipes), &Flows::new())))
         (list_card(&keyed, MAX_ROWS))
-        (card_with("Recent failures", view_all("/loads?state=failed"), failure_table(&failed, &tasks)))
+        @if !has_new_failure { (failures) }
         (visibility_note(&user).await?)
     };
     let periods = tabs("Period", &here, "period", activity.period.as_str(), &PERIODS);
@@ -79,19 +86,14 @@ fn problem_card(problems: &[Problem]) -> Markup {
     let rows = table(&headings, problems.iter().take(MAX_PROBLEMS), "", |problem| {
         let name = &problem.name;
         let link = |path, kind: &str| html! { a href=(url(&[path, name])) { (kind) " " (name) } };
-        let of_table = || table_link(problem.database.as_deref(), Some(name));
-        let (object, status) = match problem.kind {
-            ProblemKind::Stalled => (link("pipes", "Pipe"), "stalled"),
-            ProblemKind::Failing => (link("tasks", "Task"), "failing"),
-            ProblemKind::FailedFiles => (link("pipes", "Pipe"), "failed_files"),
-            ProblemKind::Idle => (link("pipes", "Pipe"), "overdue"),
-            ProblemKind::Warning => (of_table(), "warning"),
-            ProblemKind::RefreshFailing => (of_table(), "failing"),
-            ProblemKind::Behind => (of_table(), "behind"),
+        let object = match problem_subject(problem.kind) {
+            ObjectKind::Pipe => link("pipes", "Pipe"),
+            ObjectKind::Task => link("tasks", "Task"),
+            _ => table_link(problem.database.as_deref(), Some(name)),
         };
         html! {
             td { (object) }
-            td { (badge(status)) }
+            td { (badge(problem_state(problem.kind))) }
             td.text { (problem.cause) }
             td { (or_dash(problem.load.as_deref().map(load_link))) }
             td { (time(problem.time)) }

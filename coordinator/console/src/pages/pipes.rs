@@ -2,11 +2,13 @@
 
 use http::HeaderMap;
 use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::data_flow::{Flows, ObjectKind};
 use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
 
 use super::files::file_table;
 use super::loads::load_table;
+use super::pipeline::{object_link, pipeline_button};
 use super::{ActionResult, PageResult, REFRESH_SECONDS};
 use crate::html::format::{count, label, seconds};
 use crate::html::layout::{Page, Section};
@@ -21,9 +23,10 @@ use crate::user::User;
 
 pub(super) async fn list(user: User) -> PageResult {
     let pipes = pipes::list(&user).await?;
+    let flows = user.monitor().data_flows(&user.who()).await?;
     Ok(Page::of(Section::PIPES)
         .refresh(REFRESH_SECONDS)
-        .render(&user, html! { div.card { (pipe_table(&pipes)) } }))
+        .render(&user, html! { div.card { (pipe_table(&pipes, &flows)) } }))
 }
 
 pub(super) async fn control(
@@ -35,17 +38,21 @@ pub(super) async fn control(
     Ok(Url::previous(&headers).redirect())
 }
 
-pub(super) fn pipe_table(pipes: &[Pipe]) -> Markup {
+pub(super) fn pipe_table(pipes: &[Pipe], flows: &Flows) -> Markup {
     let headings =
         ["Pipe", "State", "#Lag", "#Pending", "#Failed", "#Rows per minute", "Last load", "#Actions"];
     let if_empty = html! { "No pipes. To load files as they arrive, " a href="/stages" { "preview a directory" } " and load it continuously." };
     table(&headings, pipes, if_empty, |pipe| {
+        let flow =
+            flows.iter().find(|(source, _)| source.kind == ObjectKind::Pipe && source.name == pipe.name);
         html! {
             td.text {
                 a href=(url(&["pipes", &pipe.name])) { (pipe.name) }
+                @if let Some((_, target)) = flow { span.muted { " → " } (object_link(target)) }
+                @if !pipe.auto_ingest { small { "Loads only on request" } }
                 @if let Some(reason) = &pipe.state_reason { small { (reason) } }
             }
-            td { (state(pipe)) }
+            td { (badge(pipe.short_state())) }
             td.number { (lag(pipe)) }
             (number_cell(pipe.pending_files))
             (problem_cell(pipe.failed_files))
@@ -54,11 +61,6 @@ pub(super) fn pipe_table(pipes: &[Pipe]) -> Markup {
             td.number { (switch(pipe)) }
         }
     })
-}
-
-/// The first word of the state. The reason is shown separately.
-fn state(pipe: &Pipe) -> Markup {
-    badge(pipe.state.split('_').next().unwrap_or_default())
 }
 
 fn lag(pipe: &Pipe) -> String {
@@ -92,11 +94,12 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
         (card("History", or_error(loads, |page| load_table(&page, &here))))
     };
     let actions = html! {
+        (pipeline_button(&name))
         @if pipe.failed_files + pipe.skipped_files > 0 { (post_button(here.join("retry"), "Retry failed files")) }
         (switch(&pipe))
     };
     Ok(Page::within(Section::PIPES, &name)
-        .status(state(&pipe))
+        .status(badge(pipe.short_state()))
         .actions(actions)
         .refresh(REFRESH_SECONDS)
         .render(&user, content))

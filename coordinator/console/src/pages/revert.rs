@@ -2,26 +2,35 @@
 
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::Statement;
+use stevedore_types::Result;
 
 use super::{ActionResult, PageResult};
 use crate::html::format::counted;
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
-use crate::html::widgets::{card, number_cell, problem_cell, short_id, table};
+use crate::html::widgets::{WAIT, card, deferred, number_cell, problem_cell, short_id, table};
 use crate::request::{Form, Path, Query};
 use crate::resources::corrections::{DryRun, Revert};
 use crate::resources::tables::TableName;
 use crate::user::User;
 
-pub(super) async fn dry_run(
-    user: User,
-    here: Url,
-    Path(name): Path<TableName>,
-    Query(revert): Query<Revert>,
-) -> PageResult {
-    let result = revert.dry_run(&user, &name).await?;
+pub(super) async fn dry_run(user: User, here: Url, Path(name): Path<TableName>) -> PageResult {
+    let (action, table_url) = (here.with(WAIT, ""), url(&["tables", &name.database, &name.table]));
+    let revert: Revert = action.parameters()?;
+    let confirmation = confirmation(&user, &name, &revert, &action);
+    let content =
+        deferred(&here, "Counting the rows to delete. Nothing is being changed.", confirmation).await;
+    let title = revert
+        .load
+        .as_deref()
+        .map_or("Revert a file".to_owned(), |id| format!("Revert load {}", short_id(id)));
+    Ok(Page::within(Section::TABLES, &title).parent(&name.table, table_url).render(&user, content))
+}
+
+async fn confirmation(user: &User, name: &TableName, revert: &Revert, action: &Url) -> Result<Markup> {
+    let result = revert.dry_run(user, name).await?;
     let (total, table_url) = (&result.total, url(&["tables", &name.database, &name.table]));
-    let content = html! {
+    Ok(html! {
         div.message.active {
             p {
                 "Nothing has changed yet. Reverting deletes " strong { (counted(total.rows_deleted, "row")) } " of "
@@ -30,7 +39,7 @@ pub(super) async fn dry_run(
             }
         }
         (card("Dry run", file_table(&result)))
-        form.card.stack method="post" action=(here) {
+        form.card.stack method="post" action=(action) {
             @if total.rows_updated > 0 {
                 fieldset {
                     legend { "Updated since the load: " (counted(total.rows_updated, "row")) }
@@ -50,12 +59,7 @@ pub(super) async fn dry_run(
             }
             div.actions { button.danger { "Revert" } a.button href=(table_url.with("tab", "files")) { "Back to the table" } }
         }
-    };
-    let title = revert
-        .load
-        .as_deref()
-        .map_or("Revert a file".to_owned(), |id| format!("Revert load {}", short_id(id)));
-    Ok(Page::within(Section::TABLES, &title).parent(&name.table, table_url).render(&user, content))
+    })
 }
 
 /// The target is in the address, because a form would change the line breaks in a file's name.

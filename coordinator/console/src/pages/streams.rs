@@ -18,15 +18,10 @@ pub(super) async fn list(user: User) -> PageResult {
         "No streams. CREATE STREAM tracks the new rows of a table.",
         |stream| {
             let reason = stream.invalid_reason.as_deref().unwrap_or_default();
-            let state = match (reason, stream.lag_rows) {
-                ("", 0) => "current",
-                ("", _) => "has_data",
-                _ => "unreadable",
-            };
             let (database, name) = stream.table_name.as_deref().and_then(|name| name.split_once('.')).unzip();
             html! {
                 td.text { @if stream.database != "default" { (stream.database) "." } (stream.name) small { (reason) } }
-                td { (badge(state)) }
+                td { (badge(stream.state())) }
                 td { (table_link(database, name)) }
                 td { (label(&stream.mode)) }
                 (number_cell(stream.lag_rows))

@@ -1,20 +1,25 @@
-//! The list of tables, and the tabs of one.
+//! The tabs of a table or view.
 
 use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
+use stevedore_coordinator::engine::monitor::schemas::SchemaVersion;
 use stevedore_types::Result;
 
 use super::files::file_search;
 use super::keyed_tables::{list_card, status_card};
 use super::loads::load_table;
+use super::pipeline::pipeline_button;
+use super::table_list::MAX_TABLES;
 use super::{PAGE_SIZE, PageResult};
 use super::{connect, verify};
 use crate::html::format::{bytes, count, label};
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
 use crate::html::widgets::{
-    badge, figures, load_link, number_cell, or_dash, or_error, table, tabs, text_field, time,
+    badge, code_card, deferred, figures, load_link, number_cell, or_dash, or_error, result_table, table,
+    tabs, time,
 };
 use crate::request::Path;
 use crate::resources::keyed_tables;
@@ -22,9 +27,11 @@ use crate::resources::tables::TableName;
 use crate::resources::tables::{self, Health, MAX_SNAPSHOTS, Snapshot, TableColumn};
 use crate::user::User;
 
-const MAX_TABLES: usize = 200;
-const TABS: [(&str, &str); 7] = [
+const PREVIEW_ROWS: usize = 50;
+const TABS: [(&str, &str); 9] = [
     ("", "Columns"),
+    ("rows", "Preview"),
+    ("schemas", "Schema history"),
     ("files", "Source files"),
     ("loads", "Loads"),
     ("snapshots", "Snapshots"),
@@ -33,49 +40,16 @@ const TABS: [(&str, &str); 7] = [
     ("connect", "Connect"),
 ];
 
-pub(super) async fn list(user: User, here: Url) -> PageResult {
-    let (mut tables, keyed) = tokio::try_join!(tables::list(&user), keyed_tables::list(&user))?;
-    let wanted = here.get("name").to_lowercase();
-    tables.retain(|table| format!("{}.{}", table.database, table.name).to_lowercase().contains(&wanted));
-    let if_empty = html! { "No tables. To create one, " a href="/stages" { "load a file" } "." };
-    let rows = table(
-        &["Table", "Database", "#Rows", "#Size", "#Changed"],
-        tables.iter().take(MAX_TABLES),
-        if_empty,
-        |entry| {
-            html! {
-                td.text {
-                    a href=(url(&["tables", &entry.database, &entry.name])) { (entry.name) }
-                    @if let Some(keyed) = keyed.iter().find(|keyed| keyed.is_named(&entry.database, &entry.name)) {
-                        " " (badge("keyed")) " " (badge(&keyed.state))
-                    }
-                    small { (entry.comment) }
-                }
-                td { (entry.database) }
-                (number_cell(entry.num_rows))
-                td.number { (or_dash(entry.data_size.map(bytes))) }
-                td.number { (time(entry.updated_on)) }
-            }
-        },
-    );
-    let content = html! {
-        form.fields role="search" data-instant { (text_field("Table name", "name", here.get("name"), "Any part of a name")) }
-        div #result.card {
-            (rows)
-            @if tables.len() > MAX_TABLES { footer { "The first " (MAX_TABLES) " of " (count(tables.len() as u64)) " tables" } }
-        }
-    };
-    Ok(Page::of(Section::TABLES).render(&user, content))
-}
-
 pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> PageResult {
     let (details, all_keyed) = tokio::try_join!(tables::get(&user, &name), keyed_tables::list(&user))?;
     let keyed = all_keyed.iter().find(|keyed| keyed.is_named(&name.database, &name.table));
+    let view = tables::view_query(&user, &name).await?;
     let tab = tab(&user, &here, &name, &details.columns).await;
     // An external catalog maintains and serves its own tables.
     let choices = TABS
         .into_iter()
         .filter(|(tab, _)| details.summary.is_some() || !matches!(*tab, "health" | "connect"))
+        .filter(|(tab, _)| view.is_none() || matches!(*tab, "" | "rows"))
         // Files are loaded into the change table.
         .filter(|(tab, _)| keyed.is_none() || !matches!(*tab, "files" | "loads" | "verify"));
     let content = html! {
@@ -87,15 +61,22 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> 
                 ("Columns", count(details.columns.len() as u64)),
             ]))
         }
+        @if let Some(query) = &view { (code_card("View definition", query)) }
         @if let Some(keyed) = keyed { (status_card(keyed)) }
         (list_card(all_keyed.iter().filter(|keyed| keyed.follows(&name.database, &name.table)), MAX_TABLES))
         (tabs("Table", &url(&["tables", &name.database, &name.table]), "tab", here.get("tab"), &choices.collect::<Vec<_>>()))
         (or_error(tab, |tab| tab))
     };
     let query = url(&["sql"]).with("sql", &format!("SELECT * FROM {} LIMIT 100", name.sql()));
-    let page = Page::within(Section::TABLES, &name.table)
-        .parent(&name.database, url(&["tables"]).with("name", &format!("{}.", name.database)));
-    Ok(page.actions(html! { a.button href=(query) { "Query" } }).render(&user, content))
+    let is_external = details.summary.is_none() && view.is_none();
+    let catalog = name.database.split('.').next().filter(|_| is_external).unwrap_or_default();
+    let page = Page::within(Section::TABLES, &name.table).parent(
+        &name.database,
+        url(&["tables"]).with("catalog", catalog).with("name", &format!("{}.", name.database)),
+    );
+    Ok(page
+        .actions(html! { (pipeline_button(&name.table)) a.button href=(query) { "Query" } })
+        .render(&user, content))
 }
 
 async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn]) -> Result<Markup> {
@@ -104,6 +85,10 @@ async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn])
         "files" => {
             let filter = FileFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
             return Ok(file_search(&user.monitor().find_files(&user.who(), &filter).await?, here));
+        }
+        "rows" => return Ok(deferred(here, "Reading rows…", preview(user, name)).await),
+        "schemas" => {
+            schema_table(&user.monitor().schema_history(&user.who(), &name.database, &name.table).await?)
         }
         "verify" => return verify::tab(user, name).await,
         "connect" => return Ok(connect::tab(user, name)),
@@ -116,6 +101,34 @@ async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn])
         _ => column_table(columns),
     };
     Ok(html! { div.card { (content) } })
+}
+
+async fn preview(user: &User, name: &TableName) -> Result<Markup> {
+    let query = Statement::new(format!("SELECT * FROM {} LIMIT {}", name.sql(), PREVIEW_ROWS + 1));
+    let rows = user.query(&query, PREVIEW_ROWS).await?;
+    Ok(html! { div.card { (result_table(&rows)) } })
+}
+
+fn schema_table(versions: &[SchemaVersion]) -> Markup {
+    table(
+        &["Schema", "Changes", "#Oldest snapshot"],
+        versions.iter().enumerate(),
+        "No schemas.",
+        |(index, version)| {
+            html! {
+                td { "Schema " (version.schema_id) @if index == 0 { " " (badge("current")) } }
+                td.text {
+                    dl.changes {
+                        @for change in &version.changes {
+                            dt { @if change.before.is_none() { "Added" } @else if change.after.is_none() { "Dropped" } @else { "Changed" } }
+                            dd { code { (change.before.iter().chain(&change.after).cloned().collect::<Vec<_>>().join(" → ")) } }
+                        }
+                    }
+                }
+                td.number { (time(version.oldest_snapshot_on)) }
+            }
+        },
+    )
 }
 
 fn column_table(columns: &[TableColumn]) -> Markup {

@@ -2,28 +2,32 @@
 
 use http::HeaderMap;
 use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter, ProblemKind};
+use stevedore_types::Result;
 
+use super::pipeline::pipeline_button;
 use super::{ActionResult, PageResult, REFRESH_SECONDS};
-use crate::html::format::{duration, label};
+use crate::html::format::{duration, label, seconds};
 use crate::html::layout::{Page, Section};
 use crate::html::url::{Url, url};
 use crate::html::widgets::{
-    badge, card, code_card, or_dash, post_button, problem_cell, table, time, warnings,
+    badge, card, code_card, load_link, or_dash, post_button, problem_cell, table, time, warnings,
 };
 use crate::request::Path;
 use crate::resources::tasks::{self, Task, TaskAction, TaskRun};
 use crate::user::User;
 
 pub(super) async fn list(user: User) -> PageResult {
-    let tasks = tasks::list(&user).await?;
+    let (tasks, failures) = tokio::try_join!(tasks::list(&user), failures(&user))?;
     let headings = ["Task", "State", "Schedule", "Last run", "Next run", "#Actions"];
     let rows = table(&headings, &tasks, "No tasks. CREATE TASK runs SQL on a schedule.", |task| {
+        let failure = failures.iter().find(|failure| failure.name == task.name);
         html! {
             td.text {
                 a href=(url(&["tasks", &task.name])) { (task.name) }
-                @if let Some(remark) = &task.remark { small { (remark) } }
+                @if let Some(remark) = task.remark.as_ref().or(failure.map(|failure| &failure.cause)) { small { (remark) } }
             }
-            td { (badge(&task.state)) }
+            td { (state(task, failure)) }
             td { (schedule(task)) }
             td { (or_dash(task.last_run.as_ref().map(|run| html! { (badge(&run.state)) " " (time(run.scheduled_time)) }))) }
             td { (time(task.next_schedule_time)) }
@@ -45,6 +49,8 @@ pub(super) async fn control(
 pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> PageResult {
     let task = tasks::get(&user, &name).await?;
     let runs = tasks::runs(&user, &task).await?;
+    let jobs = tasks::job_ids(&user, &runs).await?;
+    let failure = failures(&user).await?.into_iter().find(|failure| failure.name == name);
     let facts = html! {
         dl.facts {
             dt { "Schedule" } dd { (schedule(&task)) }
@@ -55,23 +61,49 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
         }
     };
     let content = html! {
-        (warnings(&task.remark))
+        (warnings(task.remark.as_ref().or(failure.as_ref().map(|failure| &failure.cause))))
         div.columns { (code_card("Statement", &task.definition)) (card("Details", facts)) }
-        (card("History", run_table(&runs)))
+        (card("History", run_table(&runs, &jobs)))
     };
-    let actions = html! { (post_button(here.join("run"), "Run now")) (switch(&task)) };
+    let actions =
+        html! { (pipeline_button(&name)) (post_button(here.join("run"), "Run now")) (switch(&task)) };
     Ok(Page::within(Section::TASKS, &name)
-        .status(badge(&task.state))
+        .status(state(&task, failure.as_ref()))
         .actions(actions)
         .refresh(REFRESH_SECONDS)
         .render(&user, content))
 }
 
-fn schedule(task: &Task) -> String {
-    match &task.schedule {
-        Some(schedule) => schedule.clone(),
-        None if task.after.is_empty() => "On request".to_owned(),
-        None => format!("After {}", task.after),
+/// Unlike the last run, these include a failure that skipped runs have followed.
+async fn failures(user: &User) -> Result<Vec<Problem>> {
+    let mut problems =
+        user.monitor().problems(&user.who(), &ProblemFilter { warning_hours: Some(0) }).await?;
+    problems.retain(|problem| problem.kind == ProblemKind::Failing);
+    Ok(problems)
+}
+
+fn state(task: &Task, failure: Option<&Problem>) -> Markup {
+    html! {
+        @if failure.is_some() { (badge("failing")) " " }
+        @if failure.is_none() || task.state != "Started" { (badge(&task.state)) }
+    }
+}
+
+fn interval_seconds(schedule: &str) -> Option<u64> {
+    schedule.strip_prefix("INTERVAL ")?.strip_suffix(" SECOND")?.parse().ok()
+}
+
+fn schedule(task: &Task) -> Markup {
+    html! {
+        @if let Some(interval) = task.schedule.as_deref().and_then(interval_seconds) {
+            "Every " (seconds(interval))
+        } @else if let Some(schedule) = &task.schedule {
+            (schedule)
+        } @else if task.after.is_empty() {
+            "On request"
+        } @else {
+            "After" @for name in task.after.split(", ") { " " a href=(url(&["tasks", name])) { (name) } }
+        }
     }
 }
 
@@ -80,18 +112,23 @@ fn switch(task: &Task) -> Markup {
     post_button(url(&["tasks", &task.name, action]), &label(action))
 }
 
-fn run_table(runs: &[TaskRun]) -> Markup {
-    let headings = ["Scheduled", "State", "#Ended after", "#Rejected rows", "#Failed files", "Message"];
-    table(&headings, runs, "The task has not run yet.", |run| {
+fn run_table(runs: &[TaskRun], jobs: &[String]) -> Markup {
+    let headings =
+        ["Scheduled", "State", "#Ended after", "#Rejected rows", "#Failed files", "Last job", "Message"];
+    let groups = runs
+        .chunk_by(|a, b| a.state == "SKIPPED" && b.state == a.state && b.exception_text == a.exception_text);
+    table(&headings, groups, "The task has not run yet.", |group| {
+        let run = &group[0];
         let elapsed = run
             .completed_time
             .and_then(|end| u64::try_from((end - run.scheduled_time).num_milliseconds()).ok());
         html! {
             td { (time(run.scheduled_time)) }
-            td { (badge(&run.state)) }
+            td { (badge(&run.state)) @if group.len() > 1 { " " span.muted { (group.len()) " times" } } }
             td.number { (or_dash(elapsed.map(duration))) }
             (problem_cell(run.rows_rejected.unwrap_or(0)))
             (problem_cell(run.files_failed.unwrap_or(0)))
+            td { (or_dash(run.query_id.as_ref().filter(|id| jobs.contains(id)).map(|id| load_link(id)))) }
             td.text { (or_dash(run.exception_text.as_ref())) }
         }
     })

@@ -2,6 +2,8 @@
 
 use axum::response::Html;
 use maud::{Markup, html};
+use stevedore_coordinator::engine::monitor::loads::LoadFilter;
+use stevedore_sql::quote::split_quoted_stage;
 use stevedore_types::Result;
 
 use crate::html::format::counted;
@@ -15,13 +17,14 @@ use crate::resources::tables::TableName;
 use crate::user::User;
 
 pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
+    let (stage, path) = last_source(user, name).await?.unwrap_or_default();
     let stages = stages::list(user).await?;
     let stages =
         stages.iter().map(|stage| stage.name.as_str()).chain(["~"]).map(|name| (name, format!("@{name}")));
     Ok(html! {
         form.fields method="post" action=(url(&["tables", &name.database, &name.table, "verify"])) {
-            (select_field("Stage", "stage", "", stages))
-            (text_field("Path", "path", "", "The whole stage"))
+            (select_field("Stage", "stage", &stage, stages))
+            (text_field("Path", "path", &path, "The whole stage"))
             (text_field("Pattern", "pattern", "", "All files"))
             button.primary { "Verify" }
         }
@@ -29,6 +32,20 @@ pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
             p.muted { "VERIFY compares the files of a stage with the table's rows. It changes nothing." }
         }
     })
+}
+
+/// The stage and the path from which the table was last loaded.
+async fn last_source(user: &User, name: &TableName) -> Result<Option<(String, String)>> {
+    let (database, table) = (Some(name.database.clone()), Some(name.table.clone()));
+    let filter = LoadFilter { database, table, limit: Some(10), ..LoadFilter::default() };
+    let loads = user.monitor().loads(&user.who(), &filter).await?.loads;
+    Ok(loads.iter().find_map(|load| {
+        let source = load.source.as_deref()?;
+        let plain = source.strip_prefix('@')?;
+        let (stage, path) = plain.split_once('/').unwrap_or((plain, ""));
+        let (stage, path) = split_quoted_stage(source).unwrap_or_else(|| (stage.to_lowercase(), path));
+        Some((stage, path.to_owned()))
+    }))
 }
 
 /// This is a POST although it changes nothing, because it can read every file of a stage.

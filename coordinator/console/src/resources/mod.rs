@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod corrections;
 pub(crate) mod keyed_tables;
 pub(crate) mod loads;
+pub(crate) mod pipeline;
 pub(crate) mod pipes;
 pub(crate) mod preview;
 pub(crate) mod proposal;

@@ -41,6 +41,13 @@ pub(crate) struct Pipe {
     pub(crate) definition: String,
 }
 
+impl Pipe {
+    /// The first word of the state. The rest repeats the reason.
+    pub(crate) fn short_state(&self) -> &str {
+        self.state.split('_').next().unwrap_or_default()
+    }
+}
+
 pub(crate) async fn list(user: &User) -> Result<Vec<Pipe>> {
     user.system_table("pipes").await
 }

@@ -22,6 +22,16 @@ pub(crate) struct Stream {
     pub(crate) updated_on: DateTime<Utc>,
 }
 
+impl Stream {
+    pub(crate) fn state(&self) -> &'static str {
+        match (self.invalid_reason.as_deref().unwrap_or_default(), self.lag_rows) {
+            ("", 0) => "current",
+            ("", _) => "has_data",
+            _ => "unreadable",
+        }
+    }
+}
+
 pub(crate) async fn list(user: &User) -> Result<Vec<Stream>> {
     user.system_table("streams").await
 }

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_coordinator::engine::VIEW;
-use stevedore_sql::quote::{literal, table_name};
+use stevedore_sql::quote::{database_name, identifier, literal, table_name};
 use stevedore_types::Result;
 
 use super::not_found;
@@ -51,7 +51,7 @@ pub(crate) struct TableColumn {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TableDetails {
-    /// Null for a table of an external catalog.
+    /// Null for a view, and for a table of an external catalog.
     pub(crate) summary: Option<Table>,
     pub(crate) columns: Vec<TableColumn>,
 }
@@ -91,9 +91,42 @@ impl TableName {
 
 /// The tables of the cluster's own catalog.
 pub(crate) async fn list(user: &User) -> Result<Vec<Table>> {
-    let mut tables: Vec<Table> = user.system_table("tables").await?;
+    let mut tables = list_with_views(user).await?;
     tables.retain(|table| table.kind != VIEW);
     Ok(tables)
+}
+
+pub(crate) async fn list_with_views(user: &User) -> Result<Vec<Table>> {
+    user.system_table("tables").await
+}
+
+/// `None` unless the name is that of a view.
+pub(crate) async fn view_query(user: &User, name: &TableName) -> Result<Option<String>> {
+    #[derive(Deserialize)]
+    struct View {
+        database: String,
+        name: String,
+        view_query: String,
+    }
+    let views: Vec<View> = user.system_table("views").await?;
+    let view = views.into_iter().find(|view| view.database == name.database && view.name == name.table);
+    Ok(view.map(|view| view.view_query))
+}
+
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+/// Each is named `catalog.database`.
+pub(crate) async fn external_databases(user: &User, catalog: &str) -> Result<Vec<String>> {
+    let databases: Vec<Named> = user.select(format!("SHOW DATABASES FROM {}", identifier(catalog))).await?;
+    Ok(databases.into_iter().map(|database| format!("{catalog}.{}", database.name)).collect())
+}
+
+pub(crate) async fn names_in(user: &User, database: &str) -> Result<Vec<String>> {
+    let tables: Vec<Named> = user.select(format!("SHOW TABLES FROM {}", database_name(database))).await?;
+    Ok(tables.into_iter().map(|table| table.name).collect())
 }
 
 pub(crate) async fn get(user: &User, name: &TableName) -> Result<TableDetails> {

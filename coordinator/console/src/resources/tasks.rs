@@ -6,7 +6,9 @@ use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_sql::quote::identifier;
+use stevedore_state::jobs;
 use stevedore_types::Result;
+use stevedore_types::ids::JobId;
 
 use super::not_found;
 use crate::rows::records;
@@ -40,6 +42,8 @@ pub(crate) struct TaskRun {
     pub(crate) scheduled_time: DateTime<Utc>,
     pub(crate) completed_time: Option<DateTime<Utc>>,
     pub(crate) exception_text: Option<String>,
+    /// The id of its last statement.
+    pub(crate) query_id: Option<String>,
     pub(crate) rows_rejected: Option<u64>,
     pub(crate) files_failed: Option<u64>,
 }
@@ -60,6 +64,18 @@ pub(crate) async fn get(user: &User, name: &str) -> Result<Task> {
 
 pub(crate) async fn runs(user: &User, task: &Task) -> Result<Vec<TaskRun>> {
     records(&user.monitor().task_runs(&user.who(), Some(&task.name)).await?)
+}
+
+/// The `query_id`s that are jobs which the user can open.
+pub(crate) async fn job_ids(user: &User, runs: &[TaskRun]) -> Result<Vec<String>> {
+    let (rights, mut found) = (user.engine().rights(&user.who()).await?, Vec::new());
+    for text in runs.iter().filter_map(|run| run.query_id.as_ref()) {
+        let id: JobId = text.parse()?;
+        if jobs::job(&**rights.view(), id)?.is_some() && rights.may_see_job(id)? {
+            found.push(text.clone());
+        }
+    }
+    Ok(found)
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
