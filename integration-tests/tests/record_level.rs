@@ -77,6 +77,9 @@ COPY INTO shop.all_orders (id, row, text) FROM @raw/numbered/ MAX_FILES = 2
 COPY INTO shop.all_orders (id, row, text) FROM (SELECT $1, $2, $3 FROM @raw/numbered/)
 DROP TABLE shop.all_orders
 UNDROP TABLE shop.all_orders
+CREATE TABLE scrap (id INT)
+DROP TABLE scrap
+VACUUM DROP TABLE scrap
 CREATE TABLE stock (id INT NOT NULL, item VARCHAR, qty INT DEFAULT 0)
 INSERT INTO stock VALUES (1, 'bolt', 10), (2, 'nut', 5), (3, 'gear', 0)
 CREATE STREAM stock_all ON TABLE stock APPEND_ONLY = false

@@ -11,8 +11,8 @@ use crate::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
     INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REFRESH, REMOVED, REPLACE, REVERT,
     ROLES, SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK,
-    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VERIFY, VERIFY_KEYED, VIEWS, WAREHOUSES,
-    grant_columns, mutation_columns, unload_columns,
+    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VACUUMED, VARIABLES, VERIFY, VERIFY_KEYED, VIEWS,
+    WAREHOUSES, grant_columns, mutation_columns, unload_columns,
 };
 use crate::results::Columns;
 
@@ -195,6 +195,8 @@ impl<'a> Class<'a> {
             Statement::ShowProcesslist { .. } => listing(PROCESSES),
             Statement::List(_) => listing(FILES),
             Statement::Presign(_) => listing(PRESIGNED),
+            Statement::VacuumDropTable { dry_run: true, .. } => listing(VACUUMED),
+            Statement::VacuumDropTable { .. } => command(ResultKind::RowsAndChanges(VACUUMED)),
             Statement::Remove(_) => command(ResultKind::RowsAndChanges(REMOVED)),
             Statement::CreateToken(_) => command(ResultKind::RowsAndChanges(NEW_TOKEN)),
             Statement::OptimizeTable { .. } | Statement::RewriteTable { .. } => {

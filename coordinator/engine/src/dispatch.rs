@@ -15,6 +15,7 @@ use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::TableEdit;
 use crate::statements::keyed::KeyedStatements;
+use crate::statements::vacuum;
 
 /// For large futures. Without optimization, each arm of `dispatch` would reserve stack for its own, over 1 MiB in all.
 fn on_heap<F: Future>(start: impl FnOnce() -> F) -> Pin<Box<F>> {
@@ -96,6 +97,9 @@ impl Engine {
             Statement::UndropTable { table } => {
                 let (database, name) = qualified(handle, &table);
                 self.proposer.command(handle, Command::UndropTable { database, name }).await
+            }
+            Statement::VacuumDropTable { table, database, dry_run } => {
+                on_heap(|| vacuum::run(self, handle, table, database, dry_run)).await
             }
             Statement::TruncateTable { table } => self.truncate_table(handle, &table).await,
             Statement::RenameTable { table, if_exists, to } => {

@@ -136,6 +136,7 @@ impl Engine {
             _ => tuning::note(handle.settings.keys()),
         };
         let own = match statement {
+            Statement::DropTable { .. } => statements::vacuum::note(handle),
             Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
             _ => self.note_of_task(statement).await?,
         };

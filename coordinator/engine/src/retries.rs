@@ -18,6 +18,7 @@ use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
 use crate::statements::keyed::KeyedStatements;
+use crate::statements::vacuum;
 
 /// Whether the statement itself is at fault, so that its retries should fail in the same way.
 fn is_final(error: &Error) -> bool {
@@ -86,6 +87,9 @@ impl Engine {
                 self.repeated_optimize(handle).await?.ok_or_else(expired)
             }
             (Statement::Pipe(PipeStatement::Queue { .. }), _) => self.queued_files(handle).await,
+            (Statement::VacuumDropTable { .. }, _) => {
+                vacuum::result(self.proposer.saved(handle).await?.ok_or_else(expired)?)
+            }
             (Statement::AdoptFiles(_), _) => crate::statements::adopt::result(0),
             (Statement::Keyed(_), first) => KeyedStatements { engine: self, handle }.build(first).await,
             (Statement::CreateToken(create), first) => repeated_token(create, &first),

@@ -141,6 +141,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Keyed(command) => crate::keyed::run(writes, command),
         Command::Pipe(command) => pipes::run(writes, command),
         Command::EventSource(command) => event_sources::run(writes, command),
+        Command::Vacuum(command) => catalog::vacuum::run(writes, command),
         Command::Imports(command) => catalog::imports::run(writes, command),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),

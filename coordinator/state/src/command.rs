@@ -41,6 +41,7 @@ use crate::accounts::sponsors::AccessChange;
 use crate::accounts::{AccountCommand, Grantee};
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::imports::ImportCommand;
+use crate::catalog::vacuum::VacuumCommand;
 use crate::catalog::views::{ViewChange, ViewCommand};
 use crate::catalog::{StageFormat, StageKind};
 pub use crate::changes::{
@@ -419,6 +420,8 @@ pub enum Command {
     View(ViewCommand),
     #[doc(hidden)]
     Imports(ImportCommand),
+    #[doc(hidden)]
+    Vacuum(VacuumCommand),
     /// Changes by other engines, through the Iceberg REST catalog.
     External(ExternalCommand),
     /// External catalogs, and commits to their tables.
@@ -527,6 +530,7 @@ impl Command {
             Self::EventSource(command) => command.name(),
             Self::Imports(ImportCommand::Register { .. }) => "register_table",
             Self::Imports(ImportCommand::Record { .. }) => "record_imports",
+            Self::Vacuum(_) => "vacuum_table",
             Self::View(command) => command.change.name(),
             Self::External(command) => command.name(),
             Self::Catalog(command) => command.name(),

@@ -179,6 +179,13 @@ pub(crate) fn imports(directory: &str) -> Key {
 pub(crate) fn plain_directory(name: &str) -> Key {
     Key::new(b"CD").text(name)
 }
+pub(crate) fn vacuumed(table: TableId) -> Key {
+    Key::new(b"CV").u64(table.0)
+}
+/// The directories that are being deleted, by table id.
+pub(crate) fn unfinished_vacuums() -> Key {
+    Key::new(b"CU")
+}
 pub(crate) fn all_table_names() -> Key {
     Key::new(b"Cn")
 }

@@ -239,6 +239,17 @@ pub fn drop_table(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> Re
     })
 }
 
+/// Rules out the UNDROP of a table that was vacuumed after the backup. The next VACUUM deletes any files that are left.
+#[doc(hidden)]
+pub fn begin_vacuum(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    directory: &str,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| Ok(catalog::vacuum::begin(writes, table, directory)?))
+}
+
 /// Undrops a table that was undropped after the backup, under its current name.
 ///
 /// # Errors

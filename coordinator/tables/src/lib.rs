@@ -21,3 +21,4 @@ pub mod staging;
 pub mod stores;
 pub mod table_queues;
 pub mod unpurged;
+pub mod vacuum;

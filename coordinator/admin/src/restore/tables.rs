@@ -6,7 +6,7 @@ use futures::{StreamExt, stream};
 use stevedore_jobs::maintenance::descriptions::Description;
 use stevedore_raft::seed::Seed;
 use stevedore_state::catalog::external::table_directory;
-use stevedore_state::catalog::{self, Table, imports};
+use stevedore_state::catalog::{self, Table, imports, vacuum};
 use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::ledger::LoadId;
 use stevedore_state::level::feature_level;
@@ -15,6 +15,7 @@ use stevedore_state::streams::StreamMove;
 use stevedore_storage::Store;
 use stevedore_tables::committer::is_following;
 use stevedore_tables::scope;
+use stevedore_tables::vacuum::vacuumed_tables;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -138,8 +139,26 @@ impl Tables<'_> {
             }
             self.progress.tables.advance();
         }
+        self.restore_vacuums().await?;
         restored.tables.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(restored)
+    }
+
+    /// Rules out the UNDROP of tables whose files were deleted after the backup.
+    async fn restore_vacuums(&self) -> Result<()> {
+        if feature_level(&self.seed.view())? < vacuum::LEVEL {
+            return Ok(());
+        }
+        let warehouse = self.versions.warehouse;
+        let vacuumed = vacuumed_tables(warehouse).await?;
+        let candidates = vacuum::candidates(&self.seed.view())?;
+        for (table, _) in candidates.iter().filter(|(table, _)| vacuumed.contains(&table.uuid)) {
+            let Ok(directory) = warehouse.path_of_uri(table_directory(&table.metadata_location)) else {
+                continue;
+            };
+            self.seed.write(&restore::begin_vacuum(&self.seed.view(), self.now_ms, table.id, &directory)?)?;
+        }
+        Ok(())
     }
 
     /// Drops, undrops and renames the tables of the backup. Returns all tables that exist now.

@@ -66,6 +66,14 @@ pub const FILES: Columns =
     &[("name", Text), ("size", BigInt), ("md5", Text), ("last_modified", Timestamp), ("creator", Text)];
 /// The columns of REMOVE.
 pub const REMOVED: Columns = &[("name", Text)];
+pub const VACUUMED: Columns = &[
+    ("table", Text),
+    ("total_files", UnsignedBigInt),
+    ("total_size", UnsignedBigInt),
+    ("database", Text),
+    ("dropped_on", Timestamp),
+    ("kept_because", Text),
+];
 /// The columns of PRESIGN; the headers are those that the request must carry, as JSON.
 pub const PRESIGNED: Columns = &[("method", Text), ("headers", Text), ("url", Text)];
 /// The columns of SHOW VARIABLES.

@@ -162,6 +162,10 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             // It takes over files that no table has. The statement checks those of other tables.
             needs.on(P::Super, On::Everything);
         }
+        Statement::VacuumDropTable { table, database, dry_run: _ } => {
+            let database = table.clone().map(On::DatabaseOf).or_else(|| database.clone().map(On::Database));
+            needs.on(P::Drop, database.unwrap_or(On::Everything));
+        }
         Statement::UndropTable { table } => needs.on(P::Drop, On::DatabaseOf(table.clone())),
         Statement::TruncateTable { table } => needs.relation(P::Delete, table),
         Statement::OptimizeTable { table, what: _, dry_run: _ }

@@ -31,6 +31,7 @@ mod stages;
 mod streams;
 pub(crate) mod tasks;
 mod unload;
+pub(crate) mod vacuum;
 mod verify;
 mod views;
 mod warehouses;

@@ -153,6 +153,13 @@ impl Resolver<'_> {
             | S::DropStream { stream: table, .. }
             | S::DescStream { stream: table }
             | S::ConsumeStream { stream: table } => self.object(table),
+            S::VacuumDropTable { table: None, database: None, .. } if self.current.is_some() => {
+                *statement = S::NotSupported("VACUUM DROP TABLE in an external catalog".to_owned());
+            }
+            S::VacuumDropTable { table, database, .. } => {
+                table.iter_mut().for_each(|name| self.object(name));
+                database.iter_mut().for_each(|name| self.database(name));
+            }
             S::RenameTable { table, to, .. } => [table, to].into_iter().for_each(|name| self.object(name)),
             S::CreateTable(create) => {
                 self.object(&mut create.table);

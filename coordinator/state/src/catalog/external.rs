@@ -9,7 +9,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{DatabaseId, TableId};
 use stevedore_types::{Error, Result};
 
-use super::{Database, Table, objects, tables, views};
+use super::{Database, Table, objects, tables, vacuum, views};
 use crate::changes::{NewTable, TableChange};
 use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
@@ -134,6 +134,9 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ExternalCommand) -> Outco
             for table in tables_at(writes.view(), directory)? {
                 if table.dropped_on_ms.is_none() || table_directory(&table.metadata_location) != directory {
                     return refuse(directory_in_use(directory));
+                }
+                if vacuum::is_unfinished(writes.view(), table.id)? {
+                    return refuse(vacuum::being_deleted());
                 }
                 prevent_undrop(writes, &table);
             }

@@ -5,7 +5,7 @@ use stevedore_types::Result;
 use stevedore_types::ids::TableId;
 
 use super::external::{self, ExternalCommand, table_directory};
-use super::{Table, table, table_by_id};
+use super::{Table, table, table_by_id, vacuum};
 use crate::changes::NewTable;
 use crate::keys;
 use crate::level::feature_level;
@@ -31,9 +31,9 @@ pub enum ImportCommand {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Imports {
-    table: TableId,
-    paths: Option<Vec<String>>,
+pub(super) struct Imports {
+    pub(super) table: TableId,
+    pub(super) paths: Option<Vec<String>>,
 }
 
 /// The imported paths of the table in a directory. `None` until they are recorded for a table that is older than [`LEVEL`].
@@ -69,6 +69,7 @@ pub(crate) fn mark_unrecorded(writes: &mut WriteSet<'_>) -> Result<()> {
 pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ImportCommand) -> Outcome<CommandResult> {
     match command {
         ImportCommand::Register { table: new, paths } => {
+            vacuum::check_imports(writes.view(), paths)?;
             let result = external::run(writes, &ExternalCommand::Register(new.clone()))?;
             if let Some(table) = table(writes.view(), &new.database, &new.name)? {
                 put(writes, &table, Some(paths.clone()))?;

@@ -11,6 +11,8 @@ pub mod imports;
 pub(crate) mod objects;
 mod read;
 pub(crate) mod tables;
+#[doc(hidden)]
+pub mod vacuum;
 pub mod views;
 
 use std::collections::BTreeMap;

@@ -183,6 +183,9 @@ pub(crate) fn undrop(writes: &mut WriteSet<'_>, database: &str, name: &str) -> O
     let mut latest: Option<(Vec<u8>, Table)> = None;
     for (key, value) in candidates {
         let Some(table) = catalog::table_by_id(writes.view(), keys::decode(&key, &value)?)? else { continue };
+        if catalog::vacuum::has_begun(writes.view(), table.id)? {
+            continue;
+        }
         if latest.as_ref().is_none_or(|(_, best)| table.dropped_on_ms > best.dropped_on_ms) {
             latest = Some((key.to_vec(), table));
         }

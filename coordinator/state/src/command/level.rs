@@ -10,6 +10,7 @@ use crate::accounts::{AccountCommand, NewToken, Object, UserChange, sponsors};
 use crate::catalog::StageFormat;
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::imports::ImportCommand;
+use crate::catalog::vacuum::VacuumCommand;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
 use crate::changes::{
     GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange, TableChangeKind,
@@ -52,6 +53,9 @@ impl Command {
             | Self::RenameTable { database: _, name: _, new_database: _, new_name: _ } => 0,
             Self::CreateTable(table) => of_new_table(table),
             Self::Imports(ImportCommand::Register { table, paths: _ }) => of_new_table(table).max(NEW_IN_3),
+            Self::Vacuum(
+                VacuumCommand::Begin { table: _, directory: _ } | VacuumCommand::Finish { table: _ },
+            ) => NEW_IN_3,
             Self::Imports(ImportCommand::Record { table: _, paths: _ }) => NEW_IN_3,
             Self::CommitTable(change) => of_table_change(change),
             Self::CreateConnection {

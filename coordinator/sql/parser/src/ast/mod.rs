@@ -233,6 +233,13 @@ pub enum Statement {
     UndropTable {
         table: ObjectRef,
     },
+    /// At most one of `table` and `database` is set.
+    #[doc(hidden)]
+    VacuumDropTable {
+        table: Option<ObjectRef>,
+        database: Option<String>,
+        dry_run: bool,
+    },
     /// RENAME TABLE, ALTER TABLE RENAME TO.
     RenameTable {
         table: ObjectRef,
@@ -601,6 +608,7 @@ impl Statement {
             Self::ShowCreateTable { .. } => "SHOW CREATE TABLE",
             Self::RegisterTable { .. } => "CREATE TABLE FROM ICEBERG",
             Self::UndropTable { .. } => "UNDROP TABLE",
+            Self::VacuumDropTable { .. } => "VACUUM DROP TABLE",
             Self::RenameTable { .. } => "RENAME TABLE",
             Self::AlterTableDropMissingFiles { .. } => "ALTER TABLE DROP MISSING FILES",
             Self::AlterTableDropColumn { .. } => "ALTER TABLE DROP COLUMN",

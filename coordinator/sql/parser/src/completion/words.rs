@@ -38,6 +38,7 @@ pub(super) const STATEMENTS: &[&str] = &[
     "UNSET",
     "UPDATE",
     "USE",
+    "VACUUM DROP TABLE",
     "VALUES",
     "WITH",
 ];

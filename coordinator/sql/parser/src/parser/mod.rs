@@ -27,6 +27,7 @@ mod token;
 mod transaction;
 mod unload;
 mod unsupported;
+mod vacuum;
 mod view;
 
 use stevedore_types::{Error, Result};
@@ -115,6 +116,7 @@ impl Parser<'_> {
                 self.pos += 2;
                 Ok(Statement::UndropTable { table: self.object_ref("the name of a table")? })
             }
+            "VACUUM" if self.is_kw_at(1, "DROP") => self.vacuum_drop_table(),
             "RENAME" if self.is_kw_at(1, "TABLE") => self.rename_table(),
             "EXECUTE" if self.is_kw_at(1, "TASK") => {
                 self.pos += 2;
