@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_admin::backup;
 use stevedore_admin::backup::Backups;
+use stevedore_admin::password_reset::PasswordReset;
 use stevedore_admin::sealing;
 use stevedore_admin::sealing::Sealing;
 use stevedore_api::admin_service::Admin;
@@ -100,6 +101,12 @@ pub struct StartOptions {
     pub vending_role_arn: Option<String>,
     /// Builds further routes for the HTTP port, such as those of the web console.
     pub web_routes: Option<fn(Backend) -> Router>,
+    /// The administrator whose password becomes [`CoordinatorConfig::admin_password`].
+    #[doc(hidden)]
+    pub reset_password: Option<String>,
+    /// Limits [`CoordinatorConfig::takes_over_warehouse`] to warehouses without tables and backups.
+    #[doc(hidden)]
+    pub protects_used_warehouse: bool,
 }
 
 /// A running coordinator.
@@ -186,15 +193,22 @@ impl Coordinator {
         let client_address = client_listener.local_addr()?;
         let cluster_address = cluster_listener.local_addr()?;
 
+        let warehouse = stores::connect_warehouse(&config).await?;
+        if options.protects_used_warehouse {
+            stevedore_admin::takeover::check(&config, warehouse.store()).await?;
+        }
         let keys = KeyRing::new(sealing::keys(&config)?)?;
         let issuer = config.issuer.take().map(Issuer::new).transpose()?;
         let first_password = match &config.admin_password {
             Some(password) => Some(passwords::hash(password).await.map_err(|e| e.context("admin password"))?),
             None => None,
         };
+        let reset =
+            options.reset_password.clone().map(|user| PasswordReset::new(user, first_password.clone()));
+        let reset = reset.transpose()?;
         let tokens = FlightTokens::new(keys.clone());
         let stores = Stores::new(
-            stores::connect_warehouse(&config).await?,
+            warehouse,
             keys.clone(),
             StoragePolicy {
                 allow_private_network: config.allow_private_network,
@@ -257,6 +271,9 @@ impl Coordinator {
             config.data_dir.join("audit"),
             clock.clone(),
         )?;
+        if let Some(reset) = &reset {
+            reset.check_key(&replica, &keys, &audit).await?;
+        }
         let engine = Arc::new(Engine::new(context.clone(), live, audit.clone()));
         let cron = CronDriver::new(engine.clone(), stores.clone(), config.scheduling.task_history_days);
         let outages =
@@ -361,7 +378,7 @@ impl Coordinator {
                     workers.clone(),
                     progress.clone(),
                     config.cluster_id.clone(),
-                    keys,
+                    keys.clone(),
                     (vitals.clone(), audit.clone()),
                     closing.clone(),
                 ))
@@ -449,7 +466,16 @@ impl Coordinator {
             client_server.await.map_err(|e| Error::internal(format!("the client port: {e}")))
         });
 
-        tasks.spawn(readiness.clone().reach(replica.clone(), needs_users, shutdown.clone()));
+        tasks.spawn({
+            let (readiness, replica, shutdown) = (readiness.clone(), replica.clone(), shutdown.clone());
+            async move {
+                if let Some(reset) = reset {
+                    let result = shutdown.run_until_cancelled(reset.run(&replica, &keys, &audit)).await;
+                    result.transpose().inspect_err(|error| readiness.fail(error))?;
+                }
+                readiness.reach(replica, needs_users, shutdown).await
+            }
+        });
         let http_address = match config.http_listen {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());

@@ -94,6 +94,9 @@ pub(super) struct CoordinatorArgs {
     /// A file with the password of the administrator `admin`, which is created if there are no users.
     #[arg(long, env = "STEVEDORE_ADMIN_PASSWORD_FILE")]
     admin_password_file: Option<PathBuf>,
+    /// At startup, give this administrator the password in --admin-password-file.
+    #[arg(long, env = "STEVEDORE_RESET_PASSWORD", value_name = "USER")]
+    reset_password: Option<String>,
     #[command(flatten)]
     issuer: IssuerArgs,
     #[command(flatten)]
@@ -285,6 +288,7 @@ fn host_name() -> Result<String> {
 
 pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     let mut options = StartOptions::default();
+    options.reset_password.clone_from(&args.reset_password);
     options.web_routes = Some(stevedore_console::routes);
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);

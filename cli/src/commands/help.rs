@@ -86,7 +86,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
 /// Headings with the prefixes of their flags, for the subcommands that are clients of a server.
 const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
     ("Server connection", &["addr", "profile", "user", "password-file", "tls-"]),
-    ("Without a server", &["data-dir", "allow-", "warehouse"]),
+    ("Without a server", &["data-dir", "allow-", "warehouse", "take-over"]),
 ];
 const SERVER_HEADINGS: &[(&str, &[&str])] = &[
     ("TLS", &["tls-", "insecure"]),

@@ -38,6 +38,9 @@ pub(super) struct LocalArgs {
     /// The location of table data: a directory, or an s3://, gs:// or abfss:// URL.
     #[arg(long, env = "STEVEDORE_WAREHOUSE")]
     warehouse: Option<String>,
+    /// Let a new data directory use the warehouse of another, without its tables and load history.
+    #[arg(long, env = "STEVEDORE_TAKE_OVER_WAREHOUSE")]
+    take_over_warehouse: bool,
     #[command(flatten)]
     warehouse_options: WarehouseOptionArgs,
     #[command(flatten)]
@@ -56,6 +59,9 @@ pub(super) struct LocalArgs {
     /// A file with the password of the administrator `admin`, which is created if there are no users.
     #[arg(long, env = "STEVEDORE_ADMIN_PASSWORD_FILE")]
     admin_password_file: Option<PathBuf>,
+    /// At startup, give this administrator the password in --admin-password-file.
+    #[arg(long, env = "STEVEDORE_RESET_PASSWORD", value_name = "USER")]
+    reset_password: Option<String>,
     #[command(flatten)]
     issuer: IssuerArgs,
     #[command(flatten)]
@@ -88,6 +94,8 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
     }
     let warehouse_options = args.warehouse_options.over(Default::default())?;
     let mut options = StartOptions::default();
+    options.reset_password = args.reset_password;
+    options.protects_used_warehouse = !args.take_over_warehouse;
     args.vending.apply(&CoordinatorFile::default(), &mut options)?;
     let config = InstanceConfig {
         data_dir: args.data_dir,

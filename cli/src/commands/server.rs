@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use stevedore_coordinator::node::StartOptions;
 use stevedore_server::tls::Authorities;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -80,6 +81,9 @@ pub(super) struct ServerArgs {
     /// With --data-dir: the location of table data.
     #[arg(long, requires = "data_dir")]
     warehouse: Option<String>,
+    /// Let a new data directory use the warehouse of another, without its tables and load history.
+    #[arg(long, env = "STEVEDORE_TAKE_OVER_WAREHOUSE")]
+    take_over_warehouse: bool,
     /// With --data-dir: allow URLs with loopback and private network addresses.
     #[arg(long, requires = "data_dir")]
     allow_private_network: bool,
@@ -207,9 +211,10 @@ impl ServerArgs {
         network.install(NetworkArgs::default())?;
         let options =
             if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };
-        let instance = Instance::start_with(config, options, Default::default(), no_metrics())
-            .await
-            .map_err(suggest_connecting)?;
+        let mut start = StartOptions::default();
+        start.protects_used_warehouse = !self.take_over_warehouse;
+        let instance =
+            Instance::start_with(config, options, start, no_metrics()).await.map_err(suggest_connecting)?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
             Ok(client) => run(client).await,

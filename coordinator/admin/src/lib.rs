@@ -3,5 +3,7 @@
 #![doc(hidden)]
 
 pub mod backup;
+pub mod password_reset;
 pub mod restore;
 pub mod sealing;
+pub mod takeover;
