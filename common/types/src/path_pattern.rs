@@ -33,9 +33,14 @@ pub fn compile(option: &str, pattern: &str) -> Result<Regex> {
             Err(error) => {
                 let what = error.to_string();
                 let last = what.lines().last().unwrap_or("").trim().trim_start_matches("error: ").to_owned();
-                return Err(Error::invalid(format!(
-                    "option {option} is not a valid regular expression: {last}"
-                )));
+                let error =
+                    Error::invalid(format!("option {option} is not a valid regular expression: {last}"));
+                if !pattern.starts_with('*') {
+                    return Err(error);
+                }
+                let regex = pattern.replace("**/", "*").replace("**", "*").replace('.', "[.]");
+                let regex = crate::quote::literal(&regex.replace('?', ".").replace('*', ".*"));
+                return Err(error.hint(format!("instead of this glob, write {regex}")));
             }
         }
     }

@@ -433,6 +433,10 @@ impl<'a> TypeParser<'a> {
                     }
                 }
             }
+            "NUMBER" => {
+                return Err(Error::invalid(format!("unknown type '{word}'"))
+                    .hint("write DECIMAL(p, s), or BIGINT for integers of up to 18 digits"));
+            }
             "" => return Err(Error::invalid(format!("expected a type in '{}'", self.text))),
             _ => {
                 return Err(Error::invalid(format!("unknown type '{word}'")).hint(

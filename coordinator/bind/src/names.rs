@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use stevedore_parser::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_parser::connection::StorageType;
-use stevedore_state::accounts::Grantee;
+use stevedore_state::accounts::{self, Grantee, Principal};
 use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::{self, Stream};
@@ -88,7 +88,34 @@ pub fn existing_table(view: &dyn ReadView, handle: &StatementHandle, table: &Obj
     Err(Error::not_found(format!("table '{database}.{name}' does not exist"))
         .diagnosed(Code::MISSING_TABLE)
         .about(name)
-        .hint("SHOW TABLES lists them"))
+        .hint(match namesakes(view, handle, table)?.as_slice() {
+            [] => "SHOW TABLES lists them".to_owned(),
+            names => format!("another database has it: write {}", names.join(" or ")),
+        }))
+}
+
+/// A few tables that an unqualified name would mean in other databases, if the user may see them.
+fn namesakes(view: &dyn ReadView, handle: &StatementHandle, table: &ObjectRef) -> Result<Vec<String>> {
+    let sees_all_of_view = match &handle.who.principal {
+        _ if view.whole().is_some() => true,
+        Principal::User(name) => {
+            accounts::user(view, name)?.map_or(Ok(false), |user| accounts::is_administrator(view, &user))?
+        }
+        _ => !accounts::has_users(view)?,
+    };
+    let mut names = Vec::new();
+    if sees_all_of_view && table.database.is_none() {
+        for database in catalog::databases(view)? {
+            if names.len() < 3 && catalog::table(view, &database.name, &table.name)?.is_some() {
+                names.push(format!(
+                    "{}.{}",
+                    quote::identifier(&database.name),
+                    quote::identifier(&table.name)
+                ));
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// The view with this name, if there is one.

@@ -23,6 +23,7 @@ use crate::planner::plan::{FileToRevert, LoadsToRevert};
 const PAGE: usize = 1_000;
 /// The deliveries that an error names.
 const LISTED_JOBS: usize = 5;
+const LISTED_NAMES: usize = 5;
 
 /// Loads, each with the name of its file.
 pub(crate) type Selected = BTreeMap<LoadId, (String, FileLoad)>;
@@ -140,21 +141,37 @@ impl<'a> Selection<'a> {
         let mut selected = Selected::new();
         for FileToRevert { name, location } in files {
             let addressed = addresses::resolve(self.view, self.table, name)?;
+            let similar = candidates.get(file_name(name)).map(Vec::as_slice).unwrap_or_default();
             let loads = match location.as_ref().or(addressed.as_ref()) {
                 Some((store, path)) => self.at(store, path)?,
-                None => self.named(name, candidates.get(file_name(name)).map_or(&[], Vec::as_slice))?,
+                None => self.named(name, similar)?,
             };
             if loads.is_empty() {
                 return Err(Error::not_found(format!(
                     "table '{}' has not loaded a file named '{name}'",
                     self.table.name
-                )).diagnosed(Code::MISSING_TABLE)
-                .hint("use the name that source$file or copy_history shows, '@stage/path', or the absolute path of a local file"));
+                ))
+                .diagnosed(Code::MISSING_TABLE)
+                .hint(self.hint_of_names(similar)?));
             }
             let loads = self.of_deliveries(name, loads, deliveries)?;
             selected.extend(loads.into_iter().map(|load| (load.by.id(), (name.clone(), load))));
         }
         Ok(selected)
+    }
+
+    /// Suggests the names under which a few of these paths were loaded.
+    fn hint_of_names(&self, paths: &[(&StoreLedger, String)]) -> Result<String> {
+        let mut names = BTreeSet::new();
+        for (ledger, path) in paths.iter().take(LISTED_NAMES) {
+            if let Some(load) = self.with_rows(ledger.loads(self.view, path)?)?.first() {
+                names.extend(self.name_of(load, path)?.map(|name| stevedore_types::quote::literal(&name)));
+            }
+        }
+        if names.is_empty() {
+            return Ok("use the name that source$file or copy_history shows, '@stage/path', or the absolute path of a local file".to_owned());
+        }
+        Ok(format!("write the whole name, such as {}", Vec::from_iter(names).join(" or ")))
     }
 
     /// Whether PURGE was to delete the only copy of the file that a load has read.

@@ -734,6 +734,8 @@ impl Statement {
     /// Returns the error to report if the statement is not implemented.
     pub fn unsupported(&self) -> Option<Error> {
         match self {
+            Self::NotSupportedYet(what) if what.starts_with("PRIMARY KEY") => Some(Error::not_supported_yet(what).hint(
+                "remove it; to keep one row per key, use MERGE INTO or a keyed table (CREATE TABLE … FROM CHANGES)")),
             Self::NotSupportedYet(what) => Some(Error::not_supported_yet(what)),
             Self::NotSupported(what) => Some(Error::not_supported(what)),
             Self::WithSettings { statement, .. } => statement.unsupported(),

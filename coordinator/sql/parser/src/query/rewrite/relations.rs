@@ -246,6 +246,12 @@ impl Rewriter {
             *name = ObjectName(vec![ObjectNamePart::Identifier(Ident::new("range"))]);
             return Ok(function);
         }
+        if function.starts_with("read_") || ["parquet_scan", "s3", "file", "url"].contains(&function.as_str())
+        {
+            return Err(Error::invalid(format!("unknown table function '{function}'"))
+                .hint("select from a stage or URL: SELECT * FROM @stage/a.csv, or FROM 's3://bucket/a.csv'")
+                .at(line, column));
+        }
         if !OWN_FUNCTIONS.contains(&function.as_str()) {
             return Err(Error::invalid(format!("unknown table function '{function}'"))
                 .hint(
