@@ -13,8 +13,13 @@ static ALLOCATOR: QueryAllocator = QueryAllocator;
 
 /// The usual soft limit of 1,024 is too low for hundreds of connections to each store. If it cannot be raised, it stays.
 fn raise_open_file_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    /// macOS reports no hard limit, but may reject a soft limit above this.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    if raise(maximum).is_err() && current.is_some_and(|current| current < OPEN_MAX) {
+        let _ = raise(Some(OPEN_MAX));
+    }
 }
 
 fn main() -> ExitCode {

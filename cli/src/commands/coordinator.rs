@@ -278,12 +278,10 @@ fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String>
 
 /// Returns the host name, which in Kubernetes is the pod name.
 fn host_name() -> Result<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    match name.trim() {
-        "" => Err(Error::invalid("name is not set, and the host name is unknown")
-            .hint("set name, --name or STEVEDORE_NAME")),
-        name => Ok(name.to_owned()),
-    }
+    stevedore_server::platform::host_name().ok_or_else(|| {
+        Error::invalid("name is not set, and the host name is unknown")
+            .hint("set name, --name or STEVEDORE_NAME")
+    })
 }
 
 pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {

@@ -57,8 +57,7 @@ fn profiles() -> Result<Profiles> {
 fn token_name(profile: &str) -> String {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let user = variable("USER").or_else(|| variable("LOGNAME")).unwrap_or_else(|| "somebody".to_owned());
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let host = host.map(|host| host.trim().to_owned()).filter(|host| !host.is_empty());
+    let host = stevedore_server::platform::host_name();
     let host = host.or_else(|| variable("HOSTNAME")).unwrap_or_else(|| "localhost".to_owned());
     match profile {
         DEFAULT_PROFILE => format!("{user}@{host}"),

@@ -4,6 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::platform;
+
 /// The cgroup mount point.
 const MOUNTED_AT: &str = "/sys/fs/cgroup";
 
@@ -18,22 +20,17 @@ pub struct ContainerMemory {
 /// The memory of the enclosing cgroup with the least free memory; `None` if only the machine limits the process.
 pub fn memory() -> Option<ContainerMemory> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    memory_of(Path::new(MOUNTED_AT), &groups, bytes_in("/proc/meminfo", "MemTotal:")?)
+    memory_of(Path::new(MOUNTED_AT), &groups, platform::total_memory()?)
 }
 
 /// The container's limit, or else the machine's memory; `None` if the system does not report it.
 pub fn total_memory() -> Option<u64> {
-    memory().map(|container| container.limit).or_else(|| bytes_in("/proc/meminfo", "MemTotal:"))
+    memory().map(|container| container.limit).or_else(platform::total_memory)
 }
 
 /// The resident memory of this process, excluding mapped files; `None` if the system does not report it.
 pub fn resident_memory() -> Option<u64> {
-    bytes_in("/proc/self/status", "RssAnon:")
-}
-
-/// Reads a size that a kernel file reports in KiB.
-fn bytes_in(file: &str, name: &str) -> Option<u64> {
-    Some(number_behind(&std::fs::read_to_string(file).ok()?, name)?.saturating_mul(1024))
+    platform::private_memory()
 }
 
 /// Returns the number after `name`, in a text with one name and number per line.

@@ -3,6 +3,8 @@
 pub mod container;
 pub mod http_port;
 mod log_filter;
+#[doc(hidden)]
+pub mod platform;
 pub mod process_metrics;
 pub mod telemetry;
 #[doc(hidden)]

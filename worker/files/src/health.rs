@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use arrow::error::ArrowError;
 use parking_lot::Mutex;
-use stevedore_server::container;
-use stevedore_server::container::number_behind;
+use stevedore_server::{container, platform};
 use stevedore_types::{Error, Result};
 
 /// The interval between checks.
@@ -201,18 +200,8 @@ pub(crate) async fn on_disk<T: Send + 'static>(
 }
 
 /// The free memory of the machine, or of the container if that is less.
-#[cfg(target_os = "linux")]
 fn free_memory() -> Option<u64> {
-    let machine = std::fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| number_behind(&text, "MemAvailable:"));
-    let machine = machine.map(|kib| kib.saturating_mul(1024));
-    machine.into_iter().chain(container::memory().map(|memory| memory.free)).min()
-}
-
-/// Not available on other operating systems.
-#[cfg(not(target_os = "linux"))]
-fn free_memory() -> Option<u64> {
-    None
+    platform::free_memory().into_iter().chain(container::memory().map(|memory| memory.free)).min()
 }
 
 #[cfg(test)]
@@ -282,7 +271,10 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn free_memory_is_read_from_the_system() {
-        assert_eq!(number_behind("MemFree: 1 kB\nMemAvailable:   12345 kB\n", "MemAvailable:"), Some(12345));
+        assert_eq!(
+            container::number_behind("MemFree: 1 kB\nMemAvailable:   12345 kB\n", "MemAvailable:"),
+            Some(12345)
+        );
         assert!(free_memory().is_some());
     }
 }

@@ -6,12 +6,12 @@
 
 mod conditional_delete;
 mod listing;
+mod opened_path;
 pub(super) mod protected;
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{ErrorKind as IoKind, Write as _};
 use std::ops::Range;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -161,8 +161,7 @@ impl FsBackend {
 
     /// Checks an opened file again: a directory may have been replaced by a link between checking the path and opening it.
     fn is_within_roots(&self, file: &File) -> bool {
-        let opened = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()));
-        opened.ok().is_none_or(|opened| self.allowed(&opened))
+        opened_path::passes(file, |opened| self.allowed(opened))
     }
 
     fn open_folder(&self, path: &str) -> Option<File> {
