@@ -23,7 +23,7 @@ use stevedore_cluster::members::cluster_marker::ClusterMarker;
 use stevedore_cluster::peers::hello_to;
 use stevedore_proto::v1;
 use stevedore_raft::seed::Seed;
-use stevedore_state::members;
+use stevedore_state::{accounts, members, tasks};
 use stevedore_status::Dialer;
 use stevedore_storage::Store;
 use stevedore_tables::committer::Committer;
@@ -202,6 +202,7 @@ pub async fn restore_and_report(
     warnings.extend(keyed::without_definitions(&restored.new_keyed, &checkpoint.keyed));
     let latest_pipes = checkpoint.pipes.as_deref().filter(|_| has_checkpoint);
     let pipes = pipes::restore(&seed, latest_pipes, now_ms, &mut warnings)?;
+    warnings.extend(reverted_to_backup(&seed)?);
 
     let highest = old.iter().map(|member| member.id.0).chain(voters).max().unwrap_or_default();
     // Ids are never reused. A configured id is the operator's responsibility.
@@ -227,6 +228,22 @@ pub async fn restore_and_report(
         pipes,
         warnings,
     })
+}
+
+/// Warnings about accounts and tasks, whose later changes the warehouse does not record.
+fn reverted_to_backup(seed: &Seed) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if accounts::has_users(&seed.view())? {
+        let warning = "users, passwords, grants and tokens are as in the backup; repeat later revocations before you start the workers";
+        warnings.push(warning.to_owned());
+    }
+    for task in tasks::tasks(&seed.view())?.iter().filter(|task| task.started) {
+        warnings.push(format!(
+            "task '{}' runs as in the backup, even if it was suspended or changed since",
+            task.name
+        ));
+    }
+    Ok(warnings)
 }
 
 /// The newer of the backup's state and the warehouse's checkpoint, and whether the warehouse has one.
