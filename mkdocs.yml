@@ -24,6 +24,11 @@ theme:
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: white }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
 
+plugins:
+  - search:
+      # Also finds `pipe_files` in `system.pipe_files`, and a function before its arguments.
+      separator: '[\s\-.,()=]+'
+
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
