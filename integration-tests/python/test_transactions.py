@@ -120,3 +120,45 @@ def test_begin_and_commit_in_the_shell(server, connection, table, tmp_path):
     script.write_text(f"BEGIN;\nINSERT INTO {table} VALUES (3, 'c');\n")
     assert server.sql_shell("-f", str(script)).returncode == 0
     assert rows(connection, f"SELECT count(*) FROM {table}") == [(2,)]
+
+
+AUTOCOMMIT_OFF = {"adbc.flight.sql.rpc.call_header.x-stevedore-autocommit": "false"}
+
+
+def ingest(connection, table, mode="append"):
+    with connection.cursor() as cursor:
+        cursor.adbc_ingest(table, pyarrow.table({"id": [1, 2]}), mode=mode)
+
+
+@pytest.mark.parametrize("options", [CLIENT_OPTIONS, {}], ids=["session", "no session"])
+def test_a_rollback_fails_if_bulk_ingestion_has_committed(server, connection, table, options):
+    with adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=options) as mine:
+        ingest(mine, table)
+        mine.commit()
+        with pytest.raises(adbc_driver_manager.Error, match="nowhere"):
+            ingest(mine, "nowhere")
+        ingest(connection, table)
+        mine.rollback()
+        ingest(mine, table)
+        run(mine, f"INSERT INTO {table} VALUES (3, 'c')")
+        with pytest.raises(adbc_driver_manager.Error, match=r"default.ledger.*x-stevedore-autocommit"):
+            mine.rollback()
+    assert rows(connection, f"SELECT count(*), max(id) FROM {table}") == [(6, 2)]
+
+
+def test_the_autocommit_header_makes_bulk_ingestion_transactional(server, connection, table):
+    counts = f"SELECT (SELECT count(*) FROM {table}) AS a, (SELECT count(*) FROM ingested) AS b"
+    with adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=CLIENT_OPTIONS | AUTOCOMMIT_OFF) as mine:
+        for end, left in ((mine.rollback, (0, 0)), (mine.commit, (1, 2))):
+            ingest(mine, table)
+            run(mine, f"DELETE FROM {table} WHERE id = 1")
+            ingest(mine, "ingested", "create_append")
+            assert (rows(mine, counts), rows(connection, counts)) == ([(1, 2)], [(0, 0)])
+            end()
+            assert rows(connection, counts) == [left]
+        mine.rollback()
+    with (
+        adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=AUTOCOMMIT_OFF) as sessionless,
+        pytest.raises(adbc_driver_manager.Error, match="requires a session"),
+    ):
+        ingest(sessionless, table)

@@ -29,6 +29,8 @@ use tonic::transport::{Channel, Endpoint};
 struct Connection {
     client: FlightServiceClient<Channel>,
     token: String,
+    /// The driver sends unknown parameters of its URL as headers.
+    headers: Vec<(&'static str, &'static str)>,
 }
 
 /// The driver's state for a prepared statement.
@@ -57,12 +59,15 @@ impl Connection {
         let answer = client.handshake(request).await.unwrap();
         let token = answer.metadata().get("authorization").unwrap().to_str().unwrap().to_owned();
         answer.into_inner().try_collect::<Vec<_>>().await.unwrap();
-        Self { client, token }
+        Self { client, token, headers: Vec::new() }
     }
 
     fn with_token<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert("authorization", self.token.parse().unwrap());
+        for (name, value) in &self.headers {
+            request.metadata_mut().insert(*name, value.parse().unwrap());
+        }
         request
     }
 
@@ -293,4 +298,22 @@ async fn what_the_server_says_of_itself_has_the_types_that_the_driver_casts_to()
     let isolation = ada.fetch(&CommandGetSqlInfo { info: vec![562] }).await;
     assert_eq!(show::rows(&isolation)[0][1], "{bigint_value=4}");
     instance.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_autocommit_off_the_first_write_begins_a_transaction() {
+    let instance = TestInstance::start().await;
+    let mut other = Connection::open(&instance, "Bearer other").await;
+    let mut own = Connection::open(&instance, "Bearer own").await;
+    own.headers.push(("x-stevedore-autocommit", "false"));
+    own.query("SELECT 1", None).await;
+    own.update("CREATE TABLE t (id BIGINT)", None).await;
+    for (end, left) in [("ROLLBACK", "0"), ("COMMIT", "3")] {
+        own.update("INSERT INTO t VALUES (?)", Some(numbers("$1", &[1, 2]))).await;
+        own.update("INSERT INTO t VALUES (3)", None).await;
+        assert_eq!(own.query("SELECT count(*) FROM t", None).await, [["3"]]);
+        assert_eq!(other.query("SELECT count(*) FROM t", None).await, [["0"]]);
+        own.update(end, None).await;
+        assert_eq!(other.query("SELECT count(*) FROM t", None).await, [[left]]);
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use stevedore_cluster::security::sign_in::Caller;
+use stevedore_engine::client_writes::ClientWrites;
 use stevedore_engine::job_keys::{display_key, stored_key};
 use stevedore_engine::{
     DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, row_values, seen_job,
@@ -19,9 +20,10 @@ use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
 use stevedore_status::{error_diagnostic, error_info, note_message, note_of, status_of};
-use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::ids::{FileIndex, JobId, TransactionId};
 use stevedore_types::{Error, Result};
 use tokio::time::{sleep, timeout};
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
@@ -29,6 +31,11 @@ use crate::auth::caller_of;
 
 /// The minimum interval between two responses of a watch.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
+
+/// The header with the id of a transaction. `SubmitJob` runs a COPY in it if it can, and then responds with the header too.
+/// `WatchJob` shows a job as that transaction sees it: committed, once it is prepared.
+#[doc(hidden)]
+pub const TRANSACTION: &str = "x-stevedore-transaction";
 
 #[derive(Clone)]
 pub struct Jobs {
@@ -81,7 +88,8 @@ impl Jobs {
         request: v1::SubmitJobRequest,
         caller: &Caller,
         traceparent: String,
-    ) -> Result<v1::SubmitJobResponse> {
+        transaction: Option<TransactionId>,
+    ) -> Result<Response<v1::SubmitJobResponse>> {
         let database = if request.database.is_empty() { "default".to_owned() } else { request.database };
         let user = caller.user().unwrap_or(DEFAULT_USER).to_owned();
         let handle = StatementHandle {
@@ -96,8 +104,18 @@ impl Jobs {
         let key = (!request.idempotency_key.is_empty()).then_some(request.idempotency_key);
         let span = tracing::info_span!("submit", id = %handle.id);
         span.set_parent_from(&handle.traceparent);
-        let submitted = self.engine.submit(&handle, key).instrument(span).await?;
-        Ok(v1::SubmitJobResponse { job_id: submitted.job.to_string(), existing: submitted.existing })
+        let (submitted, has_joined) = match transaction {
+            Some(id) => ClientWrites(&self.engine).submit_load(&handle, key, id).instrument(span).await?,
+            None => (self.engine.submit(&handle, key).instrument(span).await?, false),
+        };
+        let mut response = Response::new(v1::SubmitJobResponse {
+            job_id: submitted.job.to_string(),
+            existing: submitted.existing,
+        });
+        if has_joined {
+            response.metadata_mut().insert(TRANSACTION, MetadataValue::from_static("joined"));
+        }
+        Ok(response)
     }
 
     async fn get(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::Job> {
@@ -180,6 +198,13 @@ impl Jobs {
             next_page_token: next.map(|chunk| format!("s{chunk}")).unwrap_or_default(),
         })
     }
+}
+
+fn transaction_of(metadata: &MetadataMap) -> Result<Option<TransactionId>> {
+    let Some(value) = metadata.get(TRANSACTION) else { return Ok(None) };
+    let id = uuid::Uuid::parse_str(value.to_str().unwrap_or_default())
+        .map_err(|_| Error::invalid(format!("header {TRANSACTION} is not a valid transaction id")))?;
+    Ok(Some(TransactionId(id)))
 }
 
 fn requested_job(rights: &Rights, request: &v1::GetJobRequest) -> Result<JobId> {
@@ -275,7 +300,8 @@ impl JobService for Jobs {
         let traceparent = request.metadata().get("traceparent").and_then(|value| value.to_str().ok());
         let traceparent = traceparent.unwrap_or_default().to_owned();
         let caller = caller_of(request.extensions());
-        self.submit(request.into_inner(), &caller, traceparent).await.map(Response::new).map_err(status_of)
+        let transaction = transaction_of(request.metadata()).map_err(status_of)?;
+        self.submit(request.into_inner(), &caller, traceparent, transaction).await.map_err(status_of)
     }
 
     async fn get_job(
@@ -291,6 +317,7 @@ impl JobService for Jobs {
         request: Request<v1::WatchJobRequest>,
     ) -> std::result::Result<Response<Self::WatchJobStream>, Status> {
         let who = caller_of(request.extensions()).who();
+        let transaction = transaction_of(request.metadata()).map_err(status_of)?;
         let id: JobId = request.into_inner().job_id.parse().map_err(status_of)?;
         // The first read is linearizable, so it finds a job that was just submitted elsewhere.
         let rights = self.engine.rights(&who).await.map_err(status_of)?;
@@ -302,13 +329,18 @@ impl JobService for Jobs {
             let mut last: Option<v1::Job> = None;
             loop {
                 // Release the view before yielding, since the client may take a long time to receive the message.
-                let (job, message) = {
+                let (job, mut message) = {
                     let rights = Rights::of(service.engine.replica().local(), &who).map_err(status_of)?;
                     let job = jobs::job(&**rights.view(), id).and_then(|job| job.ok_or_else(|| unknown(id))).map_err(status_of)?;
                     let message = service.job_message(&rights, &job).await.map_err(status_of)?;
                     (job, message)
                 };
-                let ended = job.phase.is_ended();
+                let is_visible = job.prepared && job.phase == JobPhase::Committing && job.transaction == transaction;
+                if is_visible {
+                    message.set_phase(v1::JobPhase::Committed);
+                    message.rows_loaded = job.rows;
+                }
+                let ended = job.phase.is_ended() || is_visible;
                 if last.as_ref() != Some(&message) {
                     last = Some(message.clone());
                     yield message;
@@ -319,7 +351,7 @@ impl JobService for Jobs {
                 let changed = async {
                     loop {
                         match events.recv().await {
-                            Ok(Event::JobChanged { job, phase }) if job == id && phase.is_ended() => return,
+                            Ok(Event::JobChanged { job, phase }) if job == id && (phase.is_ended() || transaction.is_some()) => return,
                             Ok(_) => {}
                             Err(_) => return sleep(WATCH_EVERY).await,
                         }

@@ -8,6 +8,8 @@
 
 mod access;
 mod accounts;
+#[doc(hidden)]
+pub mod client_writes;
 mod core;
 mod delegates;
 mod dispatch;

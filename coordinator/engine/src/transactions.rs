@@ -15,6 +15,7 @@ use stevedore_state::accounts::Identity;
 use stevedore_state::jobs;
 use stevedore_state::result::TransactionOutcome;
 use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
+use stevedore_state::view::ReadView;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -27,6 +28,8 @@ use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, TransactionRef, age_ms};
 use crate::session::settings::idle_limit_ms;
 
+/// The header with which a Flight SQL client turns autocommit off.
+pub const AUTOCOMMIT: &str = "x-stevedore-autocommit";
 /// How often a long-running result records that its client is still active.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -37,10 +40,31 @@ pub(crate) fn refused(what: &str) -> Error {
     )
 }
 
-fn unknown(id: TransactionId) -> Error {
+pub(crate) fn unknown(id: TransactionId) -> Error {
     Error::not_found(format!("transaction {id} does not exist or has expired"))
         .diagnosed(Code::MISSING_TRANSACTION)
         .hint("begin another one")
+}
+
+/// Fails if the rollback of a transaction has left rows that its client wrote.
+fn check_undone(view: &dyn ReadView, id: TransactionId) -> Result<()> {
+    let Some(job) = transactions::outside_write(view, id)? else { return Ok(()) };
+    let Some(spec) = jobs::job_spec(view, job)? else { return Ok(()) };
+    let hint = match spec.kind {
+        jobs::JobKind::Copy => {
+            "run loads that replace files or write to an external catalog outside of BEGIN … COMMIT"
+                .to_owned()
+        }
+        _ => format!(
+            "to make bulk ingestion transactional, send the header {AUTOCOMMIT}: false (in ADBC, the option \
+             adbc.flight.sql.rpc.call_header.{AUTOCOMMIT})"
+        ),
+    };
+    let message = format!(
+        "the transaction was rolled back, but job {job} wrote to table '{}' outside it, and its rows remain",
+        spec.table_name
+    );
+    Err(Error::conflict(message).diagnosed(Code::INCOMPLETE_ROLLBACK).hint(hint))
 }
 
 impl Engine {
@@ -77,16 +101,28 @@ impl Engine {
         entry.end(self.end_named(who, id, commits).await)
     }
 
-    async fn end_named(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
+    /// Another user's transaction is not found.
+    pub(crate) async fn own_transaction(
+        &self,
+        who: &Identity,
+        id: TransactionId,
+    ) -> Result<Option<ClientTransaction>> {
         let rights = self.access.rights(who).await?;
-        if let Some(record) = transactions::transaction(&**rights.view(), id)?
+        let record = transactions::transaction(&**rights.view(), id)?;
+        if let Some(record) = &record
             && rights.has_accounts()
             && (record.user != rights.name() || record.begun_on_ms < rights.created_on_ms())
         {
             return Err(unknown(id));
         }
+        Ok(record)
+    }
+
+    async fn end_named(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
+        self.own_transaction(who, id).await?;
         if !commits {
-            return self.roll_back(id).await;
+            self.roll_back(id).await?;
+            return check_undone(&*self.replica.local(), id);
         }
         self.record_failure(id).await?;
         let record = transactions::transaction(&*self.replica.read().await?, id)?;
@@ -153,7 +189,10 @@ impl Engine {
             // Nothing to end.
             (TransactionControl::Commit | TransactionControl::RollBack, None) => {}
             (TransactionControl::Commit, Some(transaction)) => self.commit_session(transaction.id).await?,
-            (TransactionControl::RollBack, Some(transaction)) => self.roll_back(transaction.id).await?,
+            (TransactionControl::RollBack, Some(transaction)) => {
+                self.roll_back(transaction.id).await?;
+                check_undone(&*self.replica.local(), transaction.id)?;
+            }
         }
         Ok(Execution::nothing())
     }

@@ -149,6 +149,12 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Stream(command) => streams::command::run(writes, command),
         Command::Task(command) => scheduled_tasks::command::run(writes, command),
         Command::Transaction(command) => transactions::command::run(writes, command),
+        Command::AdmitTable { transaction, table } => {
+            transactions::outside::admit_table(writes, *transaction, *table)
+        }
+        Command::NoteOutsideJob { transaction, job } => {
+            transactions::outside::note_job(writes, *transaction, *job)
+        }
         Command::Member(command) => members::run(writes, command),
         Command::Account(command) => accounts::run(writes, command),
         Command::Sealing(command) => sealing::run(writes, command),

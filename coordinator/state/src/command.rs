@@ -32,7 +32,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_format::{FileFormat, OptionValue};
-use stevedore_types::ids::{AttemptKey, ConnectionId, FileIndex, JobId, SliceIndex, TableId, WorkerId};
+use stevedore_types::ids::{
+    AttemptKey, ConnectionId, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId,
+};
 use stevedore_types::secret::Sealed;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
@@ -432,6 +434,18 @@ pub enum Command {
     Task(TaskCommand),
     /// Multi-statement transactions.
     Transaction(TransactionCommand),
+    /// Lets a transaction use a table that was created after it began, as the table is now.
+    #[doc(hidden)]
+    AdmitTable {
+        transaction: TransactionId,
+        table: TableId,
+    },
+    /// Records that a transaction's client is about to run a job that commits on its own.
+    #[doc(hidden)]
+    NoteOutsideJob {
+        transaction: TransactionId,
+        job: JobId,
+    },
     /// The coordinators of the cluster.
     Member(MemberCommand),
     /// Users, roles, grants.
@@ -537,6 +551,8 @@ impl Command {
             Self::Stream(command) => command.name(),
             Self::Task(command) => command.name(),
             Self::Transaction(command) => command.name(),
+            Self::AdmitTable { .. } => "admit_table",
+            Self::NoteOutsideJob { .. } => "note_outside_job",
             Self::Member(command) => command.name(),
             Self::Account(command) => command.name(),
             Self::Sealing(command) => command.name(),

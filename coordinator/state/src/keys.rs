@@ -674,6 +674,17 @@ pub(crate) fn kept_versions(id: TransactionId) -> Key {
 pub(crate) fn kept_version(id: TransactionId, table: TableId) -> Key {
     kept_versions(id).u64(table.0)
 }
+/// Marks a newer table that a transaction may use. It is deleted with the kept versions.
+pub(crate) fn admitted_table(id: TransactionId, table: TableId) -> Key {
+    kept_version(id, table).u8(0)
+}
+pub(crate) fn all_outside_jobs() -> Key {
+    Key::new(b"Xc")
+}
+/// The jobs that a transaction's client ran beside it.
+pub(crate) fn outside_jobs(id: TransactionId) -> Key {
+    all_outside_jobs().uuid(id.0)
+}
 
 // Accounts.
 pub(crate) fn users() -> Key {

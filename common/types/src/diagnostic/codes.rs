@@ -37,6 +37,7 @@ impl Code {
     pub const MISSING_STAGE: Self = Self::new("missing_stage");
     pub const MISSING_FILE_FORMAT: Self = Self::new("missing_file_format");
     pub const MISSING_TRANSACTION: Self = Self::new("missing_transaction");
+    pub const INCOMPLETE_ROLLBACK: Self = Self::new("incomplete_rollback");
     pub const EXISTING_DATABASE: Self = Self::new("existing_database");
     pub const EXISTING_TABLE: Self = Self::new("existing_table");
     pub const MISSING_OBJECT: Self = Self::new("missing_object");
@@ -66,6 +67,7 @@ impl Code {
     pub const REPLACED_ROWS: Self = Self::new("replaced_rows");
     pub const APPEND_ONLY_STREAM: Self = Self::new("append_only_stream");
     pub const ROLLED_BACK: Self = Self::new("rolled_back");
+    pub const OUTSIDE_TRANSACTION: Self = Self::new("outside_transaction");
     pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
     pub const PURGE_REFUSED: Self = Self::new("purge_refused");
     pub const LOST_REJECTS: Self = Self::new("lost_rejects");

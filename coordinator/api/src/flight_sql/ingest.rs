@@ -5,13 +5,16 @@ use arrow_flight::FlightData;
 use arrow_flight::sql::server::PeekableFlightDataStream;
 use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExistOption};
 use futures::TryStreamExt;
+use stevedore_engine::client_writes::ClientWrites;
 use stevedore_engine::{CATALOG, IngestMode, IngestRequest};
 use stevedore_status::{error_of_status, status_of};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 
-use super::{FlightSql, unsupported};
+use super::{FlightSql, autocommit, unsupported};
 use crate::sessions::ClientSession;
 
 impl FlightSql {
@@ -21,6 +24,8 @@ impl FlightSql {
         session: &ClientSession,
         command: CommandStatementIngest,
         mut rows: PeekableFlightDataStream,
+        metadata: &MetadataMap,
+        client: Option<String>,
     ) -> std::result::Result<i64, Status> {
         if command.temporary {
             return unsupported("temporary tables");
@@ -35,9 +40,22 @@ impl FlightSql {
         let schema = first.and_then(schema_of).ok_or_else(|| {
             status_of(Error::invalid("the data to ingest does not begin with a valid Arrow schema"))
         })?;
-        let handle = self.handle(session, request.to_string(), command.transaction_id.as_deref()).await?;
+        let mut handle =
+            self.handle(session, request.to_string(), command.transaction_id.as_deref(), metadata).await?;
+        let is_manual = autocommit::is_off(metadata)?;
+        if handle.transaction.is_none() && is_manual {
+            handle = self.begin_for(handle, metadata).await?;
+        }
+        // ADBC does not name its transaction here.
+        if handle.transaction.is_none()
+            && let Some(client) = client
+            && let Some(id) = self.requested.get(&client).await
+        {
+            ClientWrites(&self.engine).note_outside(id, JobId(handle.id)).await.map_err(status_of)?;
+        }
         let rows = rows.map_err(|status| error_of_status(&status));
-        let rows = self.engine.ingest(&handle, &request, &schema, rows).await.map_err(status_of)?;
+        let rows =
+            self.engine.ingest_with(&handle, &request, &schema, rows, is_manual).await.map_err(status_of)?;
         Ok(i64::try_from(rows).unwrap_or(i64::MAX))
     }
 }

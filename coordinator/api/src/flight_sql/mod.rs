@@ -6,6 +6,7 @@
 //! coordinator, runs the statement once.
 
 mod abilities;
+mod autocommit;
 mod extensions;
 mod finished;
 mod ingest;
@@ -25,6 +26,8 @@ use arrow_flight::sql::{Any, Command, ProstMessageExt, TicketStatementQuery};
 use arrow_flight::{FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, Ticket};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use moka::future::Cache;
+use moka::policy::EvictionPolicy;
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_cluster::security::sign_in::{Caller, Credential, SignIn};
@@ -45,6 +48,9 @@ use uuid::Uuid;
 use crate::auth::caller_of;
 use crate::sessions::{ClientSession, SESSION_COOKIE, Sessions, key_of_call, session_id};
 
+/// How many clients' requested transactions are remembered.
+const MAX_CLIENTS: u64 = 100_000;
+
 type DoGetStream = Pin<Box<dyn Stream<Item = std::result::Result<FlightData, Status>> + Send + 'static>>;
 
 /// The Flight SQL handlers. [`FlightSqlServer`] wraps them to add the calls that arrow-flight's blanket implementation omits.
@@ -56,6 +62,8 @@ pub struct FlightSql {
     info: Arc<metadata::StaticInfo>,
     finished: Arc<finished::FinishedStatements>,
     sign_in: Arc<SignIn>,
+    /// The transaction that each client has requested and not ended, by [`autocommit::client_of`].
+    requested: Cache<String, TransactionId>,
 }
 
 impl FlightSql {
@@ -69,6 +77,10 @@ impl FlightSql {
             info: Arc::new(metadata::StaticInfo::new()?),
             finished: Arc::default(),
             sign_in,
+            requested: Cache::builder()
+                .max_capacity(MAX_CLIENTS)
+                .eviction_policy(EvictionPolicy::lru())
+                .build(),
         })
     }
 
@@ -86,7 +98,9 @@ impl FlightSql {
         session: &ClientSession,
         sql: String,
         transaction: Option<&[u8]>,
+        metadata: &MetadataMap,
     ) -> std::result::Result<StatementHandle, Status> {
+        let transaction = if autocommit::is_off(metadata)? { None } else { transaction };
         let mut session = session.clone();
         if session.take_key(&sql) {
             self.sessions.update(&session.id, |kept| drop(kept.settings.remove(IDEMPOTENCY_KEY)));
@@ -184,10 +198,14 @@ fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -
     {
         return Ok(());
     }
-    Err(Error::invalid("BEGIN requires a session, but this client does not keep one").hint(format!(
+    Err(needs_session("BEGIN"))
+}
+
+fn needs_session(what: &str) -> Error {
+    Error::invalid(format!("{what} requires a session, but this client does not keep one")).hint(format!(
         "log in, or keep the cookie {SESSION_COOKIE}; ADBC keeps it if \
          adbc.flight.sql.rpc.with_cookie_middleware is true"
-    )))
+    ))
 }
 
 /// The `GetFlightInfo` response for a statement.
@@ -308,6 +326,7 @@ impl FlightSql {
         handle: &StatementHandle,
         request: Request<FlightDescriptor>,
     ) -> std::result::Result<FlightInfo, Status> {
+        let handle = &self.for_run(handle.clone(), request.metadata()).await?;
         let description = self.engine.describe(handle).await.map_err(status_of)?;
         let (metadata, extensions, descriptor) = request.into_parts();
         let call = (&metadata, &caller_of(&extensions));

@@ -36,6 +36,7 @@ use stevedore_types::{Error, Result as StevedoreResult};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::autocommit::{self, TRANSACTION_ID, client_of};
 use super::extensions::{
     CANCEL_FLIGHT_INFO, CLOSE_SESSION, CloseSessionResult, GET_SESSION_OPTIONS, GetSessionOptionsResult,
     OptionValue, SET_SESSION_OPTIONS, SessionOptionValue, SetSessionOptionError, SetSessionOptionsRequest,
@@ -208,7 +209,8 @@ impl FlightSqlService for FlightSql {
         request: Request<FlightDescriptor>,
     ) -> Result<Response<FlightInfo>> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
-        let handle = self.handle(&session, query.query, query.transaction_id.as_deref()).await?;
+        let handle =
+            self.handle(&session, query.query, query.transaction_id.as_deref(), request.metadata()).await?;
         let info = self.run_for_info(&handle, request).await?;
         Ok(Response::new(info))
     }
@@ -363,6 +365,7 @@ impl FlightSqlService for FlightSql {
         let caller = caller_of(request.extensions());
         let handle = self.prepared_handle(&query.prepared_statement_handle, &caller)?;
         let handle = self.in_session(handle).await?;
+        let handle = self.for_run(handle, request.metadata()).await?;
         ok_or_status(check_begin(&handle, session_id(request.metadata(), &caller), false))?;
         self.redeem(&handle).await
     }
@@ -427,7 +430,9 @@ impl FlightSqlService for FlightSql {
         request: Request<PeekableFlightDataStream>,
     ) -> Result<i64> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
-        let handle = self.handle(&session, ticket.query, ticket.transaction_id.as_deref()).await?;
+        let metadata = request.metadata().clone();
+        let handle = self.handle(&session, ticket.query, ticket.transaction_id.as_deref(), &metadata).await?;
+        let handle = self.for_run(handle, &metadata).await?;
         let given = request.metadata().contains_key(ASSIGNED_SESSION);
         ok_or_status(check_begin(&handle, Some(session.id), given))?;
         self.run_update(&handle).await
@@ -439,7 +444,9 @@ impl FlightSqlService for FlightSql {
         request: Request<PeekableFlightDataStream>,
     ) -> Result<i64> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
-        self.ingest(&session, command, request.into_inner()).await
+        let client = client_of(&request);
+        let (metadata, _, rows) = request.into_parts();
+        self.ingest(&session, command, rows, &metadata, client).await
     }
 
     async fn do_put_prepared_statement_query(
@@ -473,7 +480,9 @@ impl FlightSqlService for FlightSql {
     ) -> Result<i64> {
         let caller = caller_of(request.extensions());
         let handle = ok_or_status(self.returned(&query.prepared_statement_handle, &caller))?;
-        let handle = self.in_session(with_key(handle, request.metadata())).await?;
+        let metadata = request.metadata().clone();
+        let handle = self.in_session(with_key(handle, &metadata)).await?;
+        let handle = self.for_run(handle, &metadata).await?;
         let given = request.metadata().contains_key(ASSIGNED_SESSION);
         ok_or_status(check_begin(&handle, session_id(request.metadata(), &caller), given))?;
         let batches = read_parameters(request).await?;
@@ -507,7 +516,8 @@ impl FlightSqlService for FlightSql {
         request: Request<Action>,
     ) -> Result<ActionCreatePreparedStatementResult> {
         let (session, _) = self.session(request.metadata(), &caller_of(request.extensions()))?;
-        let handle = self.handle(&session, query.query, query.transaction_id.as_deref()).await?;
+        let handle =
+            self.handle(&session, query.query, query.transaction_id.as_deref(), request.metadata()).await?;
         let description = ok_or_status(self.engine.describe(&handle).await)?;
         let dataset_schema = match advertised_schema(&description) {
             Some(schema) => ok_or_status(schema_bytes(schema))?,
@@ -527,9 +537,12 @@ impl FlightSqlService for FlightSql {
     async fn do_action_begin_transaction(
         &self,
         _query: ActionBeginTransactionRequest,
-        _request: Request<Action>,
+        request: Request<Action>,
     ) -> Result<ActionBeginTransactionResult> {
         let id = self.engine.new_transaction();
+        if let Some(client) = client_of(&request) {
+            self.requested.insert(client, id).await;
+        }
         Ok(ActionBeginTransactionResult { transaction_id: id.0.as_bytes().to_vec().into() })
     }
 
@@ -551,8 +564,17 @@ impl FlightSqlService for FlightSql {
                 )));
             }
         };
-        let who = caller_of(request.extensions()).who();
-        ok_or_status(self.engine.end_transaction(&who, transaction.id, commits).await)
+        if let Some(client) = client_of(&request) {
+            self.requested.invalidate(&client).await;
+        }
+        let (caller, mut id) = (caller_of(request.extensions()), transaction.id);
+        if autocommit::is_off(request.metadata())?
+            && let Some(session) = session_id(request.metadata(), &caller)
+            && let Some(own) = ok_or_status(self.engine.transaction_of_session(&session).await)?
+        {
+            id = own.id;
+        }
+        ok_or_status(self.engine.end_transaction(&caller.who(), id, commits).await)
     }
 
     async fn do_action_close_prepared_statement(
@@ -634,6 +656,9 @@ impl FlightSqlService for FlightSql {
                 if !notes.is_empty() {
                     session_options.insert(LAST_NOTES.to_owned(), text(serde_json::json!(notes).to_string()));
                 }
+                if let Some(own) = ok_or_status(self.engine.transaction_of_session(&session.id).await)? {
+                    session_options.insert(TRANSACTION_ID.to_owned(), text(own.id.to_string()));
+                }
                 GetSessionOptionsResult { session_options }.encode_to_vec()
             }
             CLOSE_SESSION => {
@@ -700,7 +725,7 @@ impl FlightSqlServer {
         let (session, _) = sql.session(&metadata, &caller)?;
         let handle = match command_of(&descriptor)? {
             Command::CommandStatementQuery(query) => {
-                sql.handle(&session, query.query, query.transaction_id.as_deref()).await?
+                sql.handle(&session, query.query, query.transaction_id.as_deref(), &metadata).await?
             }
             Command::CommandPreparedStatementQuery(query) => {
                 let handle = sql.prepared_handle(&query.prepared_statement_handle, &caller)?;
@@ -711,6 +736,7 @@ impl FlightSqlServer {
             }
             _ => return unsupported("polling for anything but a statement"),
         };
+        let handle = sql.for_run(handle, &metadata).await?;
         let description = ok_or_status(sql.engine.describe(&handle).await)?;
         if !description.is_job {
             let progress = (description.kind != StatementKind::Query).then_some(1.0);

@@ -39,6 +39,7 @@ use super::create_table::columns_of_query;
 use crate::access::{Need, Needs, On};
 use crate::audited::begin_entry;
 use crate::class::Joins;
+use crate::client_writes::admit_table;
 use crate::core::Engine;
 use crate::external::external_name;
 use crate::jobs::query_job;
@@ -129,12 +130,25 @@ impl Engine {
         schema: &Schema,
         rows: impl Stream<Item = Result<FlightData>> + Send,
     ) -> Result<u64> {
+        self.ingest_with(handle, request, schema, rows, false).await
+    }
+
+    /// With `may_create`, a missing table is created immediately in any transaction.
+    #[doc(hidden)]
+    pub async fn ingest_with(
+        &self,
+        handle: &StatementHandle,
+        request: &IngestRequest,
+        schema: &Schema,
+        rows: impl Stream<Item = Result<FlightData>> + Send,
+        may_create: bool,
+    ) -> Result<u64> {
         metrics::counter!("stevedore_statements_total", "statement" => "bulk ingestion").increment(1);
         let mut entry = begin_entry(&self.audit, handle);
         entry.action("BULK INGESTION");
         entry.is_statement();
         entry.job(handle.id.to_string());
-        let ingested = self.ingest_for(handle, request, schema, rows, &mut entry).await;
+        let ingested = self.ingest_for(handle, request, schema, rows, may_create, &mut entry).await;
         entry.end(ingested)
     }
 
@@ -144,11 +158,12 @@ impl Engine {
         request: &IngestRequest,
         schema: &Schema,
         rows: impl Stream<Item = Result<FlightData>> + Send,
+        may_create: bool,
         entry: &mut Entry,
     ) -> Result<u64> {
         let needs = self.needs_of_ingest(handle, request).await?;
         let handle = &self.access.require(handle, &needs, entry).await?;
-        let (handle, request) = &self.join_ingest(handle, request, schema).await?;
+        let (handle, request) = &self.join_ingest(handle, request, schema, may_create).await?;
         let rows = self.ingest_rows(handle, request, schema, rows).await;
         self.or_fail(handle, rows).await
     }
@@ -212,6 +227,7 @@ impl Engine {
         handle: &StatementHandle,
         request: &IngestRequest,
         schema: &Schema,
+        may_create: bool,
     ) -> Result<(StatementHandle, IngestRequest)> {
         let Some(transaction) = handle.transaction else { return Ok((handle.clone(), request.clone())) };
         let view = self.replica.read().await?;
@@ -224,10 +240,12 @@ impl Engine {
             }
             IngestMode::Create | IngestMode::CreateOrAppend if !exists => {
                 let what = "a bulk ingestion that creates its table";
-                let outside = self.join(handle, transaction, Joins::Never, what).await?;
+                let joins = if may_create { Joins::WithTables } else { Joins::Never };
+                let outside = self.join(handle, transaction, joins, what).await?.outside();
                 check_columns(schema)?;
-                let create = new_table(table, CreateMode::Create, schema)?;
+                let create = new_table(table.clone(), CreateMode::Create, schema)?;
                 self.create_table(&outside.fresh(0), &create).await?;
+                admit_table(&self.replica, handle, &table).await?;
             }
             IngestMode::Create | IngestMode::CreateOrAppend | IngestMode::Append => {}
         }

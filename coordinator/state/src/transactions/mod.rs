@@ -11,10 +11,13 @@
 pub(crate) mod command;
 pub(crate) mod commit;
 mod end;
+pub(crate) mod outside;
 mod read;
 
 pub use command::{JobPreparation, TransactionCommand};
 pub(crate) use end::{forget, lost_job};
+#[doc(hidden)]
+pub use outside::outside_write;
 pub use read::*;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;

@@ -121,7 +121,7 @@ pub fn table_of_job(
 /// # Errors
 /// Same as [`version_in`].
 pub fn version_at_begin(view: &dyn ReadView, record: &ClientTransaction, table: Table) -> Result<Table> {
-    if table.id.0 > record.last_table {
+    if table.id.0 > record.last_table && !super::outside::is_admitted(view, record.id, table.id)? {
         return Err(Error::conflict(format!(
             "table '{}' was created or replaced after the transaction began",
             table.name

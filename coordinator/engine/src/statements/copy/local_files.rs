@@ -11,6 +11,7 @@ use stevedore_types::uploaded_file::{upload_path, upload_prefix};
 use stevedore_types::{Error, Result};
 
 use crate::access::Needs;
+use crate::client_writes::has_uncommitted_version;
 use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 
@@ -53,7 +54,8 @@ fn status(
         is_same(&load.by.version)
             || load.compared.as_ref().is_some_and(|other| other.is_same && is_same(&other.version))
     };
-    let mut same = uploads.loads(view, &upload_path(&file.path, &file.sha256))?;
+    let upload = upload_path(&file.path, &file.sha256);
+    let mut same = uploads.loads(view, &upload)?;
     for load in &read_in_place {
         let is_comparable = file.checksum.is_some() && load.by.version.size == file.size;
         if has_content(load)
@@ -72,7 +74,8 @@ fn status(
         return Err(Error::conflict(format!("job {} is loading '{}'", claim.job, file.path))
             .hint("load the file again when that job has ended"));
     }
-    Ok(if uploads.loads_under(view, &upload_prefix(&file.path))?.iter().any(FileLoad::is_live) {
+    let has_version = uploads.loads_under(view, &upload_prefix(&file.path))?.iter().any(FileLoad::is_live);
+    Ok(if has_version || has_uncommitted_version(view, uploads, &upload)? {
         LocalFileStatus::NewContent
     } else if latest_live(&read_in_place).is_some_and(|load| !load.by.purged) {
         LocalFileStatus::Changed
