@@ -93,7 +93,7 @@ fn split_name(path: &str) -> (String, String, Option<String>) {
 }
 
 /// Returns the directory (empty or with a trailing slash), the literal prefix after it, and a pattern for the rest.
-fn split(path: &str) -> Result<(String, String, Option<String>)> {
+pub(crate) fn split(path: &str) -> Result<(String, String, Option<String>)> {
     let Some(glob) = path.find(GLOB) else { return Ok(split_name(path)) };
     let (literal, rest) = path.split_at(glob);
     let (folder, name) = literal.split_at(literal.rfind('/').map_or(0, |slash| slash + 1));

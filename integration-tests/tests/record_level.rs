@@ -14,6 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
+use stevedore::load::{self, Load};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::{files, show, wait};
@@ -24,6 +25,7 @@ use stevedore_state::command::Envelope;
 use stevedore_state::level::feature_level;
 use stevedore_state::view::ReadView;
 use stevedore_types::feature_level::RELEASED_LEVEL;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::secret::Secret;
 
 /// The setting for a coordinator that keeps no job history.
@@ -334,6 +336,26 @@ async fn record_external_catalog(client: &Client, folder: &Path) {
     }
 }
 
+/// One load creates its table and joins a transaction. The other cannot join.
+async fn record_loads_in_transaction(cluster: &Cluster, client: &Client) {
+    let session = cluster.client(0).await;
+    session.query("BEGIN").await.unwrap();
+    let open = client.query("SELECT id FROM system.transactions WHERE phase = 'open'").await.unwrap();
+    for (table, on_change) in [("joined", None), ("beside", Some(OnChange::Replace))] {
+        let (sources, transaction) = (vec!["@raw/nd/".to_owned()], show::rows(&open).concat().pop());
+        let load = Load {
+            sources,
+            table: table.to_owned(),
+            create: true,
+            on_change,
+            transaction,
+            ..Load::default()
+        };
+        Box::pin(load::run(client, &load, &Default::default(), &mut std::io::sink())).await.unwrap();
+    }
+    session.query("COMMIT").await.unwrap();
+}
+
 async fn record_pipes(client: &Client, folder: &Path) {
     for line in PIPES.lines().filter(|line| !line.is_empty()) {
         if let Some(condition) = line.strip_prefix("until ") {
@@ -382,6 +404,7 @@ async fn record() {
     cluster.restart_worker(0);
     cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
+    record_loads_in_transaction(&cluster, &client).await;
     record_external_catalog(&client, &folder).await;
     record_pipes(&client, &folder).await;
     // Its worker never returns.

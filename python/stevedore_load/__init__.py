@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Result, Sources, connect
 from ._errors import StevedoreError
 from ._frames import Frame
-from ._report import Loaded
+from ._report import Loaded, LoadWarning
 
-__all__ = ["Connection", "Frame", "Loaded", "Result", "StevedoreError", "connect", "load", "sql"]
+__all__ = ["Connection", "Frame", "LoadWarning", "Loaded", "Result", "StevedoreError", "connect", "load", "sql"]
 
 _default: Connection | None = None
 _default_variables: list[str | None] = []
@@ -46,7 +46,7 @@ def load(
     format_options: str | None = None,
     header: bool | None = None,
     types: dict[str, str] | None = None,
-    exclude: str | None = None,
+    exclude: str | Sequence[str] | None = None,
     on_error: str | None = None,
     rejects: str | os.PathLike[str] | None = None,
     on_change: str | None = None,
@@ -56,6 +56,15 @@ def load(
     sequence_by: str | Sequence[str] | None = None,
     delete_when: str | None = None,
     with_ties: bool = False,
+    database: str | None = None,
+    partition_by: str | None = None,
+    connection: str | None = None,
+    idempotency_key: str | None = None,
+    on_warning: str | None = None,
+    rescued_data_column: str | None = None,
+    allow_unrelated_files: bool = False,
+    no_create: bool = False,
+    dry_run: bool = False,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -75,6 +84,15 @@ def load(
         sequence_by=sequence_by,
         delete_when=delete_when,
         with_ties=with_ties,
+        database=database,
+        partition_by=partition_by,
+        connection=connection,
+        idempotency_key=idempotency_key,
+        on_warning=on_warning,
+        rescued_data_column=rescued_data_column,
+        allow_unrelated_files=allow_unrelated_files,
+        no_create=no_create,
+        dry_run=dry_run,
     )
 
 

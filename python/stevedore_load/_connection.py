@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import tempfile
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,8 +16,8 @@ import adbc_driver_flightsql.dbapi
 from adbc_driver_manager import Error as DriverError
 
 from . import _server
-from ._errors import of_driver, of_program
-from ._events import EVENTS_VARIABLE, read_events
+from ._errors import StevedoreError, of_driver, of_program
+from ._events import read_events
 from ._frames import Frame, as_parquet, is_frame
 from ._report import Loaded, report_of
 
@@ -31,12 +30,15 @@ if TYPE_CHECKING:
     from adbc_driver_manager.dbapi import Connection as DriverConnection
 
 Sources: TypeAlias = "str | os.PathLike[str] | Sequence[str | os.PathLike[str]]"
-"""Local files, directories and globs, or URLs in one bucket or on one host."""
+"""Local files, directories and globs, URLs in one bucket or on one host, or a stage (`@landing/2024/`)."""
 Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` in a statement."""
 
-SIGN_IN_VARIABLES = ("STEVEDORE_USER", "STEVEDORE_PASSWORD", "STEVEDORE_TLS_CA")
+PASSWORD_VARIABLES = ("STEVEDORE_PASSWORD", "STEVEDORE_PASSWORD_FILE")
+SIGN_IN_VARIABLES = ("STEVEDORE_USER", *PASSWORD_VARIABLES, "STEVEDORE_TLS_CA")
 LAST_NOTES = "adbc.flight.sql.session.option.last_notes"
+SESSION_OPTIONS = "adbc.flight.sql.session.options"
+USAGE_ERROR = 2
 
 
 class Result:
@@ -80,6 +82,7 @@ class Connection:
         self._load_command = load_command
         self._environment = environment
         self._follows_password = follows_password
+        self._process_id = os.getpid()
 
     def sql(self, statement: str, parameters: Parameters = None) -> Result:
         """Runs a statement and fetches all its rows."""
@@ -103,7 +106,7 @@ class Connection:
         format_options: str | None = None,
         header: bool | None = None,
         types: dict[str, str] | None = None,
-        exclude: str | None = None,
+        exclude: str | Sequence[str] | None = None,
         on_error: str | None = None,
         rejects: str | os.PathLike[str] | None = None,
         on_change: str | None = None,
@@ -113,6 +116,15 @@ class Connection:
         sequence_by: str | Sequence[str] | None = None,
         delete_when: str | None = None,
         with_ties: bool = False,
+        database: str | None = None,
+        partition_by: str | None = None,
+        connection: str | None = None,
+        idempotency_key: str | None = None,
+        on_warning: str | None = None,
+        rescued_data_column: str | None = None,
+        allow_unrelated_files: bool = False,
+        no_create: bool = False,
+        dry_run: bool = False,
     ) -> Loaded:
         """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
 
@@ -125,13 +137,19 @@ class Connection:
 
         With `key` or `with_ties`, `into` is a keyed table, which holds only the latest rows. The files load into its
         change table, and the call waits for the refresh.
+
+        After BEGIN, the load is part of the transaction. A new table is created immediately, and stays after ROLLBACK.
         """
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
         options |= {"--on-change": on_change, "--rejects": None if rejects is None else os.fspath(rejects)}
-        options |= {"--exclude": exclude, "--delete-when": delete_when}
+        options |= {"--database": database, "--partition-by": partition_by, "--connection": connection}
+        options |= {"--idempotency-key": idempotency_key, "--on-warning": on_warning}
+        options |= {"--rescued-data-column": rescued_data_column, "--delete-when": delete_when}
         options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
-        flags = ["--force"] if force else []
-        flags += ["--with-ties"] if with_ties else []
+        switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
+        switches |= {"--allow-unrelated-files": allow_unrelated_files}
+        flags = [flag for flag, is_set in switches.items() if is_set]
+        flags += [f"--exclude={glob}" for glob in ([exclude] if isinstance(exclude, str) else exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
         if header is not None:
             options["--header"] = "yes" if header else "no"
@@ -143,6 +161,8 @@ class Connection:
             raise ValueError("format, format_options and header are for files, not for data frames")
         if name is None and on_change is not None:
             raise ValueError("on_change needs name, which identifies the earlier version of a data frame")
+        if name is None and idempotency_key is not None:
+            raise ValueError("idempotency_key needs name, which identifies a data frame")
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         # Names break ties in a keyed table, so a later frame gets a greater one.
@@ -154,32 +174,50 @@ class Connection:
     def _run_load(
         self, options: dict[str, str | None], flags: list[str], sources: list[str], stdin: int | IO[bytes]
     ) -> Loaded:
-        given = [f"{name}={value}" for name, value in options.items() if value is not None]
+        session = self._session_options()
+        options = options | {"--transaction": session.get("transaction_id")}
+        given = {name: value for name, value in options.items() if value is not None}
         # `subprocess.run` would kill the command on Ctrl-C, before it can ask the server to cancel the load.
-        with (
-            tempfile.NamedTemporaryFile("r", encoding="utf-8", prefix="stevedore-events-") as results,
-            subprocess.Popen(
-                [*self._load_command, *given, *flags, "--", *sources],
-                stdin=stdin,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                text=True,
-                env=self._load_environment() | {EVENTS_VARIABLE: results.name},
-            ) as process,
-        ):
-            report, errors = process.communicate()
-            events = list(read_events(results))
-        if process.returncode != 0:
-            raise of_program(events, errors, "load_failed")
-        return report_of(events, report)
+        with subprocess.Popen(
+            [*self._load_command, *(f"{name}={value}" for name, value in given.items()), *flags, "--", *sources],
+            stdin=stdin,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            encoding="utf-8",
+            env=self._load_environment(),
+        ) as process:
+            printed, errors = process.communicate()
+        result = next(read_events([printed]), {})
+        if not result.get("ok"):
+            error = of_program(result, errors, "load_failed")
+            if not result:
+                error.kind = "invalid_input" if process.returncode == USAGE_ERROR else "outcome_unknown"
+            raise error
+        advice = [] if "--database" in given else _database_advice(given["--into"], session.get("schema", "default"))
+        return report_of(result, advice)
+
+    def _session_options(self) -> dict[str, str]:
+        """Empty without a usable session, which a load needs only to join its transaction."""
+        # The driver does not survive a fork.
+        if self.closed or os.getpid() != self._process_id:
+            return {}
+        try:
+            with _errors():
+                return dict(json.loads(self.adbc.adbc_connection.get_option(SESSION_OPTIONS)))
+        except StevedoreError as error:
+            if error.kind == "unauthenticated":
+                return {}
+            error.code = "load_failed"
+            raise
 
     def _load_environment(self) -> dict[str, str]:
         """The current environment, but with the session's user: `sql` and `load` must not act as two users."""
         current = {name: value for name, value in os.environ.items() if name not in SIGN_IN_VARIABLES}
         current |= {name: self._environment[name] for name in SIGN_IN_VARIABLES if name in self._environment}
         is_same_user = os.environ.get("STEVEDORE_USER") == current.get("STEVEDORE_USER")
-        if self._follows_password and is_same_user and "STEVEDORE_PASSWORD" in os.environ:
-            current["STEVEDORE_PASSWORD"] = os.environ["STEVEDORE_PASSWORD"]
+        if self._follows_password and is_same_user and any(name in os.environ for name in PASSWORD_VARIABLES):
+            current.pop("STEVEDORE_PASSWORD_FILE", None)
+            current |= {name: os.environ[name] for name in PASSWORD_VARIABLES if name in os.environ}
         return current
 
     def close(self) -> None:
@@ -213,9 +251,9 @@ def connect(
     A server that this package has already started there is reused. Otherwise one is started, and it stops when this
     process exits.
 
-    `user`, `password` and `tls_ca` (the CA of the server's certificate) default to STEVEDORE_USER, STEVEDORE_PASSWORD
-    and STEVEDORE_TLS_CA. The connection keeps its server and user. Each load rereads all other environment variables,
-    such as object store credentials.
+    `user`, `password` and `tls_ca` (the CA of the server's certificate) default to STEVEDORE_USER,
+    STEVEDORE_PASSWORD_FILE or else STEVEDORE_PASSWORD, and STEVEDORE_TLS_CA. The connection keeps its server and user.
+    Each load rereads all other environment variables, such as object store credentials.
     """
     if address and data_dir:
         raise ValueError("address and data_dir cannot be used together")
@@ -225,16 +263,33 @@ def connect(
         address = _server.address_of(Path(data_dir or "stevedore-data").absolute())
     given = {"STEVEDORE_USER": user, "STEVEDORE_PASSWORD": password, "STEVEDORE_TLS_CA": tls_ca}
     environment |= {name: os.fspath(value) for name, value in given.items() if value is not None}
+    if password is not None:
+        environment.pop("STEVEDORE_PASSWORD_FILE", None)
     options = {"adbc.flight.sql.rpc.with_cookie_middleware": "true"}
     if user := environment.get("STEVEDORE_USER"):
-        options |= {"username": user, "password": environment.get("STEVEDORE_PASSWORD", "")}
+        options |= {"username": user, "password": _password(environment)}
     if ca := environment.get("STEVEDORE_TLS_CA"):
         options["adbc.flight.sql.client_option.tls_root_certs"] = Path(ca).read_text()
     address = _server.first_that_answers(address, "grpc+tls" if ca else "grpc")
     with _errors():
         adbc = adbc_driver_flightsql.dbapi.connect(address, db_kwargs=options, autocommit=True)
-    load_command = [os.fspath(_server.program()), "load", "--addr", address]
+    load_command = [os.fspath(_server.program()), "load", "--json", "--addr", address]
     return Connection(adbc, load_command, environment, follows_password=password is None)
+
+
+def _password(environment: dict[str, str]) -> str:
+    if not (path := environment.get("STEVEDORE_PASSWORD_FILE")):
+        return environment.get("STEVEDORE_PASSWORD", "")
+    try:
+        return Path(path).read_bytes().decode().removesuffix("\n").removesuffix("\r")
+    except (OSError, UnicodeDecodeError) as error:
+        raise StevedoreError("invalid_input", f"cannot read STEVEDORE_PASSWORD_FILE: {error}") from error
+
+
+def _database_advice(into: str, current: str) -> list[str]:
+    if current == "default" or "." in into:
+        return []
+    return [f"USE does not apply to load, so the table is default.{into}; pass database={current!r} to load there"]
 
 
 def _columns(names: str | Sequence[str] | None) -> str | None:

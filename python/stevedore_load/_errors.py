@@ -15,9 +15,14 @@ _OF_A_FILE = re.compile(r"file '(?P<file>.*?)'(?:, (?:line|row) (?P<line>\d+))?:
 class StevedoreError(Exception):
     """Why a statement or a load failed."""
 
+    kind: str
+    """The kind of error, as in the guide: `not_found`, `invalid_input`, `bad_data`, …"""
     code: str
-    """The kind of error, as in the guide: `not_found`, `invalid_input`, `bad_data`, …; `load_failed` for a load whose
-    error names no row."""
+    """Like `kind`, but `load_failed` for a load whose error names no row."""
+    reason: str | None
+    """The specific code, such as `missing_table`."""
+    job_id: str | None
+    """The job of a failed load, if it had started."""
     message: str
     hint: str | None
     """How to fix the error."""
@@ -42,9 +47,13 @@ class StevedoreError(Exception):
     ) -> None:
         self.code, self.message, self.hint = code, message, hint
         self.line, self.column, self.retryable = line, column, retryable
-        self.file = None
+        self.kind = code
+        self.file = self.reason = self.job_id = None
         place = f" (line {line}, column {column})" if line and column else ""
         super().__init__(f"{message}{place}; {hint}" if hint else f"{message}{place}")
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.code, self.message), {**vars(self), "args": self.args}
 
 
 def of_driver(error: DriverError) -> StevedoreError:
@@ -56,15 +65,17 @@ def of_driver(error: DriverError) -> StevedoreError:
     return StevedoreError(error.status_code.name.lower(), str(error))
 
 
-def of_program(events: list[Event], printed: str, code: str) -> StevedoreError:
-    """The binary's error, or else what it printed. The kind is `code`, unless the error is about a row."""
-    event = next((event for event in events if event.get("event") == "error"), None)
-    if event is None:
+def of_program(result: Event, printed: str, code: str) -> StevedoreError:
+    """The binary's error, or else what it printed. It has `code`, unless the error is about a row."""
+    found = result.get("error")
+    if found is None:
         return StevedoreError(code, printed.strip().removeprefix("error: "))
-    diagnostic = event["diagnostic"] or {}
-    line = diagnostic.get("line")
-    error = StevedoreError("bad_data" if line else code, event["message"], event["hint"], line=line)
-    error.file = diagnostic.get("file")
+    line = found["line"]
+    error = StevedoreError(
+        "bad_data" if line else code, found["message"], found["hint"], line=line, retryable=found["retryable"]
+    )
+    error.kind, error.reason, error.file = found["kind"], found["code"], found["file"]
+    error.job_id = result.get("job_id")
     return error
 
 
@@ -83,6 +94,7 @@ def _of_details(details: list[bytes]) -> StevedoreError | None:
         )
         if "stevedore.v1.Diagnostic" in by_type:
             diagnostic = _Message(by_type["stevedore.v1.Diagnostic"])
+            error.reason = diagnostic.text(1) or None
             if file := diagnostic.text(2):
                 error.file, error.line = file, diagnostic.number(3) or None
         elif found := _OF_A_FILE.search(error.message):

@@ -1,4 +1,4 @@
-"""The results that the binary writes for programs. This module and the binary ship in the same wheel."""
+"""The JSON that the binary writes. This module and the binary ship in the same wheel."""
 
 import json
 from collections.abc import Iterable, Iterator

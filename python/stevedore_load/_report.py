@@ -1,13 +1,25 @@
 """The result of `stevedore load`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ._events import Event
 
 
 @dataclass(frozen=True)
+class LoadWarning:
+    """A note of a load. `code` is None for advice from the client."""
+
+    code: str | None
+    message: str
+    file: str | None = None
+    line: int | None = None
+    column: str | None = None
+    value: str | None = None
+
+
+@dataclass(frozen=True)
 class Loaded:
-    """What a load has committed."""
+    """What a load has committed, or added to the open transaction."""
 
     rows: int
     files: int
@@ -22,18 +34,20 @@ class Loaded:
     """Warnings, such as columns that were not loaded."""
     replaced_rows: int = 0
     """Rows of earlier versions that `on_change="replace"` removed."""
+    job_id: str | None = field(default=None, compare=False)
+    """None if no job was needed."""
+    warnings: tuple[LoadWarning, ...] = field(default=(), compare=False, repr=False)
+    """`notes`, with their codes and fields."""
+    skipped_files: dict[str, int] = field(default_factory=dict, compare=False)
+    """Counts by reason, such as `already_loaded`."""
 
 
-def report_of(events: list[Event], printed: str) -> Loaded:
-    def total(kind: str, field: str) -> int:
-        return sum(event[field] for event in events if event["event"] == kind)
-
+def report_of(result: Event, advice: list[str]) -> Loaded:
+    warnings = [LoadWarning(**warning) for warning in result["warnings"]]
+    warnings += [LoadWarning(None, text) for text in advice]
+    copied = ("rows", "files", "report", "rejected_rows", "rejected_files", "replaced_rows", "job_id", "skipped_files")
     return Loaded(
-        rows=total("loaded", "rows"),
-        files=total("loaded", "files"),
-        report=printed,
-        rejected_rows=total("rejected", "rows"),
-        rejected_files=total("rejected", "files"),
-        notes=tuple(event["text"] for event in events if event["event"] == "note"),
-        replaced_rows=total("loaded", "replaced_rows"),
+        **{name: result[name] for name in copied},
+        notes=tuple(warning.message for warning in warnings),
+        warnings=tuple(warnings),
     )

@@ -90,7 +90,7 @@ def _start(data_dir: Path, address: Path, log: int) -> str:
     found: str = event.get("address", "")
     if not found:
         _stop(keeper)
-        raise of_program([event], (data_dir / "server.log").read_text(errors="replace"), "unavailable")
+        raise of_program(event, (data_dir / "server.log").read_text(errors="replace"), "unavailable")
     atexit.register(_stop, keeper)
     written = address.with_suffix(".new")
     written.write_text(found)

@@ -34,6 +34,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "load exports/ --into orders --on-error continue --rejects rejects.csv",
             "load exports/ --into orders --on-change replace",
             "load exports/ --into orders --dry-run",
+            "load @landing/2024/ --into orders --json",
             "load incoming/ --into orders --watch",
         ],
     ),
@@ -88,6 +89,15 @@ const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
     ("Server connection", &["addr", "profile", "user", "password-file", "tls-"]),
     ("Without a server", &["data-dir", "allow-", "warehouse", "take-over"]),
 ];
+/// These take precedence over [`CLIENT_HEADINGS`].
+const LOAD_HEADINGS: &[(&str, &[&str])] = &[
+    ("Files and their format", &["name", "format", "header", "exclude", "connection"]),
+    ("New tables", &["create", "no-create", "partition-by", "types"]),
+    ("Keyed tables", &["key", "sequence-by", "delete-when", "with-ties"]),
+    ("Bad data", &["on-error", "on-warning", "rejects", "rescued-", "allow-unrelated-"]),
+    ("Repeated loads", &["on-change", "force", "idempotency-key"]),
+    ("Watching a directory", &["watch", "settle-time", "marker-file"]),
+];
 const SERVER_HEADINGS: &[(&str, &[&str])] = &[
     ("TLS", &["tls-", "insecure"]),
     ("Outgoing connections", &["proxy", "no-proxy", "ca-bundle"]),
@@ -107,7 +117,8 @@ pub(super) fn arrange(program: Command) -> Command {
             "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };
-        with_examples(command, &name).mut_args(|arg| under_heading(arg, headings))
+        let own = if name == "load" { LOAD_HEADINGS } else { &[] };
+        with_examples(command, &name).mut_args(|arg| under_heading(under_heading(arg, headings), own))
     })
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use serde_json::json;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
@@ -11,6 +12,7 @@ use stevedore_types::location::is_marker_name;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
+use crate::json_output;
 use crate::load::watch::{self, Watch};
 use crate::load::{self, Header, KeyOptions, Load};
 use crate::shell::Options;
@@ -24,15 +26,13 @@ enum HeaderArg {
 
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// Local files, directories and globs (orders/*.csv), or URLs in one bucket or on one host (s3://bucket/path/*.parquet).
-    /// Use - for standard input.
+    /// Local files, directories and globs (orders/*.csv), URLs in one bucket or on one host (s3://bucket/path/*.parquet), or a
+    /// stage (@landing/2024/). Use - for standard input.
     #[arg(required = true, value_name = "FILES")]
     sources: Vec<String>,
     /// The target table. If it does not exist, it is created with columns inferred from the files.
     #[arg(long, value_name = "TABLE")]
     into: String,
-    #[command(flatten)]
-    server: ServerArgs,
     /// The table's database, if --into omits it.
     #[arg(long, value_name = "DATABASE")]
     database: Option<String>,
@@ -55,6 +55,9 @@ pub(super) struct LoadArgs {
     /// Print the table definition, the files to load and their first bad rows, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Print the result as one JSON object: job id, counts, warnings and error.
+    #[arg(long, conflicts_with = "watch")]
+    json: bool,
     /// Keep running until Ctrl-C, and load the files that arrive in one local directory or quoted glob.
     #[arg(long, conflicts_with_all = ["dry_run", "idempotency_key", "name", "force", "connection"])]
     watch: bool,
@@ -123,6 +126,11 @@ pub(super) struct LoadArgs {
     /// For the Python module: digests that identify standard input.
     #[arg(long, hide = true, value_parser = digest, requires = "name")]
     content_id: Vec<[u8; 32]>,
+    /// For the Python module: the open transaction of its connection.
+    #[arg(long, hide = true, conflicts_with = "watch")]
+    transaction: Option<String>,
+    #[command(flatten)]
+    server: ServerArgs,
 }
 
 /// Parses the value of `--format`.
@@ -213,11 +221,18 @@ impl LoadArgs {
             rescued_data_column: self.rescued_data_column.clone(),
             allow_unrelated_files: self.allow_unrelated_files,
             key: (key != KeyOptions::default()).then_some(key),
+            transaction: self.transaction.clone(),
         }
     }
 }
 
 pub(super) async fn run(args: LoadArgs) -> Result<()> {
+    if args.json {
+        json_output::begin(json!({
+            "job_id": null, "rows": 0, "files": 0, "rejected_rows": 0, "rejected_files": 0, "replaced_rows": 0,
+            "skipped_files": {}, "file_errors": [], "report": "",
+        }));
+    }
     let load = args.load();
     if load.name.is_some() && load.sources != ["-"] {
         return Err(Error::invalid("--name applies only to standard input (-)"));
@@ -227,6 +242,12 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     let (options, out) = (Options::default(), &mut std::io::stdout());
     let run = async |client| match args.watch() {
         Some(watch) => watch::run(&client, &load, watch, &options, out).await,
+        None if args.json => {
+            let mut report: Vec<u8> = Vec::new();
+            let result = load::run(&client, &load, &options, &mut report).await;
+            json_output::set("report", String::from_utf8_lossy(&report).into_owned());
+            result
+        }
         None => load::run(&client, &load, &options, out).await,
     };
     args.server.run(folders, run).await

@@ -7,11 +7,13 @@ use arrow::array::RecordBatch;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::HumanCount;
+use serde_json::json;
 use stevedore_sql::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
+use crate::json_output;
 use crate::load::environment::Connection;
 use crate::load::{counted, rows_of, table_name};
 use crate::shell::{self, Options};
@@ -19,6 +21,7 @@ use crate::source::FileSource;
 
 /// Maximum number of discrepancies printed.
 const MAX_SHOWN: usize = 20;
+const MAX_IN_JSON: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -32,11 +35,19 @@ pub(super) struct VerifyArgs {
     /// The connection (see CREATE CONNECTION) to use for a URL [default: credentials from the environment]
     #[arg(long, value_name = "NAME")]
     connection: Option<String>,
+    /// Print the result as one JSON object: counts, discrepancies and error.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     server: ServerArgs,
 }
 
 pub(super) async fn run(args: VerifyArgs) -> Result<()> {
+    if args.json {
+        json_output::begin(json!({
+            "files": 0, "statuses": {}, "rows": 0, "rejected_rows": 0, "uncounted_files": 0, "discrepancies": [],
+        }));
+    }
     let source = match args.location.starts_with('@') {
         true => FileSource { url: args.location.clone(), path: String::new(), pattern: None, local: None },
         false => FileSource::parse(&args.location, &std::env::current_dir()?)?,
@@ -78,8 +89,12 @@ async fn verify(client: &Client, sql: &str) -> Result<()> {
         shell::render(&rows.schema, first, &Options::default(), &mut out).await?;
     }
     summary.print(&mut out)?;
-    // A closed pipe must not change the exit code.
-    let _ = std::io::stdout().write_all(&out);
+    if json_output::is_enabled() {
+        summary.record();
+    } else {
+        // A closed pipe must not change the exit code.
+        let _ = std::io::stdout().write_all(&out);
+    }
     match summary.discrepancies {
         0 => Ok(()),
         files => Err(Error::bad_data(format!("found a discrepancy in {}", counted(files, "file")))),
@@ -102,7 +117,7 @@ struct Summary {
 impl Summary {
     fn add(&mut self, batch: &RecordBatch) -> Result<()> {
         for (index, row) in rows_of(std::slice::from_ref(batch))?.iter().enumerate() {
-            let [_, status, loaded, rejected, in_table, ..] = row.as_slice() else {
+            let [file, status, loaded, rejected, in_table, ..] = row.as_slice() else {
                 return Err(Error::internal("the result of VERIFY lacks columns"));
             };
             *self.statuses.entry(status.clone()).or_default() += 1;
@@ -111,10 +126,25 @@ impl Summary {
             self.uncounted += u64::from(in_table == "NULL");
             if !matches!(status.as_str(), "ok" | "reverted" | "sealed") {
                 self.discrepancies += 1;
+                if self.discrepancies <= MAX_IN_JSON {
+                    let [loaded, in_table] = [loaded, in_table].map(|count| count.parse::<u64>().ok());
+                    json_output::push(
+                        "discrepancies",
+                        json!({ "file": file, "status": status, "rows": loaded, "rows_in_table": in_table }),
+                    );
+                }
                 self.first.extend((self.first.len() < MAX_SHOWN).then(|| batch.slice(index, 1)));
             }
         }
         Ok(())
+    }
+
+    fn record(&self) {
+        json_output::set("files", self.statuses.values().sum::<u64>());
+        json_output::set("statuses", json!(self.statuses));
+        json_output::set("rows", self.rows_loaded);
+        json_output::set("rejected_rows", self.rows_rejected);
+        json_output::set("uncounted_files", self.uncounted);
     }
 
     fn print(&self, out: &mut impl Write) -> Result<()> {

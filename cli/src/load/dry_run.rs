@@ -12,7 +12,7 @@ use stevedore_types::file_identity::OnChange;
 use super::changes::changed_error;
 use super::hints::with_copy_flags;
 use super::upload::Ready;
-use super::{Load, print_note, rows_of};
+use super::{Load, print_diagnosed, print_note, rows_of};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -32,8 +32,8 @@ pub(super) struct DryRun<'a> {
 impl DryRun<'_> {
     pub(super) async fn print(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         self.render(&self.explain().await?, out).await?;
-        for note in self.ready.notes(true) {
-            print_note(&with_copy_flags(&note));
+        for note in self.ready.notes(self.load) {
+            print_diagnosed(note.diagnostic, &with_copy_flags(&note.text));
         }
         if self.options.format == Format::Table {
             self.print_errors(out).await?;

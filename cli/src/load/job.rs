@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use stevedore_coordinator::api::job_service::TRANSACTION;
 use stevedore_proto::v1::{self, JobPhase};
 use stevedore_status::error_of_status;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -26,13 +27,23 @@ pub(super) struct Request<'a> {
     pub(super) sql: &'a str,
     /// The idempotency key, which lets a retry find the job of the first request.
     pub(super) key: &'a str,
+    pub(super) transaction: Option<&'a str>,
 }
 
-/// Submits a job and returns its id.
+fn in_transaction<T>(message: T, transaction: Option<&str>) -> Result<tonic::Request<T>> {
+    let mut request = tonic::Request::new(message);
+    if let Some(id) = transaction {
+        let id = id.parse().map_err(|_| Error::invalid(format!("'{id}' is not a valid transaction id")))?;
+        request.metadata_mut().insert(TRANSACTION, id);
+    }
+    Ok(request)
+}
+
+/// Submits a job. Returns its id, and whether it joined the transaction.
 ///
 /// # Errors
 /// The statement's error, in which case no job exists. Outcome unknown, if no server responds.
-pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<String> {
+pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(String, bool)> {
     let started = Instant::now();
     loop {
         let message = v1::SubmitJobRequest {
@@ -40,8 +51,11 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
             idempotency_key: request.key.to_owned(),
             ..Default::default()
         };
+        let message = in_transaction(message, request.transaction)?;
         match client.jobs().submit_job(message).await.map_err(|status| error_of_status(&status)) {
-            Ok(answer) => return Ok(answer.into_inner().job_id),
+            Ok(answer) => {
+                return Ok((answer.get_ref().job_id.clone(), answer.metadata().contains_key(TRANSACTION)));
+            }
             Err(error) if !is_lost(&error) => return Err(error),
             // A retry with the same key refers to the same job, whatever happened to the first request.
             Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,
@@ -79,10 +93,11 @@ pub(super) async fn of_key(client: &Client, key: &str) -> Result<Option<v1::Job>
 pub(super) async fn end(
     client: &Client,
     job_id: &str,
+    transaction: Option<&str>,
     interrupt: &Interrupt,
     progress: bool,
 ) -> Result<v1::Job> {
-    let ended = ended(client, job_id);
+    let ended = ended(client, job_id, transaction);
     tokio::pin!(ended);
     let bar = async {
         if progress {
@@ -103,10 +118,11 @@ pub(super) async fn end(
 }
 
 /// Waits for the job to end and returns its final state.
-async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
+async fn ended(client: &Client, job_id: &str, transaction: Option<&str>) -> Result<v1::Job> {
     let mut heard = Instant::now();
     loop {
-        let error = match client.watch(job_id).await {
+        let request = in_transaction(v1::WatchJobRequest { job_id: job_id.to_owned() }, transaction)?;
+        let error = match client.jobs().watch_job(request).await.map(tonic::Response::into_inner) {
             Ok(mut jobs) => loop {
                 match jobs.message().await {
                     Ok(Some(job)) if has_ended(job.phase()) => return Ok(job),
@@ -119,7 +135,7 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
                     Err(status) => break error_of_status(&status),
                 }
             },
-            Err(error) => error,
+            Err(status) => error_of_status(&status),
         };
         if !is_lost(&error) {
             return Err(error.context(format!("watching job {job_id}")));

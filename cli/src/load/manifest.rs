@@ -17,7 +17,7 @@ use stevedore_types::{Error, Result};
 
 use super::environment::Connection;
 use super::scratch::Scratch;
-use super::sources::{Sources, StageFiles, below_one_folder, named};
+use super::sources::{Sources, StageFiles, below_one_folder, named, stage_path};
 use super::{Load, blocking, print_note};
 use crate::client::Client;
 use crate::local_files::LocalFile;
@@ -38,7 +38,7 @@ pub(super) async fn read_staged(
     if !is_manifest_name(path) {
         return Ok(None);
     }
-    let location = Some(v1::StagePath { stage: stage.to_owned(), path: path.to_owned() });
+    let location = Some(stage_path(stage, path));
     let download = async {
         let request = v1::DescribeStageFileRequest { file: location.clone(), with_sha256: false };
         let file = client.stages().describe_stage_file(request).await?.into_inner();
@@ -64,7 +64,7 @@ pub(super) async fn expand(
 ) -> Result<Sources> {
     let target = match &sources {
         Sources::Local(local) => &local.target,
-        Sources::Server(target) => target,
+        Sources::Server(target) | Sources::Stage(_, target) => target,
         Sources::Input => return Ok(sources),
     };
     let (url, name) = match &target.choice {
@@ -81,6 +81,11 @@ pub(super) async fn expand(
             })
             .await
         }
+        Sources::Stage(stage, _) => match read_staged(client, stage, name).await? {
+            Some(_) => Err(Error::not_supported("a manifest in a stage")
+                .hint("give its URL, or use COPY INTO with its MANIFEST option")),
+            None => Ok(None),
+        },
         _ => {
             let connection = Connection::choose(load.connection.as_deref(), &url)?;
             staged_files(client, scratch, &connection, &url, name)

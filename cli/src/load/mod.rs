@@ -48,6 +48,7 @@ pub(crate) use stevedore_sql::load::join_options;
 use stevedore_sql::load::plan::{Audience, ColumnTypes};
 use stevedore_sql::load::{Column, Request};
 use stevedore_sql::quote;
+use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
@@ -58,13 +59,13 @@ use work::Work;
 
 use crate::client::Client;
 pub use crate::compat::in_load::*;
-use crate::events::Event;
+use crate::json_output;
 use crate::shell::{self, Options, print_message};
 
 /// What to load.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Load {
-    /// Local paths and globs, or URLs in one location. `-` alone is standard input.
+    /// Local paths and globs, URLs in one location, or a stage. `-` alone is standard input.
     pub sources: Vec<String>,
     /// The file name for standard input.
     pub name: Option<String>,
@@ -110,6 +111,9 @@ pub struct Load {
     pub allow_unrelated_files: bool,
     #[doc(hidden)]
     pub key: Option<KeyOptions>,
+    /// The id of an open transaction of the same user, which the load joins if it can.
+    #[doc(hidden)]
+    pub transaction: Option<String>,
 }
 
 impl Load {
@@ -128,6 +132,10 @@ impl Load {
                 "--rejects keeps no rows with --on-error abort, because the first bad row fails the load",
             )
             .hint("use --on-error continue or --on-error skip_file"));
+        }
+        if self.transaction.is_some() && self.idempotency_key.is_some() {
+            return Err(Error::not_supported("an idempotency key in a transaction")
+                .hint("omit the key: after a rollback, it would prevent loading the files again"));
         }
         match self.on_change {
             Some(OnChange::Replace) if self.sources == ["-"] && self.name.is_none() => {
@@ -151,7 +159,7 @@ impl Load {
         let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
         let load =
             load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
-        let load = load.replace(", key: None", "");
+        let load = load.replace(", key: None", "").replace(", transaction: None", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }
@@ -246,7 +254,11 @@ fn is_external(table: &str) -> Result<bool> {
 }
 
 fn print_note(text: &str) {
-    Event::Note { text }.emit();
+    print_diagnosed(Diagnostic::default(), text);
+}
+
+fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
+    json_output::warn(&Note::new(diagnostic, text));
     print_message(&format!("note: {text}"));
 }
 

@@ -11,12 +11,13 @@ use std::time::Duration;
 use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
+use serde_json::json;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 
 use super::{job, print_note};
 use crate::client::Client;
-use crate::events::Event;
+use crate::json_output;
 use crate::shell::{self, Format, Options};
 
 /// A load that has committed.
@@ -91,12 +92,19 @@ impl Report<'_> {
         options: &Options,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        let files = self.job.progress.unwrap_or_default().files_total;
-        Event::Loaded { rows: self.job.rows_loaded, files, replaced_rows: self.job.rows_deleted }.emit();
+        self.record_counts();
         let files = self.files(client, options.max_rows).await?;
-        let rejected_rows = files.iter().map(|file| file.errors_seen).sum();
+        let rejected_rows: u64 = files.iter().map(|file| file.errors_seen).sum();
         let failed = files.iter().filter(|file| file.status == "failed").count() as u64;
-        Event::Rejected { rows: rejected_rows, files: failed }.emit();
+        json_output::set("rejected_rows", rejected_rows);
+        json_output::set("rejected_files", failed);
+        for file in files.iter().filter(|file| file.errors_seen > 0) {
+            let line = (file.first_error_line > 0).then_some(file.first_error_line);
+            json_output::push(
+                "file_errors",
+                json!({ "file": file.path, "errors": file.errors_seen, "line": line, "message": file.first_error }),
+            );
+        }
         if !files.is_empty() || options.format != Format::Table {
             let batch = batch_of(&files, self.tolerated)?;
             let (schema, rows) = (batch.schema(), futures::stream::iter([Ok(batch)]).boxed());
@@ -107,6 +115,18 @@ impl Report<'_> {
         }
         out.flush()?;
         Ok(())
+    }
+
+    fn record_counts(&self) {
+        let progress = self.job.progress.unwrap_or_default();
+        let mut skipped = self.job.skipped.clone();
+        *skipped.entry("already_loaded".to_owned()).or_default() += self.known;
+        skipped.retain(|_, count| *count > 0);
+        json_output::set("rows", self.job.rows_loaded);
+        json_output::set("files", progress.files_total);
+        json_output::set("rejected_rows", progress.errors);
+        json_output::set("replaced_rows", self.job.rows_deleted);
+        json_output::set("skipped_files", json!(skipped));
     }
 
     /// Returns the first files that were loaded or failed, sorted by name. If there were errors, returns all of them so that

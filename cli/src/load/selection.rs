@@ -3,7 +3,6 @@
 //! A PATTERN cannot exclude files, so the remaining ones are named individually.
 
 use regex::RegexSet;
-use stevedore_proto::v1;
 use stevedore_sql::load::plan::{Choice, Files, is_manifest_name};
 use stevedore_storage::FileTally;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
@@ -106,7 +105,7 @@ async fn paths(client: &Client, files: &Files, storage: StorageType) -> Result<V
         Choice::Pattern(pattern) => Some(pattern.as_str()),
         Choice::All => None,
     };
-    let location = v1::StagePath { stage: stage.to_owned(), path: prefix.to_owned() };
+    let location = sources::stage_path(stage, prefix);
     let listed = transfer::list(client, &location, pattern).await?;
     let selector = FileSelector::new(storage, prefix, pattern.map(StagePattern::new).transpose()?);
     listed.iter().try_for_each(|file| selector.refuse_table_directory(&file.path))?;

@@ -5,12 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
-use stevedore_sql::load::plan::{Choice, MAX_NAMES, MAX_PATTERN};
+use stevedore_proto::v1;
+use stevedore_sql::load::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
 use stevedore_storage::FileTally;
 use stevedore_types::{Error, Result};
 
 use crate::local_files::{LocalFile, find_data};
-use crate::source::{FileSource, GLOB};
+use crate::source::{FileSource, GLOB, split};
 
 /// Number of local files that are compared with the server's view of them.
 const COMPARED: usize = 8;
@@ -24,6 +25,8 @@ pub(super) enum Sources {
     Local(LocalSources),
     /// Visible only to the server: a URL, or a local path that does not exist on this machine.
     Server(StageFiles),
+    /// In the stage of this name. The URL is empty.
+    Stage(String, StageFiles),
 }
 
 /// Files under a URL that is valid for a stage.
@@ -56,6 +59,23 @@ impl Sources {
     /// Invalid input for mixed kinds of sources or an unclosed glob; resource exhausted for more names than fit in a statement;
     /// not found if one of several local arguments matches nothing.
     pub(super) fn parse(arguments: &[String], current: &Path) -> Result<Self> {
+        // A local file may have such a name too.
+        let is_local = |argument: &str| {
+            FileSource::parse(argument, current)
+                .and_then(|source| find_data(&source, 1, &mut FileTally::default()))
+                .is_ok_and(|files| !files.is_empty())
+        };
+        if let Some(stage) =
+            arguments.iter().find(|argument| argument.starts_with('@') && !is_local(argument))
+        {
+            if arguments.len() > 1 {
+                return Err(Error::invalid(format!(
+                    "the stage '{stage}' cannot be combined with other files"
+                ))
+                .hint("use one glob, such as '@landing/{a,b}.csv'"));
+            }
+            return in_stage(stage);
+        }
         let (urls, local): (Vec<&String>, Vec<&String>) =
             arguments.iter().partition(|argument| argument.contains("://"));
         match (local.as_slice(), urls.as_slice()) {
@@ -145,6 +165,27 @@ impl LocalSources {
         files.dedup();
         Ok(files)
     }
+}
+
+/// Parses `@stage[/path]`, where the path is a file, a directory with a trailing slash, or a glob.
+fn in_stage(argument: &str) -> Result<Sources> {
+    let whole = Files { location: argument.to_owned(), choice: Choice::All };
+    let (stage, path) = whole.stage_and_prefix();
+    if stage.is_empty() {
+        return Err(
+            Error::invalid(format!("'{argument}' has no stage name")).hint("for example: @landing/2024/")
+        );
+    }
+    let (folder, name, pattern) = split(path)?;
+    let source = FileSource { url: String::new(), path: folder + &name, pattern, local: None };
+    Ok(Sources::Stage(stage.to_owned(), target_of(&source, path)))
+}
+
+/// `stage` is a SQL name.
+pub(super) fn stage_path(stage: &str, path: &str) -> v1::StagePath {
+    let quoted = stage.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    let stage = quoted.map_or_else(|| stage.to_lowercase(), |name| name.replace("\"\"", "\""));
+    v1::StagePath { stage, path: path.to_owned() }
 }
 
 fn note_unfinished(files: &FileTally) {

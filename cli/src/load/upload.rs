@@ -20,6 +20,7 @@ use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::checksum::Checksum;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -27,7 +28,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::changes::{ChangeRule, changed_error};
 use super::job::is_lost;
 use super::loaded_files::LoadedFiles;
-use super::rows_of;
+use super::{Load, rows_of};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::transfer::{self, Progress, Upload};
@@ -290,21 +291,24 @@ impl Ready {
     }
 
     /// Notes for the user about reloaded and skipped files.
-    pub(super) fn notes(&self, is_dry_run: bool) -> Vec<String> {
+    pub(super) fn notes(&self, load: &Load) -> Vec<Note> {
+        let is_dry_run = load.dry_run;
         let (verb, flags) = if is_dry_run { ("would be", "") } else { ("was", " --force") };
-        let reloaded = |name| {
-            format!(
+        let reloaded = |name: &String| {
+            let text = format!(
                 "'{name}' has changed since it was last loaded; it {verb} loaded as a new file, and the earlier \
                  rows remain (--on-change replace{flags} replaces them)"
-            )
+            );
+            Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
         };
+        let changed = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
         let others = [
             self.replacing
-                .note("would replace the rows of an earlier version", str::to_owned)
+                .noted(Code::REPLACED_ROWS, "would replace the rows of an earlier version", str::to_owned)
                 .filter(|_| is_dry_run),
-            self.partial.note(SKIPPED_PARTIAL, str::to_owned),
-            self.skipped_changed.note(SKIPPED_CHANGED, str::to_owned),
-            self.skipped_reverted.note(SKIPPED_REVERTED, str::to_owned),
+            self.partial.noted(Code::SKIPPED_PARTIAL, SKIPPED_PARTIAL, str::to_owned),
+            self.skipped_changed.noted(changed, SKIPPED_CHANGED, str::to_owned),
+            self.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned),
         ];
         self.reloaded.iter().map(reloaded).chain(others.into_iter().flatten()).collect()
     }
@@ -313,6 +317,10 @@ impl Ready {
     pub(super) fn files(&self) -> Files {
         let names = self.names.keys().cloned().collect();
         Files { location: format!("@~/{FOLDER}"), choice: Choice::Named(names) }
+    }
+
+    pub(super) fn shown_in(&self, diagnostic: &Diagnostic) -> Diagnostic {
+        Diagnostic { file: diagnostic.file.as_deref().map(|file| self.shown(file)), ..diagnostic.clone() }
     }
 
     /// Replaces upload paths in `text` with the names that the user knows.

@@ -39,6 +39,8 @@ pub enum Op {
     SendCopies,
 
     Load(Route, Options),
+    /// A COPY or an upload between BEGIN and ROLLBACK. It must change nothing.
+    RolledBackLoad(Route, Options),
     /// Sends the events, and lets the pipe list and load.
     Poll,
     CreatePipe(Options),
@@ -172,6 +174,8 @@ pub enum Opt {
     RowFilter,
     Events,
     SmallBatches,
+    /// A COPY or an upload runs between BEGIN and COMMIT.
+    InTransaction,
 }
 
 pub fn rescues(options: &Options) -> bool {

@@ -55,7 +55,7 @@ pub fn copy(options: &Options) -> String {
             Opt::Pattern => clauses.push("PATTERN = '.*a[.]csv'"),
             Opt::FirstDay => source = "(id, v) FROM (SELECT id, v FROM @s WHERE day = 1)",
             Opt::RowFilter => source = "(id, v) FROM (SELECT id, v FROM @s WHERE v <> 'first')",
-            Opt::Events | Opt::SmallBatches => {}
+            Opt::Events | Opt::SmallBatches | Opt::InTransaction => {}
         }
     }
     format!("COPY INTO t {source} {}", clauses.join(" "))

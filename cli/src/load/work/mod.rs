@@ -17,7 +17,7 @@ use stevedore_proto::v1;
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan, table_columns};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
@@ -36,10 +36,11 @@ use super::sources::{LocalSources, Sources};
 use super::upload::{Ready, Uploads};
 use super::widen::Widening;
 use super::{
-    Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_message,
-    print_note, rejects_file, rows_of,
+    Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_diagnosed,
+    print_message, print_note, rejects_file, rows_of,
 };
 use crate::client::Client;
+use crate::json_output;
 use crate::local_files::LocalFile;
 use crate::shell::Options;
 use crate::source::FileSource;
@@ -67,6 +68,8 @@ pub(super) struct Work<'a> {
     sends: AtomicBool,
     /// Whether an attempt has met a file that may be a manifest or a lock file.
     has_seen_side_file: AtomicBool,
+    /// Whether a job of this load is part of [`Load::transaction`].
+    has_joined: AtomicBool,
     /// The files of a batch of `--watch`. Only these versions are known to be complete.
     settled: &'a [LocalFile],
     /// The job, once it has committed.
@@ -103,7 +106,9 @@ impl<'a> Work<'a> {
             started: Instant::now(),
             created: AtomicBool::new(false),
             sends: AtomicBool::new(false),
-            has_seen_side_file: AtomicBool::new(false),
+            // A failed job would fail the transaction, so the files are examined first.
+            has_seen_side_file: AtomicBool::new(load.transaction.is_some() && load.is_listable()),
+            has_joined: AtomicBool::new(false),
             settled: &[],
             committed: OnceLock::new(),
         }
@@ -134,6 +139,10 @@ impl<'a> Work<'a> {
 
     async fn refresh(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         match self.keyed {
+            Some(_) if self.has_joined.load(Ordering::Relaxed) => {
+                print_note("the keyed table is refreshed automatically after COMMIT");
+                Ok(())
+            }
             Some(keyed) if !self.load.dry_run => keyed.refresh(self.interrupt, self.options, out).await,
             _ => Ok(()),
         }
@@ -242,8 +251,8 @@ impl<'a> Work<'a> {
             self.has_seen_side_file.store(true, Ordering::Relaxed);
             return Ok(Tried::Retry(error));
         }
-        // An idempotency key covers exactly one job, whatever its outcome, so there is no retry.
-        if self.load.idempotency_key.is_some() {
+        // An idempotency key covers exactly one job, whatever its outcome, and a failed job ends its transaction.
+        if self.load.idempotency_key.is_some() || self.has_joined.load(Ordering::Relaxed) {
             return Err(error_with_display_names(error, &ready));
         }
         if let Sources::Local(local) = sources
@@ -268,11 +277,12 @@ impl<'a> Work<'a> {
         ready: &Ready,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        // A load that tolerates bad rows or has an idempotency key runs only once, and a table of an external catalog cannot be
-        // dropped and created again. So the types must fit all rows.
+        // A load that tolerates bad rows or has an idempotency key or a transaction runs only once, and an external table cannot
+        // be dropped and created again. So the types must fit all rows.
         let is_external = is_external(self.table)?;
         let has_one_try = self.load.tolerates_errors()
             || self.load.idempotency_key.is_some()
+            || self.load.transaction.is_some()
             || is_external
             || self.keyed.is_some_and(Keyed::is_external);
         let request = LoadRequest {
@@ -284,7 +294,7 @@ impl<'a> Work<'a> {
         if plan.may_have_manifest && self.may_have_side_files(files) && self.finds_side_file(files).await {
             return Err(Error::bad_data("one of the files may be a manifest"));
         }
-        plan::print(&plan, self.load.dry_run);
+        plan::print(&plan, ready, self.load.dry_run);
         let create_table = plan.create_table(Layout::OneLine);
         if self.load.dry_run {
             for sql in create_table.into_iter().chain(self.keyed.and_then(Keyed::pending_statement)) {
@@ -310,7 +320,7 @@ impl<'a> Work<'a> {
                 self.created.store(true, Ordering::Relaxed);
             } else {
                 plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
-                plan::print(&plan, false);
+                plan::print(&plan, ready, false);
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_note(&format!(
@@ -331,7 +341,8 @@ impl<'a> Work<'a> {
             }
             ended => ended,
         };
-        if self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
+        // Saving it is a commit, with which the transaction could conflict.
+        if self.load.transaction.is_none() && self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
             plan::save_format(self.client, &plan).await;
         }
         match (ended, known) {
@@ -387,7 +398,7 @@ impl<'a> Work<'a> {
             Err(_) => return Err(error),
         };
         for note in plan.notes.iter().filter(|note| !sampled.notes.contains(note)) {
-            print_note(&hints::with_flags(&note.text));
+            print_diagnosed(ready.shown_in(&note.diagnostic), &hints::with_flags(&note.text));
         }
         if plan.format != sampled.format && plan.new_columns == sampled.new_columns {
             return self.run_job(&plan, &request.files, ready, out).await;
@@ -421,6 +432,7 @@ impl<'a> Work<'a> {
                 if error.kind() == ErrorKind::NotFound
                     && !error.has_code(&Code::MISSING_BUCKET)
                     && !error.has_code(&Code::MISSING_TABLE)
+                    && !error.has_code(&Code::MISSING_STAGE)
                 {
                     return nothing_found(&files.choice, &shown);
                 }
@@ -471,16 +483,25 @@ impl<'a> Work<'a> {
             None => (&own_key, String::new()),
         };
         let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
-        let job_id = match job::submit(self.client, &job::Request { sql: &sql, key }).await {
-            Ok(job_id) => job_id,
-            // Another load with this key submitted its job first.
-            Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
-                Some(job) => job.job_id,
-                None => return Err(error.without_position()),
-            },
-            Err(error) => return Err(error.without_position()),
-        };
+        let transaction = self.load.transaction.as_deref();
+        let (job_id, has_joined) =
+            match job::submit(self.client, &job::Request { sql: &sql, key, transaction }).await {
+                Ok(submitted) => submitted,
+                // Another load with this key submitted its job first.
+                Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
+                    Some(job) => (job.job_id, false),
+                    None => return Err(error.without_position()),
+                },
+                Err(error) => return Err(error.without_position()),
+            };
         self.interrupt.begins(&job_id);
+        self.has_joined.store(has_joined, Ordering::Relaxed);
+        if transaction.is_some() && !has_joined {
+            print_diagnosed(
+                Code::OUTSIDE_TRANSACTION,
+                "this load cannot run in a transaction, so it commits immediately, and ROLLBACK cannot undo it",
+            );
+        }
         // The job has copied what it needs from the temporary objects, including credentials. Only a retry and the
         // query for rejected rows need them again.
         if !plan.is_sampled && rejects.is_none() {
@@ -514,7 +535,9 @@ impl<'a> Work<'a> {
 
     /// Waits for the job to end and prints its report.
     async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<v1::Job> {
-        let job = job::end(self.client, job_id, self.interrupt, self.options.progress).await?;
+        json_output::set("job_id", job_id);
+        let transaction = self.load.transaction.as_deref();
+        let job = job::end(self.client, job_id, transaction, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
             return Err(job::failure(self.client, &job).await);
         }
@@ -551,8 +574,9 @@ impl<'a> Work<'a> {
             took: self.started.elapsed(),
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
-        for note in job.notes.iter().map(|note| ready.shown(note)).chain(ready.notes(self.load.dry_run)) {
-            print_note(&hints::with_flags(&hints::with_copy_flags(&note)));
+        for note in self.client.job_diagnostics(&job).await.notes.into_iter().chain(ready.notes(self.load)) {
+            let text = hints::with_flags(&hints::with_copy_flags(&ready.shown(&note.text)));
+            print_diagnosed(ready.shown_in(&note.diagnostic), &text);
         }
     }
 
@@ -609,8 +633,7 @@ fn error_with_display_names(error: Error, ready: &Ready) -> Error {
     if ready.names.is_empty() {
         return error;
     }
-    let file = error.file().map(|file| ready.shown(file));
-    let diagnostic = error.diagnostic().map(|found| Diagnostic { file, ..found.clone() });
+    let diagnostic = error.diagnostic().map(|found| ready.shown_in(found));
     diagnostic.into_iter().fold(error.reworded(|text| ready.shown(text)), Error::diagnosed)
 }
 

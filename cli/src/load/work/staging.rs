@@ -13,12 +13,15 @@ use super::Work;
 use crate::load::environment::Connection;
 use crate::load::input::Input;
 use crate::load::selection::Exclusions;
-use crate::load::sources::{LocalSources, Sources, StageFiles};
+use crate::load::sources::{LocalSources, Sources, StageFiles, stage_path};
 use crate::load::upload::{Ready, Sending};
-use crate::load::{blocking, job, links};
+use crate::load::{blocking, job, links, rows_of};
 use crate::local_files::LocalFile;
 use crate::source::format_of;
 use crate::transfer::Progress;
+
+/// The position of `url` in the result of DESC STAGE.
+const URL_COLUMN: usize = 3;
 
 impl Work<'_> {
     /// Makes the files available to the server, and returns them for use in statements.
@@ -42,6 +45,14 @@ impl Work<'_> {
                 };
                 let spelled = self.spelled(target, &stage).await;
                 self.staged(&target.url, files_of(target, spelled, &stage)).await
+            }
+            (Sources::Stage(stage, target), _) => {
+                if self.load.connection.is_some() {
+                    return Err(Error::invalid("--connection does not apply to a stage, which has its own"));
+                }
+                let url = self.stage_url(stage).await?;
+                let spelled = self.spelled(target, stage).await;
+                self.staged(&url, files_of(target, spelled, stage)).await
             }
             (Sources::Local(local), _) => {
                 if !self.sends.load(Ordering::Relaxed)
@@ -70,6 +81,17 @@ impl Work<'_> {
         }
     }
 
+    /// The kind of store decides which file names are temporary. An internal stage has no such files, like a bucket.
+    async fn stage_url(&self, stage: &str) -> Result<String> {
+        let mut url = None;
+        if stage != "~" {
+            let batches =
+                self.client.query(&format!("DESC STAGE {stage}")).await.map_err(Error::without_position)?;
+            url = rows_of(&batches)?.concat().into_iter().nth(URL_COLUMN);
+        }
+        Ok(url.filter(|url| url.contains("://")).unwrap_or_else(|| "s3://".to_owned()))
+    }
+
     /// Whether the names of the files are examined. This takes a listing, which an ordinary load does not need.
     pub(super) fn filters(&self, files: &Files) -> bool {
         matches!(files.choice, Choice::Named(_))
@@ -90,7 +112,7 @@ impl Work<'_> {
     /// Returns the argument's path if it was parsed as a glob but a file has exactly that name.
     async fn spelled(&self, target: &StageFiles, stage: &str) -> Option<String> {
         let path = target.spelled.clone()?;
-        let file = Some(v1::StagePath { stage: stage.to_owned(), path: path.clone() });
+        let file = Some(stage_path(stage, &path));
         let request = v1::DescribeStageFileRequest { file, with_sha256: false };
         self.client.stages().describe_stage_file(request).await.is_ok().then_some(path)
     }
@@ -213,7 +235,7 @@ pub(super) fn nothing_found(choice: &Choice, shown: &str) -> Error {
         }
         Choice::Named(_) => {
             let error = Error::not_found(format!("no file named '{shown}' was found, or it is empty"));
-            match shown.contains("://") {
+            match shown.contains("://") || shown.starts_with('@') {
                 true => error.hint(format!("to load a directory, end the URL with a slash: '{shown}/'")),
                 false => error.hint("check the path; a relative path starts at the current directory"),
             }

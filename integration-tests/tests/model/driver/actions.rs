@@ -1,5 +1,6 @@
 //! Carries out one operation.
 
+use stevedore::client::Client;
 use stevedore::load::{self, Header, Load};
 use stevedore::shell;
 use stevedore_integration_tests::site::{STAGE, connection};
@@ -51,7 +52,13 @@ impl Driver {
                 site.list_and_load().await;
             }
             Op::Load(Route::Task, options) => self.run_task(options).await?,
-            Op::Load(Route::Upload, options) => self.upload(options).await?,
+            Op::RolledBackLoad(route, options) => {
+                drop(self.load_in_transaction(*route, options, "ROLLBACK").await)
+            }
+            Op::Load(route, options) if options.contains(&Opt::InTransaction) => {
+                self.load_in_transaction(*route, options, "COMMIT").await?;
+            }
+            Op::Load(Route::Upload, options) => self.upload(options, None).await?,
             Op::ChangeEndpoint { alias } => {
                 let endpoint = site.s3.add_endpoint().await;
                 let mut sql = format!(
@@ -109,9 +116,24 @@ impl Driver {
         if run["state"] == "SUCCEEDED" { Ok(()) } else { Err(run["exception_text"].clone()) }
     }
 
-    async fn upload(&self, options: &Options) -> Result<(), String> {
+    async fn load_in_transaction(&self, route: Route, options: &Options, end: &str) -> Result<(), String> {
+        let session = Client::connect(&self.site.url()).await.unwrap();
+        let run = async |sql: &str| session.query(sql).await.map(drop).map_err(|error| error.to_string());
+        run("BEGIN").await.unwrap();
+        let loaded = if route == Route::Upload {
+            let open = self.site.run("SELECT id FROM system.transactions WHERE phase = 'open'").await;
+            Box::pin(self.upload(options, Some(open[0]["id"].clone()))).await
+        } else {
+            run(&statements::copy(options)).await
+        };
+        run(if loaded.is_ok() { end } else { "ROLLBACK" }).await.unwrap();
+        loaded
+    }
+
+    async fn upload(&self, options: &Options, transaction: Option<String>) -> Result<(), String> {
         let sources = vec![self.site.directory().join(LOCAL).display().to_string()];
-        let mut load = Load { sources, table: "t".to_owned(), header: Header::Yes, ..Load::default() };
+        let mut load =
+            Load { sources, table: "t".to_owned(), header: Header::Yes, transaction, ..Load::default() };
         if self.has_noise {
             load.header = Header::Auto;
             load.format_options = Some("TYPE = NDJSON SKIP_NULL_RECORDS = TRUE".to_owned());
@@ -124,6 +146,7 @@ impl Driver {
                 Opt::Replace => load.on_change = Some(OnChange::Replace),
                 Opt::Append => load.on_change = Some(OnChange::Append),
                 Opt::FailChanged => load.on_change = Some(OnChange::Error),
+                Opt::InTransaction => {}
                 _ => unreachable!("an upload has no option {option:?}"),
             }
         }

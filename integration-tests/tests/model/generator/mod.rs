@@ -76,7 +76,14 @@ pub fn script(seed: u64) -> Script {
     if merges_on_read.is_some() {
         generator.writers.extend([CHANGE, CHANGE, CONSUME]);
     }
-    Script(setting.into_iter().chain(merges_on_read).chain(generator.history()).collect())
+    Script(
+        setting
+            .into_iter()
+            .chain(merges_on_read)
+            .chain(generator.history())
+            .flat_map(|op| generator.with_transactions(op))
+            .collect(),
+    )
 }
 
 impl Generator {
@@ -105,6 +112,20 @@ impl Generator {
         // Whatever still waits must be loadable.
         ops.extend([Op::Resume, Op::Retry, Op::Load(Route::Copy, vec![Opt::Continue]), Op::Consume]);
         ops
+    }
+
+    /// Precedes some undisturbed loads with one that is rolled back, and runs some in a transaction.
+    fn with_transactions(&mut self, op: Op) -> Vec<Op> {
+        let Op::Load(route @ (Route::Copy | Route::Upload), mut options) = op.clone() else {
+            return vec![op];
+        };
+        let mut allowed = options.clone();
+        allowed.retain(|option| !matches!(option, Opt::Replace | Opt::Rejects));
+        if allowed == options && self.chance(0.4) {
+            options.push(Opt::InTransaction);
+        }
+        let rolled_back = self.chance(0.3).then_some(Op::RolledBackLoad(route, allowed));
+        rolled_back.into_iter().chain([Op::Load(route, options)]).collect()
     }
 
     fn round(&mut self) -> Vec<Op> {
