@@ -14,10 +14,15 @@ fail() {
     exit 1
 }
 
+case "$(uname -s)" in
+Darwin) system=macos checksum="shasum -a 256" ;;
+*) system=linux checksum=sha256sum ;;
+esac
+
 cd "$from"
-name="$(sed -n "s/^[0-9a-f]*  \(stevedore-.*-$(uname -m)-linux\.tar\.gz\)$/\1/p" SHA256SUMS)"
-[ -n "$name" ] || fail "$from/SHA256SUMS names no archive for this machine ($(uname -m), Linux)"
-grep -F "  $name" SHA256SUMS | sha256sum --check --status ||
+name="$(sed -n "s/^[0-9a-f]*  \(stevedore-.*-$(uname -m)-$system\.tar\.gz\)$/\1/p" SHA256SUMS)"
+[ -n "$name" ] || fail "$from/SHA256SUMS names no archive for this machine ($(uname -m), $(uname -s))"
+grep -F "  $name" SHA256SUMS | $checksum --check --status ||
     fail "$from/$name is missing or damaged: download it and SHA256SUMS again"
 
 new="$into/.stevedore-$$"

@@ -11,7 +11,11 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 def platform(program: Path) -> str:
-    """Returns the wheel's platform tag, based on the newest glibc version that the binary requires."""
+    """Returns the wheel's platform tag. On Linux, it names the newest glibc version that the binary requires."""
+    system = os.uname()
+    if system.sysname == "Darwin":
+        # The oldest version that Rust supports on Apple silicon.
+        return f"macosx_11_0_{system.machine}"
     asked = re.findall(rb"\0GLIBC_(\d+)\.(\d+)(?=[\0.])", program.read_bytes())
     major, minor = max((int(major), int(minor)) for major, minor in asked)
     return f"manylinux_{major}_{minor}_{sysconfig.get_platform().rpartition('-')[2]}"

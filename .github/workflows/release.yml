@@ -16,35 +16,28 @@ jobs:
     uses: ./.github/workflows/ci.yml
 
   build:
-    # The oldest C library that the packages support.
-    runs-on: ubuntu-22.04
+    strategy:
+      matrix:
+        # Ubuntu 22.04 has the oldest C library that the packages support.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - name: Check that the tag is the version, and take its notes from the changelog
-        run: |
-          version="${GITHUB_REF_NAME#v}"
-          grep -Fx "version = \"$version\"" Cargo.toml
-          grep -Fx "version: $version" deploy/helm/stevedore/Chart.yaml
-          grep -Fx "appVersion: $version" deploy/helm/stevedore/Chart.yaml
-          awk -v version="$version" '/^## / { inside = $2 == version && !/unreleased/; next } inside' CHANGELOG.md >notes.md
-          test -s notes.md
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - uses: azure/setup-helm@v4
       - run: deploy/release
       - run: target/release/stevedore quickstart --data-dir "$RUNNER_TEMP/quickstart"
-      - run: helm package deploy/helm/stevedore --destination target/dist
+      # The publish job makes these for all platforms.
+      - run: rm target/dist/SHA256SUMS target/dist/install.sh
       - uses: actions/upload-artifact@v4
         with:
-          name: packages
-          path: |
-            notes.md
-            target/dist
+          name: packages-${{ matrix.runner }}
+          path: target/dist
 
   publish:
     needs: [ci, build]
@@ -62,8 +55,23 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v4
         with:
-          name: packages
+          pattern: packages-*
+          merge-multiple: true
+          path: target/dist
+      - name: Check that the tag is the version, and take its notes from the changelog
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          grep -Fx "version = \"$version\"" Cargo.toml
+          grep -Fx "version: $version" deploy/helm/stevedore/Chart.yaml
+          grep -Fx "appVersion: $version" deploy/helm/stevedore/Chart.yaml
+          awk -v version="$version" '/^## / { inside = $2 == version && !/unreleased/; next } inside' CHANGELOG.md >notes.md
+          test -s notes.md
       - uses: azure/setup-helm@v4
+      - uses: docker/setup-qemu-action@v3
+      - run: helm package deploy/helm/stevedore --destination target/dist
+      - name: Checksums
+        working-directory: target/dist
+        run: cp ../../deploy/install.sh . && sha256sum stevedore* install.sh >SHA256SUMS
       - name: Sign in to the registry
         env:
           REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
@@ -72,22 +80,28 @@ jobs:
           host="${REGISTRY:?set the repository variable REGISTRY}" && host="${host%%/*}"
           docker login "$host" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
           helm registry login "$host" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
-      - name: Image, from the binary in the archive
+      - name: Image for both architectures, from the binaries in the archives
         run: |
           image="$REGISTRY/stevedore:${GITHUB_REF_NAME#v}"
-          mkdir context
-          tar -xzf target/dist/stevedore-*-linux.tar.gz -C context --strip-components 1
-          docker build --tag "$image" --file deploy/docker/Dockerfile --build-arg PROGRAM=stevedore context
-          docker run --rm "$image" --version
-          docker push "$image"
+          for pair in amd64:x86_64 arm64:aarch64; do
+            arch="${pair%:*}"
+            mkdir "context-$arch"
+            tar -xzf target/dist/stevedore-*-"${pair#*:}"-linux.tar.gz -C "context-$arch" --strip-components 1
+            docker build --platform "linux/$arch" --tag "$image-$arch" --file deploy/docker/Dockerfile \
+              --build-arg PROGRAM=stevedore "context-$arch"
+            docker run --rm --platform "linux/$arch" "$image-$arch" --version
+          done
+          docker push "$image-amd64"
+          docker push "$image-arm64"
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
       - name: Chart
         run: helm push target/dist/stevedore-*.tgz "oci://$REGISTRY/charts"
       - run: mkdir wheels && cp target/dist/*.whl wheels
-      - name: Wheel
+      - name: Wheels
         uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: wheels
-      - name: Archive, Debian package and checksums
+      - name: Archives, Debian packages and checksums
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md target/dist/*
