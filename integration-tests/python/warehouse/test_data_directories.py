@@ -3,6 +3,8 @@
 import os
 import subprocess
 
+import pytest
+
 from stevedore_server import Server, binary, run
 from support.databend_clients import wait_until
 
@@ -13,15 +15,24 @@ def stevedore(*arguments, **environment):
     )
 
 
-def test_a_takeover_is_reported_and_can_be_undone(tmp_path):
-    def sql(directory, statement):
-        return stevedore("sql", "--data-dir", tmp_path / directory, "--warehouse", tmp_path / "tables", "-e", statement)
+def test_a_takeover_of_tables_must_be_requested_and_can_be_undone(tmp_path):
+    def sql(directory, statement, *flags):
+        place = ["--data-dir", tmp_path / directory, "--warehouse", tmp_path / "tables"]
+        return stevedore("sql", *place, *flags, "-e", statement)
 
     marker = tmp_path / "tables/_stevedore/cluster.json"
-    with Server(tmp_path / "first", [], arguments=["--warehouse", tmp_path / "tables"]) as server:
-        server.sql_shell("-e", "CREATE TABLE t AS SELECT 4711 AS a").check_returncode()
+    with Server(tmp_path / "unused", [], arguments=["--warehouse", tmp_path / "tables"]):
         wait_until(marker.exists)
-    message = sql("second", "SELECT 1").stderr
+    sql("first", "CREATE TABLE t AS SELECT 4711 AS a")
+    owner = marker.read_text()
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        sql("second", "SELECT 1")
+    assert "--take-over-warehouse" in refused.value.stderr
+    second = Server(tmp_path / "second", arguments=["--warehouse", tmp_path / "tables"])
+    with pytest.raises(RuntimeError, match="--take-over-warehouse"), second:
+        pass
+    assert marker.read_text() == owner and not any((tmp_path / "second").iterdir())
+    message = sql("second", "SELECT 1", "--take-over-warehouse").stderr
     assert "takes over" in message and str(marker) in message
     marker.unlink(missing_ok=True)
     result = sql("first", "SELECT a FROM t")

@@ -2,6 +2,7 @@ use super::*;
 use crate::catalog::Table;
 use crate::catalog::external::ExternalCommand;
 use crate::catalog::imports::{self, ImportCommand};
+use crate::catalog::vacuum::{self, VacuumCommand};
 use crate::changes::FieldIds;
 use crate::result::TableCommitOutcome;
 
@@ -52,6 +53,41 @@ fn tables_never_share_a_directory() {
     world.refused(commit(&[table_in("ccc", "db/a")], &[]));
     world.ok(register(table_in("ccc", "db/a")));
     world.refused(undrop());
+}
+
+#[test]
+fn a_vacuum_excludes_undrop_and_registration_in_either_order() {
+    let mut world = World::new();
+    let drop =
+        |name: &str| Command::DropTable { database: "default".into(), name: name.into(), if_exists: false };
+    let begin =
+        |table, directory: &str| Command::Vacuum(VacuumCommand::Begin { table, directory: directory.into() });
+    let import = |name: &str| {
+        Command::Imports(ImportCommand::Register {
+            table: table_in(name, name),
+            paths: vec!["db/a/x".into()],
+        })
+    };
+    let register = || Command::External(ExternalCommand::Register(table_in("ccc", "db/a")));
+    world.ok(commit(&[table_in("a", "db/a")], &[]));
+    let table = named(&world, "a").unwrap().id;
+    world.refused(begin(table, "db/a/"));
+    world.ok(import("bb"));
+    let importer = named(&world, "bb").unwrap().id;
+    for name in ["a", "bb"] {
+        world.ok(drop(name));
+        world.refused(begin(table, "db/a/"));
+    }
+    world.ok(begin(importer, "bb/"));
+    world.ok(begin(table, "db/a/"));
+    world.refused(Command::UndropTable { database: "default".into(), name: "a".into() });
+    world.refused(import("ccc"));
+    world.refused(register());
+    assert_eq!(vacuum::candidates(&world.state).unwrap().len(), 2);
+    world.ok(Command::Vacuum(VacuumCommand::Finish { table }));
+    assert_eq!(vacuum::candidates(&world.state).unwrap().len(), 1);
+    world.ok(register());
+    world.refused(begin(table, "db/a/"));
 }
 
 #[test]
