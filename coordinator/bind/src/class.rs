@@ -8,11 +8,11 @@ use stevedore_parser::ast::{
 
 use crate::columns::pipes::{FILES_ADOPTED, FILES_QUEUED, PIPES};
 use crate::columns::statements::{
-    CATALOGS, CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT,
-    INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REFRESH, REMOVED, REPLACE, REVERT,
-    ROLES, SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE, SHOW_CREATE_TASK,
-    SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VACUUMED, VARIABLES, VERIFY, VERIFY_KEYED, VIEWS,
-    WAREHOUSES, grant_columns, mutation_columns, unload_columns,
+    CATALOGS, CONNECTIONS, COPY_INTO, CREATE_OR_ALTER, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS,
+    FILES, INSERT, INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REFRESH, REMOVED,
+    REPLACE, REVERT, ROLES, SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE,
+    SHOW_CREATE_TASK, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VACUUMED, VARIABLES, VERIFY,
+    VERIFY_KEYED, VIEWS, WAREHOUSES, grant_columns, mutation_columns, show_create_columns, unload_columns,
 };
 use crate::results::Columns;
 
@@ -175,6 +175,9 @@ impl<'a> Class<'a> {
             Statement::ShowViews { .. } => listing(VIEWS),
             Statement::DescTable { .. } => listing(DESC_TABLE),
             Statement::ShowColumns { .. } => listing(SHOW_COLUMNS),
+            Statement::CreateOrAlter { is_dry_run: true, .. } => listing(CREATE_OR_ALTER),
+            Statement::CreateOrAlter { .. } => command(ResultKind::RowsAndChanges(CREATE_OR_ALTER)),
+            Statement::ShowCreate { kind, .. } => listing(show_create_columns(*kind)),
             Statement::ShowCreateTable { .. } => listing(SHOW_CREATE),
             Statement::ShowCreateStage { .. } => listing(SHOW_CREATE_STAGE),
             Statement::ShowCreateTask { .. } => listing(SHOW_CREATE_TASK),

@@ -366,6 +366,7 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     matches!(
         command,
         Command::Stream(_)
+            | Command::Redefine(_)
             | Command::Keyed(
                 KeyedCommand::Create { .. } | KeyedCommand::SetOptions { .. } | KeyedCommand::Detach { .. }
             )

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use stevedore_parser::ast::Statement;
+use stevedore_parser::ast::{ObjectKind, ObjectRef, Statement};
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::TaskCommand;
@@ -10,10 +10,10 @@ use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
 use crate::execution::{Execution, SessionChange};
-use crate::listing::definitions::{show_create_stage, show_create_task};
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::TableEdit;
+use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;
 use crate::statements::vacuum;
 
@@ -75,6 +75,15 @@ impl Engine {
                 Ok(Execution::changing(SessionChange::Variables(unset)))
             }
             Statement::ShowVariables { like } => self.listings.show_variables(handle, like.as_deref()).await,
+
+            // Objects of any kind.
+            Statement::CreateOrAlter { create, is_dry_run } => {
+                let statement = CreateOrAlter::new(self, handle, &create, is_dry_run)?;
+                on_heap(|| statement.run()).await
+            }
+            Statement::ShowCreate { kind, name } => {
+                on_heap(|| self.listings.show_create(handle, kind, name)).await
+            }
 
             // Databases and tables.
             Statement::CreateDatabase { name, mode } => self.create_database(handle, name, mode).await,
@@ -156,7 +165,9 @@ impl Engine {
             }
 
             // Streams.
-            Statement::CreateStream(create) => self.create_stream(handle, &create).await,
+            Statement::CreateStream(create) => {
+                self.proposer.command(handle, self.bind_stream(handle, &create).await?).await
+            }
             Statement::DropStream { stream, if_exists } => self.drop_stream(handle, &stream, if_exists).await,
             Statement::ConsumeStream { stream } => self.consume_stream(handle, &stream).await,
             Statement::ShowStreams { database, like } => {
@@ -166,7 +177,7 @@ impl Engine {
 
             // File locations and their contents.
             Statement::CreateConnection { name, mode, options } => {
-                self.create_connection(handle, name, mode, options).await
+                self.proposer.command(handle, self.bind_connection(name, mode, options)?).await
             }
             Statement::AlterConnection(alter) => self.alter_connection(handle, alter).await,
             Statement::DropConnection { name, if_exists } => {
@@ -176,11 +187,15 @@ impl Engine {
                 self.listings.show_connections(handle, like.as_deref()).await
             }
             Statement::DescConnection { name } => self.listings.desc_connection(&name).await,
-            Statement::CreateStage(create) => self.create_stage(handle, &create).await,
+            Statement::CreateStage(create) => {
+                self.proposer.command(handle, self.bind_stage(handle, &create).await?).await
+            }
             Statement::AlterStage(alter) => self.alter_stage(handle, &alter).await,
             Statement::DropStage { name, if_exists } => self.drop_stage(handle, name, if_exists).await,
             Statement::ShowStages { like } => self.listings.show_stages(handle, like.as_deref()).await,
-            Statement::ShowCreateStage { name } => show_create_stage(&*self.replica.read().await?, &name),
+            Statement::ShowCreateStage { name } => {
+                self.listings.show_create(handle, ObjectKind::Stage, ObjectRef { database: None, name }).await
+            }
             Statement::DescStage { name } => self.listings.desc_stage(handle, &name).await,
             Statement::CreateFileFormat { name, mode, format } => {
                 self.create_file_format(handle, name, mode, *format).await
@@ -216,19 +231,21 @@ impl Engine {
                     .await
             }
             Statement::ShowTasks { like } => self.listings.show_tasks(handle, like.as_deref()).await,
-            Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
+            Statement::ShowCreateTask { name } => {
+                self.listings.show_create(handle, ObjectKind::Task, ObjectRef { database: None, name }).await
+            }
             Statement::DescTask { name } => self.listings.desc_task(&name).await,
             Statement::AdoptFiles(adopt) => on_heap(|| self.adopt_files(handle, &adopt)).await,
             Statement::Pipe(statement) => on_heap(|| self.run_pipe_statement(handle, statement)).await,
             Statement::CreateNotification { options, mode } => {
-                self.create_notification(handle, &options, &[], mode).await
+                self.proposer.command(handle, self.bind_webhook(handle, &options, &[], mode).await?).await
             }
             Statement::AlterNotification { options, if_exists } => {
                 self.alter_notification(handle, &options, &[], if_exists).await
             }
             Statement::ConfigureWebhook(webhook) => self.configure_webhook(handle, &webhook).await,
             Statement::CreateEventSource { options, mode } => {
-                self.create_event_source(handle, &options, mode).await
+                self.proposer.command(handle, self.bind_event_source(&options, mode).await?).await
             }
             Statement::AlterEventSource { options, if_exists } => {
                 self.alter_event_source(handle, &options, if_exists).await

@@ -39,6 +39,7 @@ use futures::future::BoxFuture;
 pub use stevedore_bind::results;
 use stevedore_bind::{audited, class, columns, execution, external, formats, names, rows, session};
 use stevedore_cluster::security::audit::Entry;
+use stevedore_definitions::warnings;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
@@ -131,6 +132,7 @@ impl Engine {
     /// Notes for the client about a statement that is allowed to run.
     #[doc(hidden)]
     pub async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Result<Vec<String>> {
+        let statement = statement.without_or_alter();
         let tuned = match statement {
             Statement::Set { settings, .. } => tuning::note(settings.iter().map(|(name, _)| name)),
             Statement::Unset { names, .. } => tuning::note(names),
@@ -231,9 +233,17 @@ impl Engine {
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
+        let mut notes = Vec::new();
+        if warnings::can_arise(&statement) {
+            notes = warnings::of(&*self.access.seen(&handle.who).await?, &statement, &handle.database)?;
+        }
         // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
+        if result.is_ok() && !notes.is_empty() {
+            notes.extend(self.workers.take_notes(handle.id, &handle.user));
+            self.workers.put_notes(handle.id, &handle.user, notes);
+        }
         tracing::info!(
             sql = %stevedore_parser::mask_for_record(&handle.sql),
             user = handle.user,

@@ -17,6 +17,7 @@ use crate::core::Engine;
 use crate::execution::Execution;
 use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
+use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;
 use crate::statements::vacuum;
 
@@ -82,6 +83,9 @@ impl Engine {
         let expired =
             || Error::not_found(format!("statement {} has run, but its rows have expired", handle.id));
         match (statement, first) {
+            (Statement::CreateOrAlter { create, .. }, first) => {
+                CreateOrAlter::new(self, handle, create, false)?.repeat(first).await
+            }
             (Statement::Remove(_), _) => self.repeated_remove(handle).await?.ok_or_else(expired),
             (Statement::OptimizeTable { .. } | Statement::RewriteTable { .. }, _) => {
                 self.repeated_optimize(handle).await?.ok_or_else(expired)

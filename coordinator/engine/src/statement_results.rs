@@ -48,7 +48,7 @@ impl Proposer {
     }
 
     /// Authorization has brought the local state up to date.
-    fn on_behalf_of(&self, handle: &StatementHandle, mut command: Command) -> Result<Command> {
+    pub(crate) fn on_behalf_of(&self, handle: &StatementHandle, mut command: Command) -> Result<Command> {
         let rights = Rights::of(self.replica.local(), &handle.who)?;
         let changes = sponsors::changes(&rights, &command)?;
         dependents::check_visible(&rights, &command, &changes)?;

@@ -13,10 +13,11 @@ use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
 use stevedore_state::jobs::{self, JobKind};
+use stevedore_state::redefine::TableAttributes;
 use stevedore_state::statements::StatementKey;
 use stevedore_tables::catalog::{Effects, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
-use stevedore_tables::committer::PendingCommit;
+use stevedore_tables::committer::{Committer, PendingCommit};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
 use stevedore_types::ids::StreamId;
@@ -47,12 +48,47 @@ fn request(target: v1::TableTarget) -> v1::QuerySpec {
     v1::QuerySpec { check: Some(check), ..Default::default() }
 }
 
+/// A change of a table that may add constraints.
+#[async_trait]
+pub trait CheckedChange: Sync {
+    /// Whether the table's rows must be checked.
+    fn adds_checks(&self) -> bool;
+
+    /// `None` if there is nothing to change.
+    async fn plan(
+        &self,
+        committer: &Committer,
+        table: &Table,
+        base: &TableMetadata,
+    ) -> Result<Option<PendingCommit>>;
+
+    fn attributes(&self, _table: &Table) -> Option<Box<TableAttributes>> {
+        None
+    }
+}
+
+#[async_trait]
+impl CheckedChange for ConstraintChange {
+    fn adds_checks(&self) -> bool {
+        self.adds()
+    }
+
+    async fn plan(
+        &self,
+        committer: &Committer,
+        table: &Table,
+        base: &TableMetadata,
+    ) -> Result<Option<PendingCommit>> {
+        committer.plan_constraints(base, &table.name, self, table.last_field_id).await
+    }
+}
+
 pub struct AlterConstraints<'a> {
     pub context: &'a Context,
     pub statement: StatementKey,
     /// The table as the statement found it.
     pub table: &'a Table,
-    pub change: &'a ConstraintChange,
+    pub change: &'a dyn CheckedChange,
     pub worker: &'a dyn RunOnWorker,
 }
 
@@ -62,7 +98,7 @@ impl AlterConstraints<'_> {
             return self.run_external(table).await;
         }
         let mut commit = OwnCommit { alter: self, checked: None };
-        if self.change.adds() && commit.plan_current().await?.is_some() {
+        if self.change.adds_checks() && commit.plan_current().await?.is_some() {
             self.wait_for_writers().await?;
             commit.plan_current().await?;
         }
@@ -71,9 +107,19 @@ impl AlterConstraints<'_> {
         finished.or_conflict(&self.table.name).map(drop)
     }
 
+    /// Makes the checks of [`Self::run`], and commits nothing.
+    pub async fn dry_run(&self, external: Option<&ExternalTable>) -> Result<()> {
+        let Some(table) = external else {
+            return OwnCommit { alter: self, checked: None }.plan_current().await.map(drop);
+        };
+        table.check_writable()?;
+        let committer = table.committer(&self.context.stores, &self.context.committer).await?;
+        self.plan_external(&committer, table).await.map(drop)
+    }
+
     async fn run_external(&self, table: &ExternalTable) -> Result<()> {
         table.check_writable()?;
-        if self.change.adds() {
+        if self.change.adds_checks() {
             self.wait_for_writers().await?;
         }
         let mut locks = CommitRunner::new(self.context, Locking::Table(self.table.id));
@@ -93,17 +139,30 @@ impl AlterConstraints<'_> {
     async fn try_external(&self, table: ExternalTable) -> Result<bool> {
         let (context, base) = (self.context, table.metadata());
         let committer = table.committer(&context.stores, &context.committer).await?;
-        let Some(mut pending) = committer.plan_constraints(base, &self.table.name, self.change, 0).await?
-        else {
+        let Some(mut pending) = self.plan_external(&committer, &table).await? else {
             return Ok(true);
         };
-        if self.change.adds() {
-            let (name, metadata) = (table.name.clone(), table.metadata_for_scan(None).await?);
-            let rows = RelationTarget::ExternalTable { name, uuid: base.uuid(), metadata, snapshot_id: None };
-            self.check_rows(base, &pending, rows).await?;
+        if self.change.adds_checks() {
             pending = committer.with_fence(base, pending, context.replica.now_ms()).await?;
         }
         Ok(table.alter(pending).await?.is_ok())
+    }
+
+    /// Plans the change on this version, and checks its rows.
+    async fn plan_external(
+        &self,
+        committer: &Committer,
+        table: &ExternalTable,
+    ) -> Result<Option<PendingCommit>> {
+        // Loads reserve no field ids there.
+        let (base, record) = (table.metadata(), Table { last_field_id: 0, ..self.table.clone() });
+        let Some(pending) = self.change.plan(committer, &record, base).await? else { return Ok(None) };
+        if self.change.adds_checks() {
+            let (name, metadata) = (table.name.clone(), table.metadata_for_scan(None).await?);
+            let rows = RelationTarget::ExternalTable { name, uuid: base.uuid(), metadata, snapshot_id: None };
+            self.check_rows(base, &pending, rows).await?;
+        }
+        Ok(Some(pending))
     }
 
     /// Lets running statements finish, which a new constraint would fail. An open transaction could take arbitrarily long.
@@ -172,10 +231,9 @@ impl OwnCommit<'_> {
         let current = current.unwrap_or_else(|| table.clone());
         let location = current.metadata_location.clone();
         let base = TableVersion { metadata: context.committer.load(&location).await?, location };
-        let planned =
-            context.committer.plan_constraints(&base.metadata, &table.name, change, current.last_field_id);
+        let planned = change.plan(&context.committer, &current, &base.metadata);
         let Some(pending) = planned.await? else { return Ok(None) };
-        if let Some(rows) = self.unchecked_rows(&base).filter(|_| change.adds()) {
+        if let Some(rows) = self.unchecked_rows(&base).filter(|_| change.adds_checks()) {
             self.alter.check_rows(&base.metadata, &pending, rows).await?;
             self.checked = Some(base.metadata.clone());
         }
@@ -220,14 +278,16 @@ impl OwnCommit<'_> {
 impl Operation for OwnCommit<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         let Some((current, changes)) = self.plan_current().await? else { return Ok(None) };
+        let adds_columns = changes.pending.iter().any(|pending| pending.adds_fields(&changes.base.metadata));
         attempt.tables.push(changes);
         let AlterConstraints { statement, table, change, .. } = self.alter;
         Ok(Some(Effects::Statement {
             statement: statement.clone(),
             attempt: attempt.number,
+            attributes: change.attributes(&current),
             table: Table { uuid: table.uuid, epoch: table.epoch, ..current },
             kind: TableChangeKind::Alter { comment: None },
-            adds_columns: matches!(change, ConstraintChange::AddColumn { .. }),
+            adds_columns,
         }))
     }
 }

@@ -143,6 +143,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::EventSource(command) => event_sources::run(writes, command),
         Command::Vacuum(command) => catalog::vacuum::run(writes, command),
         Command::Imports(command) => catalog::imports::run(writes, command),
+        Command::Redefine(redefinition) => crate::redefine::run(writes, redefinition),
         Command::View(command) => catalog::views::run(writes, command),
         Command::External(command) => catalog::external::run(writes, command),
         Command::Catalog(command) => external_catalogs::run(writes, command),

@@ -421,6 +421,8 @@ pub enum Command {
     Keyed(KeyedCommand),
     View(ViewCommand),
     #[doc(hidden)]
+    Redefine(crate::redefine::Redefinition),
+    #[doc(hidden)]
     Imports(ImportCommand),
     #[doc(hidden)]
     Vacuum(VacuumCommand),
@@ -546,6 +548,7 @@ impl Command {
             Self::Imports(ImportCommand::Record { .. }) => "record_imports",
             Self::Vacuum(_) => "vacuum_table",
             Self::View(command) => command.change.name(),
+            Self::Redefine(_) => "redefine",
             Self::External(command) => command.name(),
             Self::Catalog(command) => command.name(),
             Self::Stream(command) => command.name(),

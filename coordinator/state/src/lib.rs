@@ -31,6 +31,8 @@ pub mod members;
 pub mod memory;
 pub mod overlay;
 pub mod pipes;
+#[doc(hidden)]
+pub mod redefine;
 pub mod restore;
 pub mod result;
 pub mod sealing;

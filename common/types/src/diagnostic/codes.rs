@@ -42,6 +42,7 @@ impl Code {
     pub const EXISTING_TABLE: Self = Self::new("existing_table");
     pub const MISSING_OBJECT: Self = Self::new("missing_object");
     pub const EXISTING_OBJECT: Self = Self::new("existing_object");
+    pub const UNSAFE_CHANGE: Self = Self::new("unsafe_change");
     pub const CONSTRAINT_ADDED: Self = Self::new("constraint_added");
     pub const STORE_FAILURE: Self = Self::new("store_failure");
     pub const UPLOAD_FAILURE: Self = Self::new("upload_failure");
@@ -100,6 +101,11 @@ impl Code {
     pub const WHOLE_RECORDS: Self = Self::new("whole_records");
     pub const EPOCH_UNIT: Self = Self::new("epoch_unit");
     pub const EMPTY_EXPANSION: Self = Self::new("empty_expansion");
+
+    // Notes of CREATE OR REPLACE and DROP.
+    pub const DISCARDED_STATE: Self = Self::new("discarded_state");
+    pub const OTHER_DATABASE: Self = Self::new("other_database");
+    pub const OBJECT_IN_USE: Self = Self::new("object_in_use");
 
     // Notes of format detection.
     pub const HEADER_GUESS: Self = Self::new("header_guess");

@@ -1,6 +1,6 @@
 //! The result columns of statements.
 
-use stevedore_parser::ast::{Change, GrantsFilter, MergeAction, Mutation, Unload};
+use stevedore_parser::ast::{Change, GrantsFilter, MergeAction, Mutation, ObjectKind, Unload};
 
 use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::results::Columns;
@@ -36,6 +36,26 @@ pub const CATALOGS: Columns = &[("Catalogs", Text)];
 pub const SHOW_CREATE_CATALOG: Columns = &[("Catalog", Text), ("Type", Text), ("Option", Text)];
 pub const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
 pub const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
+pub const CREATE_OR_ALTER: Columns = &[("kind", Text), ("name", Text), ("action", Text), ("changes", Text)];
+
+pub fn show_create_columns(kind: ObjectKind) -> Columns {
+    match kind {
+        ObjectKind::Table | ObjectKind::View => SHOW_CREATE,
+        ObjectKind::Stage => SHOW_CREATE_STAGE,
+        ObjectKind::Task => SHOW_CREATE_TASK,
+        ObjectKind::Pipe => &[("Pipe", Text), ("Create Pipe", Text), ("Database", Text)],
+        ObjectKind::Catalog => &[("Catalog", Text), ("Create Catalog", Text)],
+        ObjectKind::Connection => &[("Connection", Text), ("Create Connection", Text)],
+        ObjectKind::Database => &[("Database", Text), ("Create Database", Text)],
+        ObjectKind::FileFormat => &[("File Format", Text), ("Create File Format", Text)],
+        ObjectKind::Integration => &[("Integration", Text), ("Create Integration", Text)],
+        ObjectKind::Role => &[("Role", Text), ("Create Role", Text)],
+        ObjectKind::Stream => &[("Stream", Text), ("Create Stream", Text)],
+        ObjectKind::Token => &[("Token", Text), ("Create Token", Text)],
+        ObjectKind::User => &[("User", Text), ("Create User", Text)],
+    }
+}
+
 /// The columns of SHOW CONNECTIONS.
 pub const CONNECTIONS: Columns = &[("name", Text), ("storage_type", Text), ("storage_params", Text)];
 /// The columns of SHOW FILE FORMATS.

@@ -62,6 +62,7 @@ const EXAMPLES: &[&str] = &[
     "USE e",
     "CREATE TABLE n (a INT)",
     "CREATE OR REPLACE TABLE t (a INT)",
+    "CREATE OR ALTER TABLE t (a INT)",
     "CREATE TABLE n AS SELECT * FROM t",
     "CREATE OR REPLACE TABLE t AS SELECT 1",
     "DROP TABLE t",
@@ -109,6 +110,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER STAGE s SET CONNECTION = (CONNECTION_NAME = 'k')",
     "DESC STAGE s",
     "SHOW CREATE STAGE s",
+    "CREATE OR ALTER STAGE s",
     "DROP STAGE s",
     "LIST @s",
     "GET @s fs:///tmp/",
@@ -127,6 +129,7 @@ const EXAMPLES: &[&str] = &[
     "SHOW CREATE TASK j",
     "DROP TASK j",
     "CREATE PIPE n AS COPY INTO t FROM @s",
+    "SHOW CREATE PIPE p",
     "CREATE OR REPLACE PIPE p AS COPY INTO t FROM @s",
     "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE",
     "ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE MAX_DELAY = 0",
@@ -305,6 +308,8 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterEventSource { .. } => 99,
         Statement::Pipe(_) | Statement::AdoptFiles(_) => 100,
         Statement::Keyed(_) => 101,
+        Statement::CreateOrAlter { .. } => 102,
+        Statement::ShowCreate { .. } => 103,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -581,7 +586,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 102, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 104, "a statement with a new number has no example");
 }
 
 #[test]
@@ -629,6 +634,10 @@ fn errors_do_not_reveal_whether_objects_exist() {
         ("EXECUTE TASK {}", "j"),
         ("DROP TASK {}", "j"),
         ("DESC PIPE {}", "p"),
+        ("SHOW CREATE PIPE {}", "p"),
+        ("SHOW CREATE STREAM {}", "c"),
+        ("SHOW CREATE CONNECTION {}", "k"),
+        ("SHOW CREATE DATABASE {}", "e"),
         ("ALTER PIPE {} REFRESH", "p"),
         ("SELECT SYSTEM$PIPE_STATUS('{}')", "p"),
         ("GRANT SELECT ON {} TO ROLE r", "t"),

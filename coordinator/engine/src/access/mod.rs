@@ -101,7 +101,7 @@ fn runs_on_workers(statement: &Statement) -> bool {
 /// The requirements of a statement in a session.
 fn needs_to_run(statement: &Statement, handle: &StatementHandle) -> Result<Needs> {
     let mut needs = needs(statement);
-    if runs_on_workers(statement) {
+    if runs_on_workers(statement.without_or_alter()) {
         needs.warehouse(handle.group()?.as_str());
     }
     Ok(needs)
@@ -424,15 +424,15 @@ impl Authorizer {
         let needs = needs_to_run(&statement, handle)?;
         entry.role(rights.current_role());
         if entry.is_recorded() {
-            let made = match statement {
+            let made = match statement.without_or_alter() {
                 Statement::CreateStream(_) => "stream",
                 Statement::CreateView(_) => "view",
                 _ => "table",
             };
-            touched::touch_named(entry, handle, &statement);
+            touched::touch_named(entry, handle, statement.without_or_alter());
             touched::touch(entry, (&*Seen::by(&rights), handle), &needs, made);
         }
-        external::check_supported(&*Seen::by(&rights), handle, &statement, &needs)?;
+        external::check_supported(&*Seen::by(&rights), handle, statement.without_or_alter(), &needs)?;
         if !rights.has_accounts() {
             return Ok(statement);
         }

@@ -4,8 +4,8 @@
 use stevedore_parser::ast::{
     AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
     CreateMode, FunctionArg, GivenName, Granted, GrantedOn, KeyedAction, KeyedOption, KeyedStatement,
-    LocationRef, MergeAction, Mutation, ObjectRef, PipeOption, PipeStatement, RelationRef, RelationTarget,
-    Statement, StreamStart, TableFunction, TaskOptions,
+    LocationRef, MergeAction, Mutation, ObjectKind, ObjectRef, PipeOption, PipeStatement, RelationRef,
+    RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
 };
 use stevedore_parser::catalog_options::CONNECTION_NAME;
 use stevedore_parser::connection::StorageType;
@@ -114,6 +114,17 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.query(insert.source.query());
         }
 
+        Statement::CreateOrAlter { create, is_dry_run: _ } => {
+            needs = self::needs(create);
+            needs.altering(create);
+        }
+        Statement::ShowCreate { kind, name } => match kind {
+            ObjectKind::Catalog | ObjectKind::Integration => needs.on(P::Super, On::Everything),
+            ObjectKind::Token => needs.of_user(name.database.as_ref()),
+            // Everyone can list them.
+            ObjectKind::FileFormat => {}
+            _ => needs.0.extend(On::named(*kind, name.clone()).map(Need::Sight)),
+        },
         Statement::CreateDatabase { name, mode } => {
             needs.on(P::CreateDatabase, On::CatalogOf(name.clone()));
             needs.replacing(*mode, P::Drop, || On::Database(name.clone()));
@@ -404,6 +415,21 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
 }
 
 impl On {
+    /// `None` for the kinds that only privileges on the cluster apply to.
+    fn named(kind: ObjectKind, name: ObjectRef) -> Option<Self> {
+        use ObjectKind as K;
+        Some(match kind {
+            K::Table | K::View | K::Stream => Self::Relation(name),
+            K::Connection => Self::Connection(name.name),
+            K::Database => Self::Database(name.name),
+            K::FileFormat => Self::FileFormat(name.name),
+            K::Pipe => Self::Pipe(name.name),
+            K::Stage => Self::Stage(name.name),
+            K::Task => Self::Task(name.name),
+            K::Catalog | K::Integration | K::Role | K::Token | K::User => return None,
+        })
+    }
+
     /// The object that a GRANT names. The current database has no name here.
     pub(crate) fn of(on: &GrantedOn) -> Self {
         match on {
@@ -438,6 +464,14 @@ impl Needs {
     fn replacing(&mut self, mode: CreateMode, privilege: Privilege, on: impl FnOnce() -> On) {
         if mode == CreateMode::OrReplace {
             self.0.push(Need::Replacing(privilege, on()));
+        }
+    }
+
+    /// What OR ALTER adds to a CREATE. A database has nothing to alter.
+    pub(crate) fn altering(&mut self, create: &Statement) {
+        if let Some((kind, name, _)) = create.defined().filter(|(kind, ..)| *kind != ObjectKind::Database) {
+            let privilege = if kind == ObjectKind::Table { Privilege::Alter } else { Privilege::Ownership };
+            self.0.extend(On::named(kind, name).map(|on| Need::Replacing(privilege, on)));
         }
     }
 

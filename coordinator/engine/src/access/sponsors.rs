@@ -9,6 +9,7 @@ use stevedore_state::external_catalogs::{CONNECTION_NAME, CatalogCommand};
 use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{PipeCommand, PipeDefinition};
+use stevedore_state::redefine::Redefinition;
 use stevedore_state::tasks::{self, TaskCommand};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
@@ -52,14 +53,11 @@ impl Choice<'_> {
                 }
                 self.set(K::StageSource.of(name), Access::of_stage_definition(kind))
             }
+            Command::Redefine(Redefinition::Pipe(pipe)) => self.pipe(&pipe.name, &pipe.definition),
             Command::AlterStage { name, changes, .. } => self.alter_stage(name, changes),
             Command::Pipe(
                 PipeCommand::Create { name, definition, .. } | PipeCommand::Alter { name, definition, .. },
-            ) => {
-                let PipeDefinition { integration, error_integration, .. } = &**definition;
-                self.set_if_new(K::PipeEvents.of(name), integration.clone().map(Access::Events))?;
-                self.set_if_new(K::PipeAlerts.of(name), error_integration.clone().map(Access::Webhook))
-            }
+            ) => self.pipe(name, definition),
             Command::Task(
                 TaskCommand::Create { name, definition, .. }
                 | TaskCommand::Alter { name, definition, .. }
@@ -97,6 +95,12 @@ impl Choice<'_> {
             Command::DropConnection { name, .. } => self.detach_revoked_stages(name),
             _ => Ok(()),
         }
+    }
+
+    fn pipe(&mut self, name: &str, definition: &PipeDefinition) -> Result<()> {
+        let PipeDefinition { integration, error_integration, .. } = definition;
+        self.set_if_new(K::PipeEvents.of(name), integration.clone().map(Access::Events))?;
+        self.set_if_new(K::PipeAlerts.of(name), error_integration.clone().map(Access::Webhook))
     }
 
     fn alter_stage(&mut self, name: &str, changes: &[StageChange]) -> Result<()> {

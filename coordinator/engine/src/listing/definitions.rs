@@ -1,96 +1,71 @@
-//! SHOW CREATE STAGE and SHOW CREATE TASK: statements that would create the object again. Secrets are masked.
+//! SHOW CREATE of everything but tables.
 
-use stevedore_parser::connection::masked_params;
-use stevedore_parser::mask_signatures;
-use stevedore_parser::variables::text_literal;
-use stevedore_state::catalog::{self, Stage, StageFormat, StageKind, StageSource, quoted_name};
-use stevedore_state::tasks::{self, Schedule, Task};
-use stevedore_state::view::ReadView;
-use stevedore_types::location::signatures;
-use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_definitions::{Definition, Target};
+use stevedore_parser::ast::{ObjectKind, ObjectRef};
+use stevedore_state::accounts::{BUILT_IN_ROLES, Object, Rights};
+use stevedore_state::external_catalogs;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result, quote};
 
-use crate::columns::statements::{SHOW_CREATE_STAGE, SHOW_CREATE_TASK};
+use super::Listings;
+use crate::columns::statements::show_create_columns;
+use crate::columns::system::is_virtual_database;
 use crate::execution::Execution;
-use crate::formats::copy_options_of;
+use crate::results::Value;
+use crate::session::handle::StatementHandle;
 
-pub(crate) fn show_create_stage(view: &dyn ReadView, name: &str) -> Result<Execution> {
-    if name == "~" {
-        return Err(Error::invalid("the user stage @~ is built in and has no CREATE STAGE statement"));
-    }
-    let stage = catalog::require_stage(view, name)?;
-    Execution::rows(SHOW_CREATE_STAGE, &[vec![stage.name.as_str().into(), create_stage(&stage)?.into()]])
-}
-
-pub(crate) fn show_create_task(view: &dyn ReadView, name: &str) -> Result<Execution> {
-    let task = tasks::require_task(view, name)?;
-    let row = vec![task.name.as_str().into(), create_task(&task).into(), task.definition.database.into()];
-    Execution::rows(SHOW_CREATE_TASK, &[row])
-}
-
-fn create_stage(stage: &Stage) -> Result<String> {
-    let mut clauses = vec![format!("CREATE STAGE {}", quoted_name(&stage.name))];
-    let list = |name: &str, options: String| (!options.is_empty()).then(|| format!("{name} = ({options})"));
-    if let StageKind::External { url, source } = &stage.kind {
-        clauses.extend(string_option("URL", &signatures::masked(url)));
-        let keys = match source {
-            StageSource::Named(name) => format!("CONNECTION_NAME = {}", text_literal(name)),
-            StageSource::Inline { params, secrets, .. } => {
-                masked_params(params, secrets.keys().filter(|key| !signatures::is_placeholder(key)))
-            }
-        };
-        clauses.extend(list("CONNECTION", keys));
-    }
-    let format = stage.file_format.as_ref().map(|format| match format {
-        StageFormat::Named(name) => format!("FORMAT_NAME = {}", text_literal(name)),
-        StageFormat::Inline(format) => format.to_string(),
-    });
-    clauses.extend(list("FILE_FORMAT", format.unwrap_or_default()));
-    clauses.extend(list("COPY_OPTIONS", copy_options_of(&stage.copy_options)?.to_string()));
-    clauses.extend(string_option("COMMENT", &stage.comment));
-    Ok(clauses.join(" "))
-}
-
-fn create_task(Task { name, definition, .. }: &Task) -> String {
-    let mut clauses = vec![format!("CREATE TASK {}", quoted_name(name))];
-    if definition.warehouse != WorkerGroup::default() {
-        clauses.extend(string_option("WAREHOUSE", definition.warehouse.as_str()));
-    }
-    clauses.extend(definition.schedule.as_ref().map(|of| format!("SCHEDULE = {}", schedule(of))));
-    if !definition.after.is_empty() {
-        let names: Vec<String> = definition.after.iter().map(|name| quoted_name(name)).collect();
-        clauses.push(format!("AFTER {}", names.join(", ")));
-    }
-    clauses
-        .extend(definition.suspend_after.map(|count| format!("SUSPEND_TASK_AFTER_NUM_FAILURES = {count}")));
-    clauses.extend(string_option(
-        "ERROR_INTEGRATION",
-        definition.error_integration.as_deref().unwrap_or_default(),
-    ));
-    clauses.extend(string_option("COMMENT", &definition.comment));
-    clauses
-        .extend(definition.settings.iter().map(|(name, value)| format!("{name} = {}", text_literal(value))));
-    clauses.extend(
-        definition.condition.as_deref().map(|condition| format!("WHEN {}", mask_signatures(condition))),
-    );
-    clauses.push(format!("AS {}", mask_signatures(&definition.body)));
-    clauses.join(" ")
-}
-
-fn schedule(schedule: &Schedule) -> String {
-    match schedule {
-        Schedule::Interval { ms } => {
-            let units = [(3_600_000, "HOUR"), (60_000, "MINUTE"), (1_000, "SECOND")];
-            let (size, unit) =
-                units.into_iter().find(|(size, _)| ms % size == 0).unwrap_or((1, "MILLISECOND"));
-            format!("{} {unit}", ms / size)
+impl Listings {
+    pub(crate) async fn show_create(
+        &self,
+        handle: &StatementHandle,
+        kind: ObjectKind,
+        name: ObjectRef,
+    ) -> Result<Execution> {
+        let rights = self.access.rights(&handle.who).await?;
+        let (view, mut target) = (&**rights.view(), Target::new(kind, name, &handle.database));
+        if kind == ObjectKind::Token {
+            target.name.database.get_or_insert_with(|| handle.user.clone());
         }
-        Schedule::Cron { expression, timezone } => {
-            format!("USING CRON {} {}", text_literal(expression), text_literal(timezone))
+        check_shown(&rights, &target)?;
+        let mut row = vec![Value::from(target.name.name.as_str())];
+        if kind == ObjectKind::Database
+            && let Some((catalog, database)) = external_catalogs::split(view, &target.name.name)?
+        {
+            self.tables.require_external_database(&catalog.name, database).await?;
+            row.push(
+                format!("CREATE DATABASE {}", quote::qualified([catalog.name.as_str(), database])).into(),
+            );
+        } else {
+            let stored = target.require(view)?;
+            row.push(Definition::of(view, &target, &stored)?.to_string().into());
+            row.extend(stored.default_database().map(Value::from));
         }
+        Execution::rows(show_create_columns(kind), &[row])
     }
 }
 
-fn string_option(name: &str, value: &str) -> Option<String> {
-    (!value.is_empty()).then(|| format!("{name} = {}", text_literal(value)))
+/// Accounts are visible as in SHOW USERS and SHOW ROLES. Authorization has checked the other kinds.
+fn check_shown(rights: &Rights, target: &Target) -> Result<()> {
+    let name = target.name.name.as_str();
+    let may = |privilege| rights.may(privilege, &Object::Everything);
+    let built_in = |what: &str| {
+        Err(Error::invalid(format!(
+            "{what} is built in and has no CREATE {} statement",
+            target.kind.keyword()
+        )))
+    };
+    match target.kind {
+        ObjectKind::Stage if name == "~" => built_in("the user stage @~"),
+        ObjectKind::Database if is_virtual_database(name) => built_in(&target.to_string()),
+        ObjectKind::FileFormat if FormatKind::is_reserved_name(name) => built_in(&target.to_string()),
+        ObjectKind::Role if BUILT_IN_ROLES.contains(&name) => built_in(&target.to_string()),
+        ObjectKind::Role if !(rights.has_role(name) || may(Privilege::Grant)?) => Err(target.missing()),
+        ObjectKind::User
+            if !(name == rights.name() || may(Privilege::Grant)? || may(Privilege::CreateUser)?) =>
+        {
+            Err(target.missing())
+        }
+        _ => Ok(()),
+    }
 }

@@ -14,7 +14,7 @@ use crate::history::History;
 mod accounts;
 mod audit_log;
 mod damage;
-pub(crate) mod definitions;
+mod definitions;
 pub(crate) mod external_catalogs;
 pub(crate) mod files;
 mod functions;

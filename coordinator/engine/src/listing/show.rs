@@ -1,6 +1,6 @@
 //! SHOW and DESC of databases, tables and their columns.
 
-use stevedore_parser::ast::ObjectRef;
+use stevedore_parser::ast::{ObjectKind, ObjectRef};
 use stevedore_state::accounts::Seen;
 use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::Result;
@@ -8,7 +8,7 @@ use stevedore_types::schema::{Column, TableSchema};
 
 use super::Listings;
 use super::like::Like;
-use super::views::{create_view_statement, schema_of_view};
+use super::views::schema_of_view;
 use crate::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
 use crate::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
 use crate::execution::Execution;
@@ -115,11 +115,8 @@ impl Listings {
         table: &ObjectRef,
     ) -> Result<Execution> {
         let view = self.context.replica.read().await?;
-        if let Some(found) = view_of_name(&*view, handle, table)? {
-            return Execution::rows(
-                SHOW_CREATE,
-                &[vec![found.name.as_str().into(), create_view_statement(&found).into()]],
-            );
+        if view_of_name(&*view, handle, table)?.is_some() {
+            return self.show_create(handle, ObjectKind::View, table.clone()).await;
         }
         let table = self.tables.resolve_table(&*view, handle, table).await?;
         let text = self.create_statement(&table).await?;

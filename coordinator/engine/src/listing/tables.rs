@@ -1,15 +1,16 @@
 //! Table listings for Flight SQL, and the CREATE TABLE statement that reproduces a table.
 
 use arrow::datatypes::Schema;
-use iceberg::spec::{TableMetadata, Transform};
-use stevedore_parser::ast::{self, PartitionTransform};
+use iceberg::spec::TableMetadata;
+use stevedore_definitions::tables::partition_fields;
+use stevedore_parser::ast;
 use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::{keyed, streams};
 use stevedore_tables::committer::constraints;
 use stevedore_types::Result;
-use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::schema::TableSchema;
 
 use super::Listings;
 use super::views::{all_views, schema_of_view};
@@ -33,29 +34,6 @@ pub struct TableListing {
     /// Empty unless columns were requested, and for a damaged table.
     pub schema: Schema,
     pub table_type: &'static str,
-}
-
-/// A transform as written in PARTITION BY; `None` for one that no longer partitions.
-fn transform_in_sql(transform: Transform) -> Option<PartitionTransform> {
-    Some(match transform {
-        Transform::Identity => PartitionTransform::Identity,
-        Transform::Year => PartitionTransform::Year,
-        Transform::Month => PartitionTransform::Month,
-        Transform::Day => PartitionTransform::Day,
-        Transform::Hour => PartitionTransform::Hour,
-        Transform::Bucket(n) => PartitionTransform::Bucket(n),
-        Transform::Truncate(n) => PartitionTransform::Truncate(n),
-        Transform::Void | Transform::Unknown => return None,
-    })
-}
-
-/// PARTITION BY of a table with these columns.
-pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> Vec<ast::PartitionField> {
-    let fields = metadata.default_partition_spec().fields().iter().filter_map(|field| {
-        let column = columns.iter().find(|column| column.id == field.source_id)?.name.clone();
-        Some(ast::PartitionField { column, transform: transform_in_sql(field.transform)? })
-    });
-    fields.collect()
 }
 
 fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String> {

@@ -1,9 +1,8 @@
-//! Views as rows, and the CREATE VIEW statement that reproduces a view.
+//! Views as rows.
 
-use stevedore_parser::variables::text_literal;
 use stevedore_state::accounts::{self, Object};
+use stevedore_state::catalog;
 use stevedore_state::catalog::views::{self, View, ViewColumn, ViewDefinition};
-use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
@@ -50,19 +49,6 @@ pub(super) fn view_row(state: &dyn ReadView, (database, view): (String, View)) -
         comment.into(),
         query.into(),
     ])
-}
-
-pub(super) fn create_view_statement(view: &View) -> String {
-    let ViewDefinition { query, columns, comment } = &view.definition;
-    let mut text = format!("CREATE VIEW {}", quoted_name(&view.name));
-    if columns.iter().any(|column| column.source.is_some()) {
-        let names: Vec<String> = columns.iter().map(|column| quoted_name(&column.name)).collect();
-        text.push_str(&format!(" ({})", names.join(", ")));
-    }
-    if !comment.is_empty() {
-        text.push_str(&format!(" COMMENT = {}", text_literal(comment)));
-    }
-    format!("{text} AS {query}")
 }
 
 impl Listings {

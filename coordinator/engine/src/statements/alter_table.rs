@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
-use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
 use stevedore_jobs::keyed::guards;
 use stevedore_parser::ast::{NewField, ObjectRef};
@@ -96,10 +95,7 @@ impl Operation for AlterTable<'_> {
         let base = attempt.catalog.load(&current).await?;
         let pending = self.edit.plan(&self.context.committer, &base.metadata, current.last_field_id).await?;
         guards::check_alter(&*self.context.replica.local(), current.id, &base.metadata, &pending)?;
-        let is_new = |id| id > base.metadata.last_column_id();
-        let adds_columns = pending.updates.iter().any(
-            |update| matches!(update, TableUpdate::AddSchema { schema } if is_new(schema.highest_field_id())),
-        );
+        let adds_columns = pending.adds_fields(&base.metadata);
         attempt.tables.push(TableChanges::new(base, pending));
         Ok(Some(Effects::Statement {
             statement: self.statement.clone(),
@@ -107,6 +103,7 @@ impl Operation for AlterTable<'_> {
             table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
             kind: self.kind.clone(),
             adds_columns,
+            attributes: None,
         }))
     }
 }

@@ -16,27 +16,25 @@ use crate::names::mode_flags;
 use crate::session::handle::StatementHandle;
 
 impl Engine {
-    pub(crate) async fn create_connection(
+    pub(crate) fn bind_connection(
         &self,
-        handle: &StatementHandle,
         name: String,
         mode: CreateMode,
         options: ConnectionOptions,
-    ) -> Result<Execution> {
+    ) -> Result<Command> {
         for option in options.params.keys().chain(options.secrets.keys()) {
             self.replica.require_level(connection_options::level(option), &option.to_uppercase())?;
         }
         let (if_not_exists, or_replace) = mode_flags(mode);
         let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
-        let command = Command::CreateConnection {
+        Ok(Command::CreateConnection {
             storage_type: options.storage_type.to_string(),
             name,
             params: options.params,
             secrets,
             if_not_exists,
             or_replace,
-        };
-        self.proposer.command(handle, command).await
+        })
     }
 
     pub(crate) async fn alter_connection(

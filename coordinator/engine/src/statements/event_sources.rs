@@ -56,12 +56,11 @@ impl Engine {
         }
     }
 
-    pub(crate) async fn create_event_source(
+    pub(crate) async fn bind_event_source(
         &self,
-        handle: &StatementHandle,
         options: &EventSourceOptions,
         mode: CreateMode,
-    ) -> Result<Execution> {
+    ) -> Result<Command> {
         let (if_not_exists, or_replace) = mode_flags(mode);
         let command = EventSourceCommand::Create {
             channel: self.event_channel(&*self.replica.read().await?, options)?,
@@ -71,7 +70,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        self.proposer.command(handle, Command::EventSource(command)).await
+        Ok(Command::EventSource(command))
     }
 
     pub(crate) async fn alter_event_source(

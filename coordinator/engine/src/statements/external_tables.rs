@@ -36,6 +36,16 @@ pub(super) fn check_options(options: &BTreeMap<String, String>) -> Result<()> {
     }
 }
 
+pub(super) fn check_definition(create: &CreateTable, options: &BTreeMap<String, String>) -> Result<()> {
+    if create.mode == CreateMode::OrReplace {
+        return Err(unsupported("CREATE OR REPLACE TABLE"));
+    }
+    if create.transient {
+        return Err(unsupported("CREATE TRANSIENT TABLE"));
+    }
+    check_options(options)
+}
+
 impl Engine {
     pub(super) async fn create_external_database(
         &self,
@@ -71,14 +81,8 @@ impl Engine {
         create: &CreateTable,
         columns: Vec<Column>,
     ) -> Result<ExternalTable> {
-        if create.mode == CreateMode::OrReplace {
-            return Err(unsupported("CREATE OR REPLACE TABLE"));
-        }
-        if create.transient {
-            return Err(unsupported("CREATE TRANSIENT TABLE"));
-        }
         let (mut new, options) = definition(create, columns)?;
-        check_options(&options)?;
+        check_definition(create, &options)?;
         new.properties = as_properties(&options);
         new.properties.extend(create.comment.clone().map(|comment| (COMMENT.to_owned(), comment)));
         self.add_constraints(handle, create, &mut new).await?;

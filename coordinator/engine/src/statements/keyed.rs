@@ -1,9 +1,11 @@
 //! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
 
 use stevedore_jobs::keyed::{define, guards, prepare_detach, refresh, verify};
-use stevedore_parser::ast::{CreateKeyed, CreateMode, KeyedAction, KeyedOption, KeyedStatement};
+use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_state::accounts::Object;
-use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTable, KeyedTarget, RowCounts};
+use stevedore_state::keyed::{
+    self, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget, RowCounts,
+};
 use stevedore_state::{Command, CommandResult, catalog};
 use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
 use stevedore_types::diagnostic::{Code, Note};
@@ -22,6 +24,15 @@ use crate::session::handle::StatementHandle;
 pub(crate) struct KeyedStatements<'a> {
     pub(crate) engine: &'a Engine,
     pub(crate) handle: &'a StatementHandle,
+}
+
+pub(super) struct BoundKeyed {
+    /// With its columns.
+    pub(super) table: CreateTable,
+    pub(super) definition: Box<KeyedDefinition>,
+    pub(super) options: KeyedOptions,
+    /// The schema of the change table.
+    pub(super) schema_id: i32,
 }
 
 impl KeyedStatements<'_> {
@@ -79,7 +90,7 @@ impl KeyedStatements<'_> {
         Ok(Some(keyed))
     }
 
-    async fn create(&self, create: &CreateKeyed) -> Result<Execution> {
+    pub(super) async fn create(&self, create: &CreateKeyed) -> Result<Execution> {
         let Self { engine, handle } = *self;
         let (view, (database, name)) = (engine.replica.read().await?, qualified(handle, &create.table.table));
         if create.table.mode == CreateMode::IfNotExists && catalog::table(&*view, &database, &name)?.is_some()
@@ -87,15 +98,9 @@ impl KeyedStatements<'_> {
             return Ok(Execution::nothing());
         }
         let external = external_name(&*view, handle, &create.table.table)?;
-        let changes = engine.tables.resolve_table(&*view, handle, &create.changes).await?;
-        let defaults = KeyedOptions { warehouse: handle.group()?, ..KeyedOptions::default() };
-        let options = self.with_options(defaults, &create.options).await?;
-        let (definition, mut table) =
-            define::bind(&engine.context(), create, &changes, kept_settings(handle), &Relay(engine, handle))
-                .await?;
-        // The owner may lack privileges that the user has through other roles.
-        guards::check_owner(view, handle.asked_by.clone().map(|asked| asked.owner), changes.id, &options)?;
-        let (definition, schema_id) = (Box::new(definition), changes.schema_id);
+        drop(view);
+        let BoundKeyed { table, definition, options, schema_id } = self.bind(create).await?;
+        engine.expect_workers(Some(options.warehouse.as_str())).await?;
         let command =
             |target| Command::Keyed(KeyedCommand::Create { target, definition, options, schema_id });
         if let Some(name) = external {
@@ -104,13 +109,28 @@ impl KeyedStatements<'_> {
                 .build(engine.proposer.propose_once(handle, command(KeyedTarget::Linked(id))).await?)
                 .await;
         }
-        if table.options.iter().all(|(name, _)| name != WRITE_MODE) {
-            table.options.push((WRITE_MODE.to_owned(), MERGE_ON_READ.to_owned()));
-        }
         self.build(
             engine.propose_table(handle, &table, |new| command(KeyedTarget::New(Box::new(new)))).await?,
         )
         .await
+    }
+
+    pub(super) async fn bind(&self, create: &CreateKeyed) -> Result<BoundKeyed> {
+        let Self { engine, handle } = *self;
+        let view = handle.state(&engine.replica).await?;
+        let is_external = external_name(&*view, handle, &create.table.table)?.is_some();
+        let changes = engine.tables.resolve_table(&*view, handle, &create.changes).await?;
+        let defaults = KeyedOptions { warehouse: handle.group()?, ..KeyedOptions::default() };
+        let options = define::with_options(&*view, defaults, &create.options)?;
+        let (definition, mut table) =
+            define::bind(&engine.context(), create, &changes, kept_settings(handle), &Relay(engine, handle))
+                .await?;
+        // The owner may lack privileges that the user has through other roles.
+        guards::check_owner(view, handle.asked_by.clone().map(|asked| asked.owner), changes.id, &options)?;
+        if !is_external && table.options.iter().all(|(name, _)| name != WRITE_MODE) {
+            table.options.push((WRITE_MODE.to_owned(), MERGE_ON_READ.to_owned()));
+        }
+        Ok(BoundKeyed { table, definition: Box::new(definition), options, schema_id: changes.schema_id })
     }
 
     /// Waits for the rows of the table that a CREATE has created.
@@ -148,15 +168,10 @@ impl KeyedStatements<'_> {
         if given.iter().any(|option| matches!(option, KeyedOption::ErrorIntegration(Some(_)))) {
             self.require_on_changes(&keyed, Privilege::Select).await?;
         }
-        let to = self.with_options(keyed.options.clone(), given).await?;
+        let to = define::with_options(&*self.engine.replica.local(), keyed.options.clone(), given)?;
+        self.engine.expect_workers(Some(to.warehouse.as_str())).await?;
         let set = KeyedCommand::SetOptions { table: keyed.table, from: keyed.options, to };
         self.engine.proposer.command(self.handle, Command::Keyed(set)).await
-    }
-
-    async fn with_options(&self, options: KeyedOptions, given: &[KeyedOption]) -> Result<KeyedOptions> {
-        let options = define::with_options(&*self.engine.replica.local(), options, given)?;
-        self.engine.expect_workers(Some(options.warehouse.as_str())).await?;
-        Ok(options)
     }
 
     async fn require_on_changes(&self, keyed: &KeyedTable, privilege: Privilege) -> Result<()> {

@@ -7,6 +7,7 @@ mod catalog;
 mod connections;
 mod constraints;
 pub(crate) mod copy;
+pub(crate) mod create_or_alter;
 mod create_table;
 mod event_sources;
 pub(crate) mod external_catalogs;

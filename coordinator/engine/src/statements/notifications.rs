@@ -68,20 +68,22 @@ impl Engine {
         ConfigureWebhook { options, alerts, action }: &ConfigureWebhook,
     ) -> Result<Execution> {
         match *action {
-            WebhookAction::Create(mode) => self.create_notification(handle, options, alerts, mode).await,
+            WebhookAction::Create(mode) => {
+                self.proposer.command(handle, self.bind_webhook(handle, options, alerts, mode).await?).await
+            }
             WebhookAction::Alter { if_exists } => {
                 self.alter_notification(handle, options, alerts, if_exists).await
             }
         }
     }
 
-    pub(crate) async fn create_notification(
+    pub(crate) async fn bind_webhook(
         &self,
         handle: &StatementHandle,
         options: &NotificationOptions,
         changes: &[AlertOption],
         mode: CreateMode,
-    ) -> Result<Execution> {
+    ) -> Result<Command> {
         let (if_not_exists, or_replace) = mode_flags(mode);
         let webhook = self.webhook(
             &options.name,
@@ -100,8 +102,7 @@ impl Engine {
             if_not_exists,
             or_replace,
         };
-        let command = command.with_alert_options(&AlertOptions::default(), alerts);
-        self.proposer.command(handle, Command::Task(command)).await
+        Ok(Command::Task(command.with_alert_options(&AlertOptions::default(), alerts)))
     }
 
     pub(crate) async fn alter_notification(

@@ -118,6 +118,25 @@ impl Engine {
         warehouse: Option<&str>,
     ) -> Result<Execution> {
         self.replica.require_level(2, "CREATE PIPE")?;
+        let command = self.bind_create_pipe(handle, create).await?;
+        if matches!(command, Command::Noop) {
+            return Ok(Execution::nothing());
+        }
+        self.expect_workers(warehouse).await?;
+        if let CommandResult::Created { created: true, .. } =
+            self.proposer.propose_once(handle, command).await?
+        {
+            start_pipe(&self.replica, &create.name).await?;
+        }
+        Ok(Execution::nothing())
+    }
+
+    /// Returns [`Command::Noop`] if IF NOT EXISTS finds the pipe.
+    pub(super) async fn bind_create_pipe(
+        &self,
+        handle: &StatementHandle,
+        create: &CreatePipe,
+    ) -> Result<Command> {
         if stevedore_parser::has_secret(&create.text) {
             return Err(Error::invalid(
                 "a pipe's COPY may not contain a secret, because other users can see it",
@@ -135,20 +154,14 @@ impl Engine {
         let view = handle.state(&self.replica).await?;
         apply_options(&*view, &mut definition, &create.options)?;
         if if_not_exists && pipes::pipe(&*view, &create.name)?.is_some() {
-            return Ok(Execution::nothing());
+            return Ok(Command::Noop);
         }
         drop(view);
 
         let scope = self.scope_for_owner(handle, &definition).await?;
-        self.expect_workers(warehouse).await?;
         let (name, user) = (create.name.clone(), handle.user.clone());
         let command = PipeCommand::Create { name, user, definition, scope, if_not_exists, or_replace };
-        if let CommandResult::Created { created: true, .. } =
-            self.proposer.propose_once(handle, Command::Pipe(command)).await?
-        {
-            start_pipe(&self.replica, &create.name).await?;
-        }
-        Ok(Execution::nothing())
+        Ok(Command::Pipe(command))
     }
 
     /// Binds the COPY as the pipe will. Its owner may lack privileges that its creator has through other roles.

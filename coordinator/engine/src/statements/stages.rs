@@ -84,11 +84,7 @@ impl Engine {
         self.access.require(handle, &needs, &mut Entry::default()).await.map(drop)
     }
 
-    pub(crate) async fn create_stage(
-        &self,
-        handle: &StatementHandle,
-        create: &CreateStage,
-    ) -> Result<Execution> {
+    pub(crate) async fn bind_stage(&self, handle: &StatementHandle, create: &CreateStage) -> Result<Command> {
         let view = self.replica.read().await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let kind = match &create.location {
@@ -106,7 +102,7 @@ impl Engine {
         let file_format =
             create.file_format.as_ref().map(|format| stage_format(&*view, format)).transpose()?;
         require_known_options(&self.replica, &create.copy_options)?;
-        let command = Command::CreateStage {
+        Ok(Command::CreateStage {
             name: create.name.clone(),
             kind,
             file_format,
@@ -115,8 +111,7 @@ impl Engine {
             creator: handle.user.clone(),
             if_not_exists,
             or_replace,
-        };
-        self.proposer.command(handle, command).await
+        })
     }
 
     pub(crate) async fn alter_stage(

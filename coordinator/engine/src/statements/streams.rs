@@ -47,11 +47,11 @@ impl Engine {
             .hint("without AT, a stream starts at the current time"))
     }
 
-    pub(crate) async fn create_stream(
+    pub(crate) async fn bind_stream(
         &self,
         handle: &StatementHandle,
         create: &CreateStream,
-    ) -> Result<Execution> {
+    ) -> Result<Command> {
         let view = self.replica.read().await?;
         let (database, name) = qualified(handle, &create.stream);
         existing_database(&*view, &database)?;
@@ -95,7 +95,7 @@ impl Engine {
             owner: handle.user.clone(),
         };
         let command = StreamCommand::Create { stream, if_not_exists, or_replace };
-        self.proposer.command(handle, Command::Stream(command)).await
+        Ok(Command::Stream(command))
     }
 
     pub(crate) async fn drop_stream(

@@ -25,7 +25,7 @@ use crate::session::settings::{self, WAREHOUSE};
 use crate::session::tuning::{self, only_tunes};
 
 /// How many times a statement on a task is tried if the task is changed concurrently.
-const TRIES: u64 = 8;
+pub(super) const TRIES: u64 = 8;
 
 fn schedule_of(schedule: &TaskSchedule) -> Schedule {
     match schedule {
@@ -225,6 +225,26 @@ fn next_tick(
     }
 }
 
+pub(super) fn alter_command(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    task: &Task,
+    (definition, started): (TaskDefinition, bool),
+    is_rewritten: bool,
+    now_ms: UnixMillis,
+) -> Result<TaskCommand> {
+    let next_tick_ms = next_tick(task, &definition, started, now_ms)?;
+    // Statements can access the `@~` and the tokens of the user that they run as, so nobody may write them for another user.
+    let takes_over = task.owner != handle.user
+        && handle.asked_by.is_some()
+        && (is_rewritten || tasks::owner_is_replaced(view, task)?);
+    let (owner, name, version) = (handle.user.clone(), task.name.clone(), task.version);
+    Ok(match takes_over {
+        true => TaskCommand::AlterAs { owner, name, version, definition, started, next_tick_ms },
+        false => TaskCommand::Alter { name, version, definition, started, next_tick_ms },
+    })
+}
+
 /// Checks that the cluster can run a task with these options.
 async fn check_cluster(engine: &Engine, options: &TaskOptions) -> Result<()> {
     for (name, value) in options.settings.iter().filter(|(name, _)| name == null_order::SETTING) {
@@ -251,6 +271,10 @@ impl Engine {
         create: &CreateTask,
     ) -> Result<Execution> {
         check_cluster(self, &create.options).await?;
+        self.proposer.command(handle, self.bind_task(handle, create).await?).await
+    }
+
+    pub(super) async fn bind_task(&self, handle: &StatementHandle, create: &CreateTask) -> Result<Command> {
         let view = self.replica.read().await?;
         check_body(&create.body)?;
         create.condition.as_deref().map_or(Ok(()), check_no_secret)?;
@@ -270,7 +294,7 @@ impl Engine {
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let (name, owner) = (create.name.clone(), handle.user.clone());
         let command = TaskCommand::Create { name, owner, definition, if_not_exists, or_replace };
-        self.proposer.command(handle, Command::Task(command)).await
+        Ok(Command::Task(command))
     }
 
     /// Reads an object, changes it and proposes the change, retrying on concurrent modification.
@@ -301,19 +325,10 @@ impl Engine {
                 task => task?,
             };
             let (definition, started) = altered(view, &task, &alter.action)?;
-            let next_tick_ms = next_tick(&task, &definition, started, self.replica.now_ms())?;
-            // Statements can access the `@~` and the tokens of the user that they run as, so nobody may write them for another
-            // user.
             let is_rewritten =
                 matches!(alter.action, AlterTaskAction::ModifyBody(_) | AlterTaskAction::ModifyCondition(_));
-            let takes_over = task.owner != handle.user
-                && handle.asked_by.is_some()
-                && (is_rewritten || tasks::owner_is_replaced(view, &task)?);
-            let (owner, name, version) = (handle.user.clone(), task.name, task.version);
-            Ok(Some(match takes_over {
-                true => TaskCommand::AlterAs { owner, name, version, definition, started, next_tick_ms },
-                false => TaskCommand::Alter { name, version, definition, started, next_tick_ms },
-            }))
+            alter_command(view, handle, &task, (definition, started), is_rewritten, self.replica.now_ms())
+                .map(Some)
         })
         .await
     }

@@ -1,7 +1,7 @@
 //! CREATE, RENAME and DROP of views. A worker plans the query before the view is added to the catalog.
 
 use arrow::datatypes::Schema;
-use stevedore_parser::ast::{CreateView, ObjectRef};
+use stevedore_parser::ast::{CreateMode, CreateView, ObjectRef};
 use stevedore_parser::view::select_all;
 use stevedore_state::MAX_COMMAND_BYTES;
 use stevedore_state::catalog::views::{ViewChange, ViewColumn, ViewCommand, ViewDefinition};
@@ -24,6 +24,19 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateView,
     ) -> Result<Execution> {
+        if create.mode == CreateMode::IfNotExists
+            && view_of_name(&*handle.state(&self.replica).await?, handle, &create.view)?.is_some()
+        {
+            return Ok(Execution::nothing());
+        }
+        self.change_view(handle, &create.view, self.bind_view(handle, create).await?).await
+    }
+
+    pub(super) async fn bind_view(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateView,
+    ) -> Result<ViewChange> {
         let (database, name) = qualified(handle, &create.view);
         if is_virtual_database(&database) {
             return Err(Error::denied(format!("database '{database}' is read-only")).about(database));
@@ -33,9 +46,6 @@ impl Engine {
         let query = {
             let state = handle.state(&self.replica).await?;
             existing_database(&*state, &database)?;
-            if if_not_exists && view_of_name(&*state, handle, &view)?.is_some() {
-                return Ok(Execution::nothing());
-            }
             let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
             let own = self.access.query_of_owner(&state, handle, owner, &database, &create.text)?;
             // Resolve the view as if it already existed, to detect cycles.
@@ -58,7 +68,7 @@ impl Engine {
             ))
             .hint("split the query into several views"));
         }
-        self.change_view(handle, &view, ViewChange::Create { definition, if_not_exists, or_replace }).await
+        Ok(ViewChange::Create { definition, if_not_exists, or_replace })
     }
 
     pub(crate) async fn rename_view(

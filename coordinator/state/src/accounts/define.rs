@@ -36,7 +36,7 @@ pub(super) fn put_user(writes: &mut WriteSet<'_>, user: &User) -> Outcome<()> {
     Ok(())
 }
 
-pub(super) fn put_role(writes: &mut WriteSet<'_>, role: &Role) -> Outcome<()> {
+pub(crate) fn put_role(writes: &mut WriteSet<'_>, role: &Role) -> Outcome<()> {
     writes.put(keys::role(&role.name), role)?;
     writes.event(Event::CatalogChanged);
     Ok(())

@@ -173,7 +173,7 @@ fn create(
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
-fn put(writes: &mut WriteSet<'_>, view: &View) -> Outcome<()> {
+pub(crate) fn put(writes: &mut WriteSet<'_>, view: &View) -> Outcome<()> {
     writes.put(keys::view_name(view.database, &view.name), &view.id)?;
     writes.put(keys::view(view.id), view)?;
     writes.event(Event::CatalogChanged);

@@ -158,6 +158,7 @@ impl Command {
                 ExternalCommand::Register(table) => of_new_table(table).max(NEW_IN_2),
             },
             Self::Catalog(_) => NEW_IN_2,
+            Self::Redefine(_) => NEW_IN_3,
             Self::Stream(command) => of_stream_command(command),
             Self::Task(command) => of_task_command(command),
             Self::Transaction(command) => of_transaction_command(command),

@@ -14,6 +14,7 @@ pub(crate) use replicated::ReplicatedCatalog;
 use stevedore_state::accounts::Grantee;
 use stevedore_state::catalog::Table;
 use stevedore_state::command::{TableChangeKind, TableCommit};
+use stevedore_state::redefine::TableAttributes;
 use stevedore_state::result::CommitSummary;
 use stevedore_state::statements::StatementKey;
 use stevedore_state::transactions::TableChangeShape;
@@ -84,6 +85,8 @@ pub enum Effects {
         table: Table,
         kind: TableChangeKind,
         adds_columns: bool,
+        /// Set by CREATE OR ALTER.
+        attributes: Option<Box<TableAttributes>>,
     },
     /// None: snapshots expire.
     Maintenance { table: Table },

@@ -12,6 +12,7 @@ use stevedore_state::command::{
     TableContents,
 };
 use stevedore_state::ledger::LoadStep;
+use stevedore_state::redefine::Redefinition;
 use stevedore_state::result::{
     self, CommandResult, GroupCommitOutcome, TableCommitOutcome, TransactionOutcome,
 };
@@ -224,11 +225,17 @@ fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
                 new_table: Some(table),
             })
         }
-        Effects::Statement { table, kind, adds_columns, .. } => {
+        Effects::Statement { table, kind, adds_columns, attributes, .. } => {
             let version = version()?;
             let ids = FieldIds { after: table.last_field_id, last: version.prepared.last_column_id };
             let change = version.table_change(table, kind.clone());
-            Command::CommitTable(TableChange { new_field_ids: adds_columns.then_some(ids), ..change })
+            let change = TableChange { new_field_ids: adds_columns.then_some(ids), ..change };
+            match attributes.clone() {
+                Some(attributes) => {
+                    Command::Redefine(Redefinition::Table { change: Box::new(change), attributes })
+                }
+                None => Command::CommitTable(change),
+            }
         }
         Effects::Fence => return Err(Error::internal("the built-in catalog needs no fence")),
         Effects::Maintenance { table } => {

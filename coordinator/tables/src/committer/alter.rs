@@ -65,7 +65,7 @@ pub(super) fn check_partition_names(metadata: &TableMetadata, id: Option<i32>, n
 /// # Errors
 /// Already exists if a name is taken; invalid input for the name of a partition field, and for a NOT NULL column, which
 /// existing rows could not satisfy.
-fn plan_new_columns(
+pub(super) fn plan_new_columns(
     metadata: &TableMetadata,
     columns: &[Column],
     last_reserved_id: i32,

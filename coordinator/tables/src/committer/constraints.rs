@@ -114,7 +114,11 @@ pub fn add_to_new(table: &mut NewTable, name: &str, new: Vec<Check>) -> Result<T
 }
 
 /// Resolves the columns of new constraints, names the unnamed ones, and returns their properties.
-fn bind(metadata: &TableMetadata, table: &str, mut new: Vec<Check>) -> Result<HashMap<String, String>> {
+pub(super) fn bind(
+    metadata: &TableMetadata,
+    table: &str,
+    mut new: Vec<Check>,
+) -> Result<HashMap<String, String>> {
     let mut all = in_force(metadata)?;
     let existing = all.len();
     check_size(all.iter().chain(&new))?;

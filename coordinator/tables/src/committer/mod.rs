@@ -41,6 +41,8 @@ mod missing_files;
 pub mod options;
 mod overwrite;
 mod pending;
+#[doc(hidden)]
+pub mod redefine;
 mod refs;
 mod removal;
 mod rewrite;

@@ -36,6 +36,15 @@ impl PendingCommit {
         Self { requirements, updates, written: Vec::new(), totals }
     }
 
+    /// Whether the updates assign field ids.
+    #[doc(hidden)]
+    pub fn adds_fields(&self, base: &TableMetadata) -> bool {
+        let is_new = |id| id > base.last_column_id();
+        self.updates.iter().any(
+            |update| matches!(update, TableUpdate::AddSchema { schema } if is_new(schema.highest_field_id())),
+        )
+    }
+
     /// The snapshot that the updates add.
     pub(crate) fn snapshot_id(&self) -> Option<i64> {
         self.updates.iter().find_map(|update| match update {

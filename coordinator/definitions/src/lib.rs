@@ -1,0 +1,20 @@
+//! The definitions of objects: how they are written, how two of them differ, and which changes are safe.
+//!
+//! Reads the state and returns text, commands and warnings. It does no I/O and proposes nothing. CREATE OR ALTER binds its
+//! statement like CREATE, converts the command with [`in_place`], applies it to a [`preview`] of the state, and compares the
+//! [`Definition`] before and after. [`tables`] are compared with their metadata instead.
+
+#![doc(hidden)]
+
+mod definition;
+pub mod guards;
+pub mod in_place;
+pub mod preview;
+mod render;
+mod stored;
+pub mod tables;
+mod users;
+pub mod warnings;
+
+pub use definition::Definition;
+pub use stored::{Stored, Target};

@@ -1,0 +1,311 @@
+//! Compares a table with the statement that defines it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use iceberg::spec::{TableMetadata, Transform};
+use stevedore_iceberg::converted_fields::predecessors;
+use stevedore_parser::ast::{CreateTable, PartitionField, PartitionTransform};
+use stevedore_parser::stored_text::normalized;
+use stevedore_state::catalog::Table;
+use stevedore_state::catalog::external::COMMENT;
+use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
+use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
+use stevedore_tables::committer::redefine::TableEdits;
+use stevedore_types::quote::{identifier, literal};
+use stevedore_types::schema::checks::{self, Check};
+use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::{
+    Column, ColumnChange, TableSchema, converts_to, default_property, inferred_type_property,
+};
+use stevedore_types::{Error, Result};
+
+use crate::{Definition, Target};
+
+/// What a statement says about a table.
+pub struct Declared<'a> {
+    pub target: &'a Target,
+    pub create: &'a CreateTable,
+    /// The validated options of `create`.
+    pub options: BTreeMap<String, String>,
+    /// Its columns follow its change table.
+    pub is_keyed: bool,
+}
+
+#[derive(Default)]
+pub struct Difference {
+    pub edits: TableEdits,
+    /// Descriptions for the user. Empty if the table is as declared.
+    pub changes: Vec<String>,
+}
+
+impl Declared<'_> {
+    /// # Errors
+    /// A refusal, for a change that could lose values or needs a rewrite.
+    pub fn compare(&self, table: &Table, metadata: &TableMetadata) -> Result<Difference> {
+        let (schema, mut difference) = (TableSchema::from_metadata(metadata)?, Difference::default());
+        let folded = |field: &PartitionField| (field.column.to_lowercase(), field.transform);
+        let partitions = partition_fields(metadata, &schema.columns);
+        if !partitions.iter().map(folded).eq(self.create.partition_by.iter().map(folded)) {
+            return Err(self.needs_rebuild("PARTITION BY differs"));
+        }
+        if table.transient != self.create.transient {
+            return Err(self.needs_rebuild("TRANSIENT differs"));
+        }
+        if !self.is_keyed {
+            self.compare_columns(metadata, &schema, &mut difference)?;
+            self.compare_checks(metadata, &schema, &mut difference)?;
+        }
+        self.compare_attributes(table, &mut difference);
+        Ok(difference)
+    }
+
+    pub fn comment(&self) -> &str {
+        self.create.comment.as_deref().unwrap_or_default()
+    }
+
+    /// The table's options afterwards. The format that `stevedore load` has remembered stays.
+    pub fn options_of(&self, table: &Table) -> BTreeMap<String, String> {
+        let mut options = table.options.clone();
+        options.retain(|name, _| name == LOAD_FORMAT);
+        options.extend(self.options.clone());
+        options
+    }
+
+    fn needs_rebuild(&self, reason: &str) -> Error {
+        if self.is_keyed {
+            return self.target.needs_replacement(reason);
+        }
+        let name = self.target.name.in_sql();
+        self.target.refusal(
+            reason,
+            &format!(
+                "CREATE OR REPLACE TABLE {name} … AS SELECT … FROM {name}, which starts a new load history"
+            ),
+        )
+    }
+
+    fn compare_columns(
+        &self,
+        metadata: &TableMetadata,
+        schema: &TableSchema,
+        difference: &mut Difference,
+    ) -> Result<()> {
+        let mut undeclared: HashMap<String, (usize, &Column)> = schema
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(position, column)| (column.name.to_ascii_lowercase(), (position, column)))
+            .collect();
+        let (mut previous, mut misplaced) = (0, None);
+        for new in &self.create.columns {
+            let position = match undeclared.remove(&new.name.to_ascii_lowercase()) {
+                Some((position, old)) => {
+                    let is_inferred = is_inferred(metadata, old);
+                    self.compare_column(old, new, is_inferred, difference)?;
+                    // Files have decided the position of an inferred column.
+                    if is_inferred { previous } else { position }
+                }
+                None => {
+                    difference.changes.push(format!("add column {} {}", identifier(&new.name), new.ty));
+                    difference.edits.added.push(new.clone());
+                    usize::MAX
+                }
+            };
+            if position < previous {
+                misplaced.get_or_insert(&new.name);
+            }
+            previous = position;
+        }
+        let dropped = undeclared.into_values().filter(|(_, column)| !is_inferred(metadata, column));
+        if let Some((_, Column { name, .. })) = dropped.min_by_key(|(position, _)| *position) {
+            let (table, column) = (self.target.in_sql(), identifier(name));
+            return Err(self.target.refusal(
+                &format!("the statement lacks column '{name}', whose values would be lost"),
+                &format!("ALTER {table} DROP COLUMN {column}, or ALTER {table} RENAME COLUMN {column} TO …"),
+            ));
+        }
+        let Some(name) = misplaced else { return Ok(()) };
+        Err(self
+            .needs_rebuild(&format!(
+                "column '{name}' would move, and loads by position would fill the wrong columns"
+            ))
+            .hint("keep the order that SHOW CREATE TABLE shows, and write new columns last"))
+    }
+
+    fn compare_column(
+        &self,
+        old: &Column,
+        new: &Column,
+        is_inferred: bool,
+        difference: &mut Difference,
+    ) -> Result<()> {
+        let name = identifier(&old.name);
+        let mut change =
+            ColumnChange { name: old.name.clone(), ty: None, nullable: None, default: None, comment: None };
+        let mut parts = Vec::new();
+        let has_evolved =
+            (is_inferred || options::takes_new_columns(&self.options)) && extends_to(&new.ty, &old.ty);
+        if old.ty != new.ty && !has_evolved {
+            let from_to = format!("column '{}' from {} to {}", old.name, old.ty, new.ty);
+            if converts_to(&old.ty, &new.ty) {
+                let explicit = format!("ALTER {} MODIFY COLUMN {name} {}", self.target.in_sql(), new.ty);
+                return Err(self
+                    .target
+                    .refusal(&format!("changing {from_to} rewrites its values"), &explicit));
+            }
+            if !extends_to(&old.ty, &new.ty) {
+                return Err(self.needs_rebuild(&format!("changing {from_to} could lose values")));
+            }
+            parts.push(new.ty.to_string());
+            change.ty = Some(new.ty.clone());
+        }
+        if old.nullable != new.nullable {
+            parts.push(if new.nullable { "NULL" } else { "NOT NULL" }.to_owned());
+            change.nullable = Some(new.nullable);
+        }
+        if old.default != new.default {
+            parts.push(
+                new.default
+                    .as_ref()
+                    .map_or_else(|| "without DEFAULT".to_owned(), |sql| format!("DEFAULT {sql}")),
+            );
+            difference.edits.removed_properties.push(default_property(old.id));
+            change.default.clone_from(&new.default);
+        }
+        let comment = new.comment.as_deref().unwrap_or_default();
+        if old.comment.as_deref().unwrap_or_default() != comment {
+            parts.push(format!("COMMENT {}", literal(comment)));
+            change.comment = Some(comment.to_owned());
+        }
+        if !parts.is_empty() {
+            difference.changes.push(format!("modify column {name} {}", parts.join(" ")));
+            difference.edits.modified.push(change);
+        }
+        Ok(())
+    }
+
+    fn compare_checks(
+        &self,
+        metadata: &TableMetadata,
+        schema: &TableSchema,
+        difference: &mut Difference,
+    ) -> Result<()> {
+        let (mut undeclared, mut declared) = (checks::stored(metadata.properties())?, self.create.checks()?);
+        let condition = |check: &Check| check.condition(schema, stevedore_parser::quote::identifier);
+        let names: Vec<String> = declared.iter().map(|check| check.name.clone()).collect();
+        declared.retain(|new| {
+            let text = normalized(&condition(new));
+            let is_same = |old: &Check| {
+                let has_name =
+                    if new.name.is_empty() { !names.contains(&old.name) } else { old.name == new.name };
+                has_name && normalized(&condition(old)) == text
+            };
+            let found = undeclared.iter().position(is_same);
+            found.map(|position| undeclared.remove(position)).is_none()
+        });
+        for old in undeclared {
+            difference.changes.push(format!("drop constraint {}", identifier(&old.name)));
+            difference.edits.removed_properties.push(checks::key(&old.name));
+        }
+        difference.changes.extend(declared.iter().map(|new| format!("add CHECK ({})", condition(new))));
+        difference.edits.checks = declared;
+        Ok(())
+    }
+
+    fn compare_attributes(&self, table: &Table, Difference { edits, changes }: &mut Difference) {
+        let clauses = |options: &BTreeMap<String, String>, comment: &str| {
+            let mut sql = Definition::default();
+            for (name, value) in options {
+                sql.option(&name.to_uppercase(), Some(literal(value)));
+            }
+            sql.string("COMMENT", comment);
+            sql
+        };
+        let options = self.options_of(table);
+        changes
+            .extend(clauses(&options, self.comment()).changes_from(&clauses(&table.options, &table.comment)));
+        if options != table.options {
+            edits.removed_properties.extend(as_properties(&table.options).into_keys());
+            edits.properties = as_properties(&options);
+        }
+        if table.comment != self.comment() {
+            edits.properties.insert(COMMENT.to_owned(), self.comment().to_owned());
+        }
+    }
+}
+
+/// Whether schema evolution has added the column, or fields of it.
+fn is_inferred(metadata: &TableMetadata, column: &Column) -> bool {
+    let properties = metadata.properties();
+    let mut ids = predecessors(properties, column.id).map(|earlier| earlier.id).chain([column.id]);
+    ids.any(|id| properties.contains_key(&inferred_type_property(id)))
+}
+
+/// Refuses a change of the rows that a table holds. `None` stands for an ordinary table.
+pub fn check_keyed(
+    target: &Target,
+    old: Option<&KeyedDefinition>,
+    new: Option<&KeyedDefinition>,
+) -> Result<()> {
+    let (old, new) = match (old, new) {
+        (None, None) => return Ok(()),
+        (None, Some(_)) => return Err(target.needs_replacement("it would lose its rows as a keyed table")),
+        (Some(_), None) => {
+            return Err(target.refusal(
+                "it would no longer follow its change table",
+                &format!("ALTER {} DETACH CHANGES", target.in_sql()),
+            ));
+        }
+        (Some(old), Some(new)) => (old, new),
+    };
+    let condition = |of: &KeyedDefinition| of.delete_when.as_ref().map(|condition| condition.sql.clone());
+    let clauses = [
+        ("FROM CHANGES", old.change_table != new.change_table),
+        ("ON", old.key != new.key),
+        ("SEQUENCE BY", old.sequence != new.sequence),
+        ("WITH TIES", old.with_ties != new.with_ties),
+        ("DELETE WHEN", condition(old) != condition(new)),
+    ];
+    match clauses.into_iter().find(|(_, differs)| *differs) {
+        Some((clause, _)) => {
+            Err(target.needs_replacement(&format!("{clause} differs, which selects other rows")))
+        }
+        None => Ok(()),
+    }
+}
+
+pub fn keyed_changes(old: &KeyedOptions, new: &KeyedOptions) -> Vec<String> {
+    let clauses = |options: &KeyedOptions| {
+        let KeyedOptions { max_delay_ms, change_retention_ms, error_integration, warehouse } = options;
+        let mut sql = Definition::default();
+        sql.duration("MAX_DELAY", *max_delay_ms);
+        sql.duration("CHANGE_RETENTION", *change_retention_ms);
+        sql.option("ERROR_INTEGRATION", error_integration.as_deref().map(literal));
+        sql.warehouse(warehouse);
+        sql
+    };
+    clauses(new).changes_from(&clauses(old))
+}
+
+/// A transform as written in PARTITION BY; `None` for one that no longer partitions.
+fn transform_in_sql(transform: Transform) -> Option<PartitionTransform> {
+    Some(match transform {
+        Transform::Identity => PartitionTransform::Identity,
+        Transform::Year => PartitionTransform::Year,
+        Transform::Month => PartitionTransform::Month,
+        Transform::Day => PartitionTransform::Day,
+        Transform::Hour => PartitionTransform::Hour,
+        Transform::Bucket(n) => PartitionTransform::Bucket(n),
+        Transform::Truncate(n) => PartitionTransform::Truncate(n),
+        Transform::Void | Transform::Unknown => return None,
+    })
+}
+
+/// PARTITION BY of a table with these columns.
+pub fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> Vec<PartitionField> {
+    let fields = metadata.default_partition_spec().fields().iter().filter_map(|field| {
+        let column = columns.iter().find(|column| column.id == field.source_id)?.name.clone();
+        Some(PartitionField { column, transform: transform_in_sql(field.transform)? })
+    });
+    fields.collect()
+}

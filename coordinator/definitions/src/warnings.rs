@@ -1,0 +1,109 @@
+//! Warns about what OR REPLACE discards, and about the users of a dropped stage or file format.
+
+use stevedore_parser::ast::{CreateMode, ObjectKind, PipeOption, Statement, StreamStart};
+use stevedore_state::accounts::{self, Object, whole};
+use stevedore_state::catalog::{self, StageKind};
+use stevedore_state::streams;
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+
+use crate::guards::{is_behind, other_database};
+use crate::{Stored, Target, users};
+
+/// Whether [`of`] can return any for this statement.
+pub fn can_arise(statement: &Statement) -> bool {
+    matches!(statement, Statement::DropStage { .. } | Statement::DropFileFormat { .. })
+        || matches!(statement.defined(), Some((_, _, CreateMode::OrReplace)))
+}
+
+/// The warnings to give if the statement succeeds. `seen` is the state before it, as its user sees it.
+pub fn of(seen: &dyn ReadView, statement: &Statement, database: &str) -> Result<Vec<Note>> {
+    let (kind, name) = match (statement, statement.defined()) {
+        (_, Some((kind, name, CreateMode::OrReplace))) => {
+            return of_replacement(whole(seen), &Target::new(kind, name, database), statement, database);
+        }
+        (Statement::DropStage { name, .. }, _) if catalog::stage(seen, name)?.is_some() => {
+            (ObjectKind::Stage, name)
+        }
+        (Statement::DropFileFormat { name, .. }, _) if catalog::file_format(seen, name)?.is_some() => {
+            (ObjectKind::FileFormat, name)
+        }
+        _ => return Ok(Vec::new()),
+    };
+    let note = |users: String| {
+        let text = format!(
+            "the dropped {kind} '{name}' is used by {users}, which will fail until it is created again"
+        );
+        Note::new(Diagnostic::from(Code::OBJECT_IN_USE).with_value(users), text)
+    };
+    Ok(users::of(seen, kind, name)?.map(note).into_iter().collect())
+}
+
+fn of_replacement(
+    view: &dyn ReadView,
+    target: &Target,
+    create: &Statement,
+    database: &str,
+) -> Result<Vec<Note>> {
+    let Some(stored) = target.find(view)? else { return Ok(Vec::new()) };
+    let mut notes = Vec::new();
+    if let Some(other) = other_database(view, &stored, create, database)? {
+        let text = format!(
+            "OR REPLACE took {target} from database '{other}', because names of {}s are global",
+            target.kind
+        );
+        notes.push(Note::new(Diagnostic::from(Code::OTHER_DATABASE).with_value(other), text));
+    }
+    let lost = discarded(view, &stored, create)?;
+    if !lost.is_empty() {
+        let text = format!(
+            "replacing {target} discarded {}; CREATE OR ALTER changes it in place",
+            lost.join(" and ")
+        );
+        notes.push(Note::new(Code::DISCARDED_STATE, text));
+    }
+    Ok(notes)
+}
+
+fn discarded(view: &dyn ReadView, stored: &Stored, create: &Statement) -> Result<Vec<&'static str>> {
+    let grants =
+        |object: Object| accounts::grants(view, Some(&object)).map(|all| (!all.is_empty(), "its grants"));
+    let parts = match (stored, create) {
+        (Stored::Database(database), _) => vec![
+            (!catalog::tables(view, database.id)?.is_empty(), "its tables"),
+            (!catalog::views::of_database(view, database.id)?.is_empty(), "its views"),
+            (!streams::streams_of(view, database.id)?.is_empty(), "its streams"),
+            grants(Object::Database(database.id))?,
+        ],
+        (Stored::Table(table), _) => {
+            // With AS or FROM CHANGES, new rows are the purpose of the statement.
+            let is_emptied = matches!(create, Statement::CreateTable(new) if new.as_query.is_none());
+            vec![
+                (is_emptied && table.snapshot_id.is_some(), "its rows with their load history"),
+                (!streams::streams_on(view, table.id)?.is_empty(), "the offsets of its streams"),
+                grants(Object::Table(table.id))?,
+            ]
+        }
+        (Stored::View(found), _) => vec![grants(Object::View(found.id))?],
+        (Stored::Stage(stage), _) => {
+            vec![(stage.kind == StageKind::Internal, "any files in it"), grants(Object::Stage(stage.id))?]
+        }
+        (Stored::Stream(stream), Statement::CreateStream(new)) => {
+            let keeps_offset = matches!(&new.at, Some(StreamStart::Stream(from)) if from.name == stream.name);
+            vec![
+                (!keeps_offset && is_behind(view, stream)?, "its pending changes"),
+                grants(Object::Stream(stream.id))?,
+            ]
+        }
+        (Stored::Pipe(pipe), Statement::Pipe(new)) => {
+            let is_stated = new.options().iter().any(|option| matches!(option, PipeOption::Paused(_)));
+            vec![(pipe.definition.is_paused && !is_stated, "its paused state (it is running now)")]
+        }
+        (Stored::Task(task), _) => {
+            vec![(task.started, "its started state (it is suspended now)"), grants(Object::Task(task.id))?]
+        }
+        _ => Vec::new(),
+    };
+    Ok(parts.into_iter().filter_map(|(is_lost, part)| is_lost.then_some(part)).collect())
+}
