@@ -3,8 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use arrow::array::RecordBatch;
+use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
+use arrow::util::display::array_value_to_string;
 use arrow_flight::decode::FlightRecordBatchStream;
 use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
@@ -65,6 +66,17 @@ pub struct ResultRows {
 pub struct JobDiagnostics {
     pub error: Option<Error>,
     pub notes: Vec<Note>,
+}
+
+/// Returns a column of a single-row result as a string.
+pub(crate) fn single_value(rows: &[RecordBatch], column: &str) -> Result<String> {
+    let found =
+        rows.iter().find(|batch| batch.num_rows() == 1).and_then(|batch| batch.column_by_name(column));
+    let found = found.ok_or_else(|| Error::internal(format!("the server's response has no {column}")))?;
+    match found.as_string_opt::<i32>() {
+        Some(text) if !text.is_null(0) => Ok(text.value(0).to_owned()),
+        _ => Ok(array_value_to_string(found, 0)?),
+    }
 }
 
 /// Whether the connection broke without a response from the server.

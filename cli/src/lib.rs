@@ -2,6 +2,7 @@
 //!
 //! The binary is built from this library, so that tests can start exactly the same instance.
 
+mod apply;
 pub mod client;
 pub mod commands;
 mod compat;

@@ -60,6 +60,13 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("verify", &["verify orders @landing/2024/", "verify events 's3://acme/events/*.parquet'"]),
+    (
+        "apply",
+        &[
+            "apply pipeline/ --var env=dev --dry-run",
+            "apply pipeline/ --var env=prod --secret key=env:VENDOR_KEY",
+        ],
+    ),
     ("put", &["put 'orders/*.csv' @landing/2024/"]),
     ("get", &["get @landing/2024/ copies/ --pattern '.*[.]csv'"]),
     ("login", &["login --addr grpc+tls://db.example.com:8900 --user ada"]),
@@ -113,7 +120,7 @@ pub(super) fn arrange(program: Command) -> Command {
     with_examples(program, "").help_template(template).mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
-            "sql" | "load" | "verify" | "put" | "get" => CLIENT_HEADINGS,
+            "sql" | "load" | "apply" | "verify" | "put" | "get" => CLIENT_HEADINGS,
             "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };

@@ -3,8 +3,6 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use arrow::array::{Array, AsArray, RecordBatch};
-use arrow::util::display::array_value_to_string;
 use clap::Args;
 use stevedore_sql::quote::literal;
 use stevedore_types::secret::Secret;
@@ -12,7 +10,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::{AccountArgs, secret_in};
 use super::server::{ServerAddress, connect_as};
-use crate::client::Client;
+use crate::client::{Client, single_value};
 use crate::profile::{DEFAULT_PROFILE, Profile, Profiles};
 
 #[derive(Debug, Args)]
@@ -62,17 +60,6 @@ fn token_name(profile: &str) -> String {
     match profile {
         DEFAULT_PROFILE => format!("{user}@{host}"),
         other => format!("{user}@{host}/{other}"),
-    }
-}
-
-/// Returns a column of a single-row result as a string.
-fn value(rows: &[RecordBatch], column: &str) -> Result<String> {
-    let found =
-        rows.iter().find(|batch| batch.num_rows() == 1).and_then(|batch| batch.column_by_name(column));
-    let found = found.ok_or_else(|| Error::internal(format!("the server's response has no {column}")))?;
-    match found.as_string_opt::<i32>() {
-        Some(text) if !text.is_null(0) => Ok(text.value(0).to_owned()),
-        _ => Ok(array_value_to_string(found, 0)?),
     }
 }
 
@@ -139,9 +126,9 @@ async fn make_token(args: &LoginArgs, place: ServerAddress, client: Client) -> R
     Ok(Profile {
         address: place.address,
         tls_ca: place.tls_ca,
-        user: Some(value(&made, "user_name")?),
+        user: Some(single_value(&made, "user_name")?),
         token_name: Some(name),
-        token: Secret::new(value(&made, "token_secret")?),
+        token: Secret::new(single_value(&made, "token_secret")?),
     })
 }
 

@@ -1,6 +1,7 @@
 //! The command line: subcommands and their flags.
 
 mod account;
+mod apply;
 mod audit;
 mod backup;
 mod certs;
@@ -74,6 +75,8 @@ enum Command {
     Sql(sql::SqlArgs),
     /// Load files into a table, creating the table if needed.
     Load(load::LoadArgs),
+    /// Deploy SQL files that define a pipeline, changing only what differs.
+    Apply(apply::ApplyArgs),
     /// Compare a table with the files at a location, and exit with 1 on a discrepancy.
     Verify(verify::VerifyArgs),
     /// Upload local files to a stage.
@@ -158,6 +161,7 @@ impl Cli {
             | Command::Logout(_)
             | Command::Sql(_)
             | Command::Load(_)
+            | Command::Apply(_)
             | Command::Verify(_)
             | Command::Put(_)
             | Command::Get(_)
@@ -182,6 +186,7 @@ impl Cli {
                 Command::Logout(args) => login::logout(args).await,
                 Command::Sql(args) => sql::run(args).await,
                 Command::Load(args) => load::run(args).await,
+                Command::Apply(args) => apply::run(args).await,
                 Command::Verify(args) => verify::run(args).await,
                 Command::Put(args) => transfer::put(args).await,
                 Command::Get(args) => transfer::get(args).await,

@@ -1,0 +1,147 @@
+//! Deploys scripts of definitions: checks all statements, prints the plan, and then runs them in order.
+//!
+//! Statements commit one by one. Each is safe to repeat, so the remedy for any failure is to apply again.
+
+mod objects;
+mod plan;
+mod rehearsal;
+mod script;
+mod template;
+
+use std::io::Write;
+
+use arrow::array::RecordBatch;
+use futures::TryStreamExt;
+use plan::{Action, Change, Planner};
+pub(crate) use script::read;
+use script::{Effect, Step};
+use serde_json::json;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::printable::printable;
+use stevedore_types::{Error, Result};
+pub(crate) use template::{Value, Variables};
+
+use crate::client::Client;
+use crate::json_output;
+use crate::shell::print_message;
+
+/// The caller must pass an error through [`redacted`].
+pub(crate) async fn run(
+    client: &Client,
+    steps: &[Step],
+    variables: &Variables,
+    is_dry_run: bool,
+) -> Result<()> {
+    // Otherwise a wrong address or missing credentials would be attributed to the first statement.
+    client.query("SHOW DATABASES").await?;
+    let mut planner = Planner::new(client);
+    let mut changes = planner.plan(steps).await?;
+    rehearsal::rehearse(client, &changes).await?;
+    for change in shown(&changes) {
+        let (kind, name) = subject(change);
+        print_line(&format!("{:9}  {kind} {name}", change.action.as_str()));
+        change.details.iter().for_each(|detail| print_line(&format!("{:13}{detail}", "")));
+    }
+    let result = if is_dry_run {
+        warn_about_tasks(&planner, steps).await
+    } else {
+        execute(client, &mut changes, variables).await
+    };
+    for change in shown(&changes) {
+        let (kind, name) = subject(change);
+        let entry = json!({
+            "file": change.step.file, "line": change.step.line, "kind": kind, "name": name,
+            "action": change.action.as_str(), "details": change.details, "applied": change.is_applied,
+        });
+        json_output::push("changes", entry);
+    }
+    let [created, altered, dropped, unchanged] =
+        [Action::Create, Action::Alter, Action::Drop, Action::Unchanged].map(|action| {
+            shown(&changes)
+                .filter(|change| change.action == action && (is_dry_run || change.is_applied))
+                .count()
+        });
+    let done = format!("{created} created, {altered} altered, {dropped} dropped, {unchanged} unchanged");
+    print_line(&match (is_dry_run, &result) {
+        (true, _) => format!(
+            "dry run: {created} to create, {altered} to alter, {dropped} to drop, {unchanged} unchanged"
+        ),
+        (false, Ok(())) => format!("applied: {done}"),
+        (false, Err(_)) => format!("stopped: {done}; fix the error and apply again"),
+    });
+    result
+}
+
+pub(crate) fn redacted(error: Error, variables: &Variables) -> Error {
+    let mut diagnostic = error.diagnostic().cloned().unwrap_or_default();
+    diagnostic.value = diagnostic.value.map(|value| variables.redact(&value));
+    error.reworded(|text| variables.redact(text)).diagnosed(diagnostic)
+}
+
+async fn execute(client: &Client, changes: &mut [Change<'_>], variables: &Variables) -> Result<()> {
+    for change in changes {
+        let step = change.step;
+        execute_step(client, change, variables).await.map_err(|error| step.locate(error))?;
+    }
+    Ok(())
+}
+
+async fn execute_step(client: &Client, change: &mut Change<'_>, variables: &Variables) -> Result<()> {
+    let statement = client.prepare(&change.step.sql).await?;
+    let rows: Vec<RecordBatch> = client.run(&statement).await?.batches.try_collect().await?;
+    change.is_applied = true;
+    for text in statement.notes.iter().chain(statement.late_notes()) {
+        warn(change.step, Code::default(), &variables.redact(text));
+    }
+    if let Effect::Define { may_alter: true, .. } = change.step.effect {
+        change.record(&rows)?;
+    }
+    Ok(())
+}
+
+/// The server gives these warnings when it creates a task.
+async fn warn_about_tasks(planner: &Planner<'_>, steps: &[Step]) -> Result<()> {
+    for step in steps {
+        for object in planner.missing_in_task(step).await? {
+            warn(
+                step,
+                Code::of_missing(object.kind.as_str()),
+                &format!("the task uses {object}, which does not exist"),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn warn(step: &Step, code: Code, text: &str) {
+    print_message(&format!("note: {}:{}: {text}", step.file, step.line));
+    let diagnostic = Diagnostic::from(code).with_file(step.file.as_str()).with_line(step.line.into());
+    json_output::warn(&Note::new(diagnostic, text));
+}
+
+fn shown<'a, 's>(changes: &'a [Change<'s>]) -> impl Iterator<Item = &'a Change<'s>> {
+    changes.iter().filter(|change| !matches!(change.step.effect, Effect::Session))
+}
+
+/// The kind and name of a change's object, or else its statement.
+fn subject(change: &Change<'_>) -> (&'static str, String) {
+    match &change.step.effect {
+        Effect::Define { kind, object, .. } | Effect::Drop { kind, object } => {
+            (kind.as_str(), object.name.to_string())
+        }
+        Effect::SetTaskState { task, .. } if change.action == Action::Alter => {
+            ("task", task.name.to_string())
+        }
+        _ => {
+            let sql = stevedore_sql::mask_for_record(&change.step.sql);
+            ("statement", sql.split_whitespace().collect::<Vec<_>>().join(" "))
+        }
+    }
+}
+
+/// A closed pipe must not interrupt a deployment.
+fn print_line(text: &str) {
+    if !json_output::is_enabled() {
+        let _ = writeln!(std::io::stdout(), "{}", printable(text, &[]));
+    }
+}

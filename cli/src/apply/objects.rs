@@ -1,0 +1,257 @@
+//! The objects that a statement refers to, and whether a server has them.
+
+use std::fmt;
+
+use stevedore_sql::ast::{
+    ConnectionRef, CopyInto, CopySource, FileFormatRef, GivenName, Granted, GrantedOn, Grantee, KeyedAction,
+    KeyedOption, LocationRef, ObjectKind as Kind, ObjectRef, PipeOption, PipeStatement, RelationRef,
+    RelationTarget, Statement, StreamStart,
+};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use crate::client::Client;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Object {
+    /// Views and streams count as tables, whose names they share.
+    pub(super) kind: Kind,
+    pub(super) name: ObjectRef,
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} '{}'", self.kind, self.name)
+    }
+}
+
+impl Object {
+    pub(super) fn global(kind: Kind, name: &str) -> Self {
+        Self { kind, name: ObjectRef { database: None, name: name.to_owned() } }
+    }
+
+    pub(super) fn resolved(kind: Kind, name: &ObjectRef, current_database: &str) -> Self {
+        if !kind.is_in_database() {
+            return Self { kind, name: name.clone() };
+        }
+        let database = name.database.as_deref().unwrap_or(current_database).to_owned();
+        Self { kind: Kind::Table, name: ObjectRef { database: Some(database), name: name.name.clone() } }
+    }
+
+    pub(super) fn database(&self) -> Option<Self> {
+        self.name.database.as_deref().map(|database| Self::global(Kind::Database, database))
+    }
+
+    pub(super) fn missing(&self) -> Error {
+        Error::not_found(format!("{self} does not exist"))
+            .diagnosed(Code::of_missing(self.kind.as_str()))
+            .hint("correct the name, or create it earlier in the script")
+    }
+
+    /// `None` if the server does not reveal it.
+    pub(super) async fn exists(&self, client: &Client) -> Result<Option<bool>> {
+        let probes = match self.kind {
+            Kind::Database => vec!["SHOW TABLES FROM".to_owned()],
+            Kind::Table => vec!["DESC STREAM".to_owned(), "DESC TABLE".to_owned()],
+            Kind::Role | Kind::User => vec![format!("SHOW GRANTS FOR {}", self.kind)],
+            Kind::FileFormat | Kind::Catalog => vec![format!("SHOW CREATE {}", self.kind)],
+            kind => vec![format!("DESC {kind}")],
+        };
+        let mut exists = None;
+        for probe in probes {
+            match client.query(&format!("{probe} {}", self.name.in_sql())).await {
+                Ok(_) => return Ok(Some(true)),
+                Err(error) if error.is_transient() || error.kind() == ErrorKind::Unauthenticated => {
+                    return Err(error);
+                }
+                Err(error) => exists = (error.kind() == ErrorKind::NotFound).then_some(false),
+            }
+        }
+        Ok(exists)
+    }
+}
+
+/// Collects what must exist before a statement runs.
+#[derive(Debug, Default)]
+pub(super) struct References {
+    database: String,
+    pub(super) objects: Vec<Object>,
+    /// Names in strings, which mean the lower-case name unless the exact one exists.
+    pub(super) inexact: Vec<Object>,
+    /// Whether the statement needs the cluster's files or workers.
+    pub(super) needs_cluster: bool,
+}
+
+impl References {
+    pub(super) fn of(statement: &Statement, current_database: &str) -> Self {
+        let mut references = Self { database: current_database.to_owned(), ..Self::default() };
+        references.statement(statement);
+        references
+    }
+
+    fn statement(&mut self, statement: &Statement) {
+        match statement {
+            Statement::Use { database } => self.add(Kind::Database, database),
+            Statement::CreateTable(create) => {
+                create.like.iter().for_each(|table| self.table(table));
+                create.as_query.iter().for_each(|query| self.relations(&query.relations));
+            }
+            Statement::Keyed(keyed) => {
+                if let KeyedAction::Create(create) = &keyed.action {
+                    self.table(&create.changes);
+                }
+                for option in keyed.action.options() {
+                    self.needs_cluster |= matches!(option, KeyedOption::Warehouse(_));
+                    if let KeyedOption::ErrorIntegration(Some(name)) = option {
+                        self.given(Kind::Integration, name);
+                    }
+                }
+            }
+            Statement::CreateView(create) => {
+                if let Some(database) = &create.view.database {
+                    self.database.clone_from(database);
+                }
+                self.relations(&create.relations);
+            }
+            Statement::CreateStream(create) => {
+                self.table(&create.table);
+                self.needs_cluster |= create.at.is_some();
+                if let Some(StreamStart::Stream(stream)) = &create.at {
+                    self.table(stream);
+                }
+            }
+            Statement::CreateStage(create) => {
+                create.location.iter().for_each(|location| self.location(location));
+                self.format(create.file_format.as_ref());
+            }
+            Statement::CreateEventSource { options, .. } => {
+                options.connection().iter().for_each(|name| self.add(Kind::Connection, name));
+            }
+            Statement::Pipe(PipeStatement::Create(create)) => {
+                self.current_database();
+                self.copy(&create.copy);
+                for option in &create.options {
+                    if let PipeOption::Integration(Some(name)) | PipeOption::ErrorIntegration(Some(name)) =
+                        option
+                    {
+                        self.given(Kind::Integration, name);
+                    }
+                }
+            }
+            Statement::CreateTask(create) => {
+                self.current_database();
+                self.needs_cluster |= create.options.warehouse.is_some();
+                create.after.iter().for_each(|name| self.given(Kind::Task, name));
+                create.options.error_integration.iter().for_each(|name| self.given(Kind::Integration, name));
+            }
+            Statement::AlterTask(alter) if !alter.if_exists => self.add(Kind::Task, &alter.name),
+            Statement::Grant(grant) | Statement::Revoke(grant) => {
+                self.grantee(&grant.grantee);
+                match &grant.what {
+                    Granted::Role(role) => self.add(Kind::Role, role),
+                    Granted::Ownership(on) | Granted::Privileges { on, .. } => self.granted_on(on),
+                }
+            }
+            Statement::IntegrationGrant(grant) => {
+                self.grantee(&grant.grantee);
+                self.add(Kind::Integration, &grant.name);
+            }
+            // The bodies of tasks.
+            Statement::CopyIntoTable(copy) => self.copy(copy),
+            Statement::Insert(insert) => {
+                self.table(&insert.table);
+                self.relations(&insert.source.query().relations);
+            }
+            Statement::Mutation(mutation) => {
+                self.table(&mutation.table);
+                self.relations(&mutation.relations);
+            }
+            _ => {}
+        }
+    }
+
+    fn add(&mut self, kind: Kind, name: &str) {
+        self.objects.push(Object::global(kind, name));
+    }
+
+    fn current_database(&mut self) {
+        self.objects.push(Object::global(Kind::Database, &self.database));
+    }
+
+    fn given(&mut self, kind: Kind, name: &GivenName) {
+        match name {
+            GivenName::Exact(name) => self.add(kind, name),
+            GivenName::Text(name) => self.inexact.push(Object::global(kind, name)),
+        }
+    }
+
+    fn table(&mut self, name: &ObjectRef) {
+        let table = Object::resolved(Kind::Table, name, &self.database);
+        self.objects.extend(table.database());
+        self.objects.push(table);
+    }
+
+    fn relations(&mut self, relations: &[RelationRef]) {
+        for relation in relations {
+            self.needs_cluster |= !matches!(relation.target, RelationTarget::Table(_));
+            match &relation.target {
+                RelationTarget::Table(table)
+                | RelationTarget::TableAt { table, .. }
+                | RelationTarget::Stream { stream: table, .. } => self.table(table),
+                RelationTarget::Stage(source) => {
+                    self.location(&source.location);
+                    self.format(source.file_format.as_ref());
+                }
+                RelationTarget::Target(_) | RelationTarget::Function(_) => {}
+            }
+        }
+    }
+
+    fn copy(&mut self, copy: &CopyInto) {
+        let location = match &copy.source {
+            CopySource::Location(location) => location,
+            CopySource::Transform(transform) => &transform.location,
+        };
+        self.needs_cluster |= !matches!(location, LocationRef::Stage { .. });
+        self.table(&copy.table);
+        self.location(location);
+        self.format(copy.file_format.as_ref());
+    }
+
+    fn location(&mut self, location: &LocationRef) {
+        match location {
+            LocationRef::Stage { name, .. } => self.add(Kind::Stage, name),
+            LocationRef::Uri { connection: Some(ConnectionRef::Named { name, .. }), .. } => {
+                self.inexact.push(Object::global(Kind::Connection, name));
+            }
+            _ => {}
+        }
+    }
+
+    fn format(&mut self, format: Option<&FileFormatRef>) {
+        if let Some(FileFormatRef::Named(name)) = format {
+            self.inexact.push(Object::global(Kind::FileFormat, name));
+        }
+    }
+
+    fn grantee(&mut self, grantee: &Grantee) {
+        match grantee {
+            Grantee::Role(name) => self.add(Kind::Role, name),
+            Grantee::User(name) => self.add(Kind::User, name),
+        }
+    }
+
+    fn granted_on(&mut self, on: &GrantedOn) {
+        match on {
+            GrantedOn::Database(Some(name)) => self.add(Kind::Database, name),
+            GrantedOn::Relation(name) => self.table(name),
+            GrantedOn::Stage(name) => self.add(Kind::Stage, name),
+            GrantedOn::FileFormat(name) => self.add(Kind::FileFormat, name),
+            GrantedOn::Connection(name) => self.add(Kind::Connection, name),
+            GrantedOn::Task(name) => self.add(Kind::Task, name),
+            GrantedOn::Catalog(name) => self.add(Kind::Catalog, name),
+            GrantedOn::Pipe(name) => self.add(Kind::Pipe, name),
+            _ => {}
+        }
+    }
+}
