@@ -1,7 +1,7 @@
-"""The pages on running and deploying a feed, against an S3 emulator and a webhook on loopback."""
+"""The page on running a feed, against an S3 emulator and a webhook on loopback."""
 
 from loading import test_how_to
-from loading.test_how_to import HOW_TO, count, example, run_script, shell, wait_until
+from loading.test_how_to import HOW_TO, example, run_script, shell, wait_until
 from stevedore_server import run
 from support import doc_output
 from support.mocks.cloud_mocks import serving
@@ -37,13 +37,3 @@ def test_the_feed_refuses_a_bad_file_and_follows_corrections_and_reverts(server,
         run(connection, "REVERT FILE 'tuesday.csv' IN orders_raw")
         wait_until(lambda: amounts() == [20, 10])
         run(connection, "REMOVE @vendor")
-
-
-def test_a_second_deployment_loads_nothing_twice(server, connection, s3_endpoint, tmp_path):
-    page = "deploy-from-git.md"
-    (tmp_path / "feed.sql").write_text(example(page, "Write the script", "sql no-run", on_emulator(s3_endpoint)))
-    environment = {"STEVEDORE_ADDR": server.address, "URL": "s3://acme/orders/", "KEY_ID": "key", "SECRET": "secret"}
-    for _ in range(2):
-        shell(f"cd {tmp_path}\n" + example(page, "Run it", "sh", {}), environment)
-        wait_until(lambda: count(connection, "orders") == 10)
-        assert run(connection, "COPY INTO orders FROM @landing") == []

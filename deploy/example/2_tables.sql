@@ -1,0 +1,18 @@
+CREATE OR ALTER DATABASE shop_${env};
+USE shop_${env};
+
+-- The contract: a file with any other row is refused.
+CREATE OR ALTER TABLE orders_raw (
+    id BIGINT NOT NULL,
+    amount DECIMAL(10, 2) NOT NULL CHECK (amount >= 0),
+    updated_at TIMESTAMP NOT NULL
+) COMPRESS_METADATA = TRUE;
+
+-- The latest version of each order.
+CREATE OR ALTER TABLE orders FROM CHANGES orders_raw ON (id) SEQUENCE BY (updated_at)
+    MAX_DELAY = 10 SECOND ERROR_INTEGRATION = 'on_call_${env}';
+
+CREATE OR ALTER TABLE review_queue (id BIGINT, amount DECIMAL(10, 2));
+
+-- Created before the pipe, so that it sees the first files too.
+CREATE OR ALTER STREAM new_orders ON TABLE orders_raw;

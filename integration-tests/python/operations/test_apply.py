@@ -1,0 +1,171 @@
+"""`stevedore apply`, and the example project against an S3 emulator and a webhook on loopback."""
+
+import json
+import os
+import random
+import shutil
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from loading import test_how_to
+from loading.test_how_to import count, example, s3_client, shell, wait_until
+from stevedore_server import binary, run
+from support.mocks.cloud_mocks import serving
+from support.mocks.webhook import Webhook
+from test_docs import DOCS
+
+s3_endpoint = test_how_to.s3_endpoint
+SECRET = "it's \\ hunter2"
+TABLE = "CREATE OR ALTER TABLE t (id INT NOT NULL, v VARCHAR)"
+
+
+@pytest.fixture
+def apply(server, tmp_path):
+    def apply(statements, *arguments):
+        (tmp_path / "a.sql").write_text(";\n".join(statements))
+        command = [binary(), "apply", "a.sql", "--addr", server.address, "--json", "--secret=s=env:S", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env={"S": SECRET}, capture_output=True, text=True, timeout=120)
+        assert "hunter2" not in done.stdout + done.stderr
+        result = json.loads(done.stdout)
+        assert result["ok"] == (done.returncode == 0)
+        return result
+
+    return apply
+
+
+def actions(result):
+    assert result["ok"], result["error"]
+    return [change["action"] for change in result["changes"]]
+
+
+def in_database(name, *statements):
+    return [f"CREATE DATABASE IF NOT EXISTS {name}", f"USE {name}", *statements]
+
+
+def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, connection, s3_endpoint, tmp_path):
+    project = shutil.copytree(DOCS.parent / "deploy/example", tmp_path / "deploy/example")
+    s3, slack, stop = s3_client(s3_endpoint), Webhook(), threading.Event()
+
+    def edit(old, new):
+        for file in project.iterdir():
+            file.write_text(file.read_text().replace(old, new))
+
+    def deploy(env="prod"):
+        values = {"https://s3.us-east-1.amazonaws.com": s3_endpoint, "env=prod": f"env={env}"}
+        command = example("deploy-from-git.md", "Run it", "sh", values)
+        assert s3_endpoint in command
+        environment = {"STEVEDORE_ADDR": server.address, "KEY_ID": "AKID", "KEY": SECRET, "WEBHOOK_URL": receiver.url}
+        return shell(f"cd {tmp_path}\n{command}", environment).splitlines()[-1]
+
+    def deliver(number, amount):
+        s3.put_object(Bucket="acme", Key=f"prod/{number}.csv", Body=f"id,amount,updated_at\n{number},{amount},2026-03-02\n")
+
+    def keep_delivering():
+        delivered = []
+        while not stop.wait(0.2):
+            delivered.append(len(delivered))
+            deliver(delivered[-1], 1000)
+        return delivered
+
+    def ids(table):
+        return [row["id"] for row in run(connection, f"SELECT id FROM shop_prod.{table} ORDER BY id")]
+
+    edit("10 SECOND", "0")
+    with serving(slack.respond) as receiver, ThreadPoolExecutor() as pool:
+        vendor = pool.submit(keep_delivering)
+        try:
+            assert deploy() == "applied: 10 created, 0 altered, 0 dropped, 0 unchanged"
+            wait_until(lambda: ids("orders_raw"))
+            assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 10 unchanged"
+            edit("review_queue (id BIGINT, amount DECIMAL(10, 2)", "review_queue (id BIGINT, amount DECIMAL(10, 2), day DATE")
+            edit("SELECT id, amount", "SELECT id, amount, updated_at::DATE")
+            edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
+            edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
+            assert deploy() == "applied: 0 created, 4 altered, 0 dropped, 6 unchanged"
+            assert deploy("dev") == "applied: 10 created, 0 altered, 0 dropped, 0 unchanged"
+        finally:
+            stop.set()
+        deliver(-1, -5)
+        wait_until(lambda: ids("orders") == vendor.result() and any("-1.csv" in body["text"] for body in slack.accepted))
+        run(connection, "EXECUTE TASK queue_large_orders_prod")
+        wait_until(lambda: count(connection, "shop_prod.new_orders") == 0)
+        assert ids("orders_raw") == ids("review_queue") == vendor.result()
+        assert count(connection, "shop_dev.orders_raw") == 0
+        for env in ("prod", "dev"):
+            run(connection, f"ALTER PIPE load_orders_{env} SET PIPE_EXECUTION_PAUSED = TRUE")
+        assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 10 unchanged"
+        assert run(connection, "SELECT state FROM system.pipes WHERE name = 'load_orders_prod'") == [{"state": "PAUSED"}]
+        run(connection, "REMOVE @vendor_prod")
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("CREATE OR ALTER VIEW w AS\nSELECT nope FROM t", "nope"),
+        ("CREATE OR ALTER TABLE k FROM CHANGES t ON (v)", "NULL"),
+        ("CREATE OR ALTER PIPE p AS\nCOPY INTO t (nope) FROM @never", "nope"),
+        ("CREATE OR ALTER PIPE p AS COPY INTO t FROM @nope", "stage 'nope' does not exist"),
+        ("CREATE OR ALTER PIPE p ERROR_INTEGRATION = 'Nope' AS COPY INTO t FROM @never", "'nope' does not exist"),
+        ("CREATE OR ALTER STREAM c ON TABLE nope", "'never.nope' does not exist"),
+        ("GRANT SELECT ON t TO ROLE nope", "role 'nope' does not exist"),
+        ("ALTER TASK nope RESUME", "task 'nope' does not exist"),
+        ("CREATE OR ALTER TABLE u (\nid NOPE)", "NOPE"),
+        ("CREATE OR ALTER TABLE\n${nope} (id INT)", "variable 'nope' is not set"),
+        (TABLE, "already defined or dropped at a.sql:3"),
+        ("INSERT INTO t VALUES (1, 'a')", "does not run INSERT"),
+        ("DROP TABLE IF EXISTS u", "does not run DROP TABLE"),
+        ("CREATE OR REPLACE TABLE u (id INT)", "would discard table"),
+        ("CREATE TABLE u (id INT)", "fails when it is repeated"),
+        ("CREATE OR ALTER STAGE u COMMENT = '${s}'", "would store a secret"),
+        ("CREATE OR ALTER STAGE ${s}", "must be in a string literal"),
+        ("CREATE OR ALTER NOTIFICATION INTEGRATION n TYPE = WEBHOOK ENABLED = TRUE WEBHOOK = (URL = '${s}')", "URL"),
+    ],
+)
+def test_a_mistake_in_the_last_statement_prevents_all(apply, connection, statement, expected):
+    error = apply(in_database("never", TABLE, "CREATE OR ALTER STAGE never FILE_FORMAT = (TYPE = CSV)", statement))["error"]
+    assert expected in error["message"]
+    assert (error["file"], error["line"]) == ("a.sql", 5 + statement.count("\n"))
+    assert run(connection, "SHOW DATABASES LIKE 'never'") == []
+
+
+def test_a_view_can_use_a_column_that_the_script_adds(apply):
+    def script(table, column):
+        return in_database("grown", table, f"CREATE OR ALTER VIEW w AS SELECT {column} FROM t")
+
+    wider = TABLE.replace("VARCHAR", "VARCHAR, added INT")
+    assert actions(apply(script(TABLE, "v"))) == ["create"] * 3
+    assert "addde" in apply(script(wider, "addde"))["error"]["message"]
+    for arguments in (["--dry-run"], []):
+        assert actions(apply(script(wider, "added"), *arguments)) == ["unchanged", "alter", "alter"]
+    assert apply(script(TABLE, "v"))["error"]["code"] == "unsafe_change"
+
+
+def test_a_run_that_failed_halfway_can_be_repeated(apply, connection):
+    run(connection, "CREATE TABLE texts AS SELECT 'x' AS v")
+    script = ["CREATE OR ALTER ROLE first", "CREATE TABLE IF NOT EXISTS numbers AS SELECT v::INT AS v FROM texts"]
+    assert [change["applied"] for change in apply(script)["changes"]] == [True, False]
+    run(connection, "UPDATE texts SET v = '1'")
+    assert actions(apply(script)) == ["unchanged", "create"]
+    assert actions(apply(script)) == ["unchanged", "unchanged"]
+    assert count(connection, "numbers") == 1
+
+
+def test_a_second_environment_cannot_take_over_a_task(apply):
+    script = in_database("${env}", "CREATE OR ALTER TASK shared SCHEDULE = 60 MINUTE AS DELETE FROM nope")
+    assert [warning["line"] for warning in apply(script, "--var=env=one", "--dry-run")["warnings"]] == [3]
+    assert actions(apply(script, "--var=env=one")) == ["create", "create"]
+    refused = apply(script, "--var=env=two")
+    assert (refused["error"]["code"], refused["changes"]) == ("unsafe_change", [])
+    assert [actions(apply(["DROP TASK IF EXISTS shared"])) for _ in range(2)] == [["drop"], ["unchanged"]]
+
+
+def test_random_values_arrive_unchanged(apply, connection):
+    draw = random.Random(int(os.environ.get("STEVEDORE_SEED", "1")))
+    parts = ["'", '"', "\\", "$$", "${s}", ";", "--", "/*", "\n", "x27", "n", "é", "=", ",", " ", "?"]
+    values = {f"v{n}": "".join(draw.choices(parts, k=draw.randrange(8))) for n in range(200)}
+    view = "CREATE OR ALTER VIEW echoed AS SELECT " + ", ".join(f"'${{{name}}}' AS {name}" for name in values)
+    assert actions(apply([view], *(f"--var={name}={value}" for name, value in values.items()))) == ["create"]
+    assert run(connection, "SELECT * FROM echoed") == [values]
