@@ -25,7 +25,7 @@ pub fn check_database(
 ) -> Result<()> {
     let Some(other) = other_database(view, stored, create, database)? else { return Ok(()) };
     Err(target.needs_replacement(&format!("it belongs to database '{other}'")).hint(format!(
-        "names of {}s are global, so give each database's its own; to take this one over, run CREATE OR REPLACE {} …",
+        "names of {}s are global, so use a different one in each database; to take this one over, run CREATE OR REPLACE {} …",
         target.kind,
         target.in_sql()
     )))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use iceberg::spec::{TableMetadata, Transform};
 use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_parser::ast::{CreateTable, PartitionField, PartitionTransform};
+use stevedore_parser::stored_default;
 use stevedore_parser::stored_text::normalized;
 use stevedore_state::catalog::Table;
 use stevedore_state::catalog::external::COMMENT;
@@ -163,12 +164,16 @@ impl Declared<'_> {
             parts.push(if new.nullable { "NULL" } else { "NOT NULL" }.to_owned());
             change.nullable = Some(new.nullable);
         }
-        if old.default != new.default {
-            parts.push(
-                new.default
-                    .as_ref()
-                    .map_or_else(|| "without DEFAULT".to_owned(), |sql| format!("DEFAULT {sql}")),
-            );
+        let has_same_default = match (&old.default, &new.default) {
+            // Either may come from the output of SHOW CREATE.
+            (Some(old), Some(new)) => stored_default::is_same(old, new) || stored_default::is_same(new, old),
+            (old, new) => old == new,
+        };
+        if !has_same_default {
+            parts.push(new.default.as_ref().map_or_else(
+                || "without DEFAULT".to_owned(),
+                |sql| format!("DEFAULT {}", stored_default::in_dialect(sql)),
+            ));
             difference.edits.removed_properties.push(default_property(old.id));
             change.default.clone_from(&new.default);
         }

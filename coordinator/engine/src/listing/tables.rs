@@ -3,8 +3,8 @@
 use arrow::datatypes::Schema;
 use iceberg::spec::TableMetadata;
 use stevedore_definitions::tables::partition_fields;
-use stevedore_parser::ast;
 use stevedore_parser::variables::text_literal;
+use stevedore_parser::{ast, quote, stored_default};
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::{keyed, streams};
@@ -39,10 +39,12 @@ pub struct TableListing {
 fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String> {
     let mut text = "(\n".to_owned();
     for (index, column) in schema.columns.iter().enumerate() {
-        text.push_str(&format!("  {} {}", quoted_name(&column.name), column.ty));
+        let name =
+            if column.name == "constraint" { quote::name(&column.name) } else { quoted_name(&column.name) };
+        text.push_str(&format!("  {name} {}", column.ty));
         text.push_str(if column.nullable { " NULL" } else { " NOT NULL" });
         if let Some(default) = &column.default {
-            text.push_str(&format!(" DEFAULT {default}"));
+            text.push_str(&format!(" DEFAULT {}", stored_default::in_dialect(default)));
         }
         if let Some(comment) = &column.comment {
             text.push_str(&format!(" COMMENT {}", text_literal(comment)));

@@ -24,6 +24,7 @@ pub mod render;
 pub mod script;
 pub mod session;
 mod statement_text;
+pub mod stored_default;
 pub mod stored_text;
 mod syntax;
 pub mod task;

@@ -346,7 +346,7 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
     let is_new = matches!(words, ["CREATE", .., "NOT", "EXISTS"]);
     let words: Vec<&str> = match words {
         [before @ .., "IF", "EXISTS"] | [before @ .., "IF", "NOT", "EXISTS"] => before.to_vec(),
-        [first, "OR", "REPLACE", kind @ ..] if !kind.is_empty() => {
+        [first, "OR", "ALTER" | "REPLACE", kind @ ..] if !kind.is_empty() => {
             std::iter::once(*first).chain(kind.iter().copied()).collect()
         }
         _ => words.to_vec(),
@@ -388,7 +388,7 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
 fn in_pipe(words: &[&str]) -> Option<Expected> {
     let has = |word| words.contains(&word);
     Some(Expected::words(match words {
-        ["CREATE", "PIPE", ..] | ["CREATE", "OR", "REPLACE", "PIPE", ..] => {
+        ["CREATE", "PIPE", ..] | ["CREATE", "OR", _, "PIPE", ..] => {
             if has("AS") {
                 &[&["COPY INTO"]]
             } else {
@@ -405,6 +405,7 @@ fn in_pipe(words: &[&str]) -> Option<Expected> {
 
 /// Returns the suggestions after the object name in a CREATE statement.
 fn created(words: &[&str]) -> Expected {
+    let words = words.strip_prefix(&["CREATE", "OR", "ALTER"]).unwrap_or(words);
     match words.iter().find(|word| !matches!(**word, "CREATE" | "OR" | "REPLACE")) {
         Some(&"TABLE") => Expected::words(&[&["AS", "FROM CHANGES", "PARTITION BY"]]),
         Some(&"STREAM") if words.last() == Some(&"ON") => Expected::words(&[&["TABLE"]]),

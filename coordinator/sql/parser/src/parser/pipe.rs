@@ -100,7 +100,7 @@ impl Parser<'_> {
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
             return Err(self.expected("ADOPT, SET, UNSET, REFRESH or RETRY").hint(
-                "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR REPLACE PIPE changes its COPY",
+                "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR ALTER PIPE changes its COPY",
             ));
         }
         let mut options = Vec::new();

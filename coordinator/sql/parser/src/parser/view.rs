@@ -42,7 +42,7 @@ impl Parser<'_> {
         let table = self.object_ref(NAME)?;
         if !self.eat_kws(&["RENAME", "TO"]) {
             let error = Error::not_supported("ALTER VIEW other than RENAME TO")
-                .hint("use CREATE OR REPLACE VIEW to change its query");
+                .hint("use CREATE OR ALTER VIEW to change its query");
             return Err(self.at_token(error, self.peek()));
         }
         Ok(Statement::RenameTable { table, if_exists, to: self.object_ref("the new name of the view")? })
