@@ -114,6 +114,7 @@ nav:
           - guide/queries-and-preview.md
           - guide/functions.md
           - guide/views.md
+          - guide/definitions.md
           - guide/streams.md
           - guide/tasks.md
           - guide/accounts.md

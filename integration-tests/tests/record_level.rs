@@ -161,6 +161,9 @@ ALTER TABLE latest REFRESH
 ! DROP TABLE versions
 CREATE TABLE newest FROM CHANGES versions SEQUENCE BY (lsn) WITH TIES
 ALTER TABLE newest DETACH CHANGES
+CREATE OR ALTER TABLE latest FROM CHANGES versions ON (id) SEQUENCE BY (lsn) DELETE WHEN op = 'D' MAX_DELAY = 2 HOUR COMMENT = 'redefined'
+CREATE OR ALTER VIEW stock_count AS SELECT max(id) AS n FROM stock
+CREATE OR ALTER STREAM stock_new ON TABLE stock COMMENT = 'redefined'
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
@@ -196,6 +199,8 @@ REVERT FILE 'a.csv' IN piped ALL DELIVERIES
 ALTER PIPE polled SET PIPE_EXECUTION_PAUSED = TRUE
 CREATE ROLE pipe_operator
 GRANT OPERATE, MONITOR ON PIPE polled TO ROLE pipe_operator
+CREATE OR ALTER ROLE pipe_operator COMMENT = 'redefined'
+CREATE OR ALTER PIPE polled AUTO_INGEST = TRUE MAX_DELAY = 0 ERROR_INTEGRATION = alerts AS COPY INTO piped FROM @landing ON_ERROR = SKIP_FILE
 CREATE PIPE passing AS COPY INTO piped FROM @raw/lossless/ MARKER_FILE = '_SUCCESS'
 ALTER PIPE passing REFRESH
 DROP PIPE passing

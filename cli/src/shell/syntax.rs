@@ -13,6 +13,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/connections",
     "guide/contracts",
     "guide/corrections",
+    "guide/definitions",
     "guide/event-sources",
     "guide/external-catalogs",
     "guide/file-formats",

@@ -9,6 +9,8 @@ pub fn check(input: &[u8]) {
     let _ = stevedore_sql::parse_script(&text);
     let _ = split_script(&text);
     let _ = completeness(&text);
+    let _ = stevedore_sql::stored_text::mentions(&text);
+    let _ = stevedore_sql::stored_default::is_same(&text, "");
     let _ = stevedore_sql::mask_secrets(&text);
     let _ = stevedore_sql::mask_for_job(&text);
     let _ = stevedore_sql::mask_for_record(&text);

@@ -81,6 +81,8 @@ pub enum Op {
     NumberColumn,
     EnableEvolution,
     RecreateStage,
+    /// Changes the definitions of all objects with CREATE OR ALTER, which must not affect any row.
+    Redeploy,
     ChangeEndpoint {
         alias: bool,
     },

@@ -71,6 +71,7 @@ impl Driver {
                 self.endpoints.borrow_mut().push(endpoint);
                 self.run_sql(&sql).await?;
             }
+            Op::Redeploy => self.redeploy().await?,
             Op::Backup => site.back_up().await,
             Op::Restart => {
                 self.crash.notify_waiters();
@@ -102,6 +103,33 @@ impl Driver {
                 self.site.announce(name).await;
             }
         }
+    }
+
+    /// The table gains a column. The other objects are changed, and changed back.
+    async fn redeploy(&self) -> Result<(), String> {
+        let run = async |sql: &str| {
+            self.trace(format_args!("  {sql}"));
+            self.site.try_run(sql).await.map(|mut rows| rows.remove(0)).map_err(|error| error.to_string())
+        };
+        let mut objects = vec![("Table", "t"), ("Stage", "s"), ("Stream", "changes")];
+        objects.extend(self.oracle.borrow().pipe().map(|_| ("Pipe", "p")));
+        for keying in self.keyed_tables() {
+            objects.push(("Table", keying.table.as_str()));
+        }
+        for (kind, name) in objects {
+            let shown = run(&format!("SHOW CREATE {kind} {name}")).await?;
+            let sql = shown[&format!("Create {kind}")].replacen("CREATE", "CREATE OR ALTER", 1);
+            assert_eq!(run(&sql).await?["action"], "unchanged", "{sql}");
+            let versions = match name {
+                "t" => vec![sql.replace("\n)", &format!(", {} INT)", statements::unique_name()))],
+                "p" => vec![sql.replace("INTO t", "INTO default.t"), sql],
+                _ => vec![format!("{sql} COMMENT = 'redeployed'"), sql],
+            };
+            for sql in versions {
+                assert_eq!(run(&sql).await?["action"], "alter", "{sql}");
+            }
+        }
+        Ok(())
     }
 
     async fn run_task(&self, options: &Options) -> Result<(), String> {

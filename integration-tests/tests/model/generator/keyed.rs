@@ -39,7 +39,7 @@ pub fn script(seed: u64) -> Script {
         names: Vec::new(),
         random,
     };
-    Script(generator.keyed_history())
+    Script(super::with_redeployment(generator.keyed_history()))
 }
 
 fn load_with(on_change: Opt) -> Op {

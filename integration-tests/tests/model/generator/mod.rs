@@ -80,10 +80,23 @@ pub fn script(seed: u64) -> Script {
         setting
             .into_iter()
             .chain(merges_on_read)
-            .chain(generator.history())
+            .chain(with_redeployment(generator.history()))
             .flat_map(|op| generator.with_transactions(op))
             .collect(),
     )
+}
+
+/// Redeploys while a load is held, or else in the middle of the history.
+fn with_redeployment(mut ops: Vec<Op>) -> Vec<Op> {
+    let meanwhile = ops.iter_mut().find_map(|op| match op {
+        Op::During(_, held, others) if matches!(**held, Op::Poll | Op::Load(..)) => Some(others),
+        _ => None,
+    });
+    match meanwhile {
+        Some(others) => others.insert(0, Op::Redeploy),
+        None => ops.insert(ops.len() / 2, Op::Redeploy),
+    }
+    ops
 }
 
 impl Generator {
