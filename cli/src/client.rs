@@ -291,12 +291,15 @@ impl Client {
             .first()
             .and_then(|endpoint| endpoint.ticket.clone())
             .ok_or_else(|| Error::internal("the server returned no ticket"))?;
-        let schema = Schema::try_from(statement.info.clone())
-            .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
         // Retrying is safe: the ticket identifies the run, so the statement never runs twice.
         let data = retry_while_unreachable(|| async { self.flight().do_get(ticket.clone()).await });
         let late_notes = Arc::clone(&statement.late_notes);
-        let data = data.await?.into_inner().try_filter(move |message| {
+        let mut data = data.await?.into_inner();
+        // A script can return other columns than were announced.
+        let first = data.message().await.transpose();
+        let sent = first.iter().flatten().find_map(|message| Schema::try_from(message).ok());
+        let schema = sent.map_or_else(|| statement.schema(), |schema| Ok(schema.into()))?;
+        let data = futures::stream::iter(first).chain(data).try_filter(move |message| {
             let notes = notes_in(&message.app_metadata).map(|notes| late_notes.set(notes));
             // The batch that has them is empty.
             std::future::ready(notes.is_none())
@@ -306,7 +309,7 @@ impl Client {
             FlightError::Tonic(status) => error_of_status(&status),
             other => Error::internal(format!("reading rows: {other}")),
         });
-        Ok(ResultRows { schema: schema.into(), batches: batches.boxed() })
+        Ok(ResultRows { schema, batches: batches.boxed() })
     }
 
     /// Runs a statement and collects its rows.

@@ -8,6 +8,7 @@ use futures::stream::BoxStream;
 use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::client_writes::ClientWrites;
 use stevedore_engine::job_keys::{display_key, stored_key};
+use stevedore_engine::scripts::submitted;
 use stevedore_engine::{
     DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, row_values, seen_job,
 };
@@ -19,6 +20,7 @@ use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
+use stevedore_state::tasks::TaskCommand;
 use stevedore_status::{error_diagnostic, error_info, note_message, note_of, status_of};
 use stevedore_types::ids::{FileIndex, JobId, TransactionId};
 use stevedore_types::{Error, Result};
@@ -79,6 +81,9 @@ impl Jobs {
     }
 
     async fn find(&self, rights: &Rights, id: JobId) -> Result<v1::Job> {
+        if let Some(script) = submitted::as_job(rights, id)? {
+            return Ok(script);
+        }
         let job = seen_job(rights, id)?.ok_or_else(|| unknown(id))?;
         self.job_message(rights, &job).await
     }
@@ -126,6 +131,12 @@ impl Jobs {
     async fn diagnostics(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::JobDiagnostics> {
         let rights = self.engine.rights(&caller.who()).await?;
         let id = requested_job(&rights, &request)?;
+        if let Some((_, run)) = submitted::seen(&rights, id)? {
+            return Ok(v1::JobDiagnostics {
+                error: run.error.as_ref().map(error_diagnostic),
+                ..Default::default()
+            });
+        }
         let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
         let (job, _) = redacted(&rights, &job)?;
         Ok(v1::JobDiagnostics {
@@ -211,6 +222,9 @@ fn requested_job(rights: &Rights, request: &v1::GetJobRequest) -> Result<JobId> 
     let view = rights.view();
     let id = match (request.job_id.as_str(), request.idempotency_key.as_str()) {
         ("", "") => return Err(Error::invalid("GetJob needs a job id or an idempotency key")),
+        ("", key) if submitted::seen(rights, submitted::id_under_key(rights, key))?.is_some() => {
+            submitted::id_under_key(rights, key)
+        }
         ("", key) => jobs::job_by_key(&**view, &stored_key(rights, key)?)?
             // Users who may see all jobs can find them by any key.
             .or(jobs::job_by_key(&**view, key)?)
@@ -331,16 +345,17 @@ impl JobService for Jobs {
                 // Release the view before yielding, since the client may take a long time to receive the message.
                 let (job, mut message) = {
                     let rights = Rights::of(service.engine.replica().local(), &who).map_err(status_of)?;
-                    let job = jobs::job(&**rights.view(), id).and_then(|job| job.ok_or_else(|| unknown(id))).map_err(status_of)?;
-                    let message = service.job_message(&rights, &job).await.map_err(status_of)?;
+                    let message = service.find(&rights, id).await.map_err(status_of)?;
+                    let job = jobs::job(&**rights.view(), id).map_err(status_of)?;
                     (job, message)
                 };
-                let is_visible = job.prepared && job.phase == JobPhase::Committing && job.transaction == transaction;
-                if is_visible {
+                let visible = job.as_ref().filter(|job| job.prepared && job.phase == JobPhase::Committing && job.transaction == transaction);
+                if let Some(job) = visible {
                     message.set_phase(v1::JobPhase::Committed);
                     message.rows_loaded = job.rows;
                 }
-                let ended = job.phase.is_ended() || is_visible;
+                // A script has no job of its own.
+                let ended = visible.is_some() || job.as_ref().map_or(message.ended_at_ms > 0, |job| job.phase.is_ended());
                 if last.as_ref() != Some(&message) {
                     last = Some(message.clone());
                     yield message;
@@ -373,7 +388,11 @@ impl JobService for Jobs {
         let mut entry = self.engine.audit().begin(caller.user());
         entry.action("CANCEL");
         entry.job(id.to_string());
-        if self.engine.may_see_job(&who, id).await.map_err(status_of)? {
+        let rights = self.engine.rights(&who).await.map_err(status_of)?;
+        if submitted::seen(&rights, id).map_err(status_of)?.is_some() {
+            let cancel = TaskCommand::CancelSubmitted { run: id.0 };
+            entry.end(self.engine.replica().propose(cancel.into()).await).map_err(status_of)?;
+        } else if self.engine.may_see_job(&who, id).await.map_err(status_of)? {
             entry.end(self.engine.cancel_job(id).await).map_err(status_of)?;
         } else {
             entry.hides();

@@ -3,16 +3,18 @@
 //! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
 use stevedore_parser::ast::{
-    AnalyzedQuery, CatalogStatement, CopyInto, KeyedAction, Mutation, PipeStatement, Statement,
+    AnalyzedQuery, CatalogStatement, CopyInto, KeyedAction, Mutation, PipeStatement, ProcedureStatement,
+    Statement,
 };
 
 use crate::columns::pipes::{FILES_ADOPTED, FILES_QUEUED, PIPES};
 use crate::columns::statements::{
-    CATALOGS, CONNECTIONS, COPY_INTO, CREATE_OR_ALTER, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS,
-    FILES, INSERT, INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REFRESH, REMOVED,
-    REPLACE, REVERT, ROLES, SETTINGS, SHOW_COLUMNS, SHOW_CREATE, SHOW_CREATE_CATALOG, SHOW_CREATE_STAGE,
-    SHOW_CREATE_TASK, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VACUUMED, VARIABLES, VERIFY,
-    VERIFY_KEYED, VIEWS, WAREHOUSES, grant_columns, mutation_columns, show_create_columns, unload_columns,
+    CATALOGS, CONNECTIONS, COPY_INTO, CREATE_OR_ALTER, DATABASES, DESC_PROCEDURE, DESC_TABLE, EXPLAIN_COPY,
+    FILE_FORMATS, FILES, INSERT, INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCEDURES,
+    PROCESSES, REFRESH, REMOVED, REPLACE, REVERT, ROLES, SCRIPT_RESULT, SETTINGS, SHOW_COLUMNS, SHOW_CREATE,
+    SHOW_CREATE_CATALOG, SHOW_CREATE_PROCEDURE, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS, STAGES,
+    TABLES, TASKS, TOKENS, USERS, VACUUMED, VARIABLES, VERIFY, VERIFY_KEYED, VIEWS, WAREHOUSES,
+    grant_columns, mutation_columns, show_create_columns, unload_columns,
 };
 use crate::results::Columns;
 
@@ -161,6 +163,20 @@ impl<'a> Class<'a> {
                 | CatalogStatement::ResolveJob { .. }
                 | CatalogStatement::ResolveTable { .. }
                 | CatalogStatement::ClearLoadHistory { .. } => command(ResultKind::Nothing),
+            },
+            Statement::Procedure(statement) => match statement {
+                ProcedureStatement::Show { .. } => listing(PROCEDURES),
+                ProcedureStatement::Describe(_) => listing(DESC_PROCEDURE),
+                ProcedureStatement::ShowCreate(_) => listing(SHOW_CREATE_PROCEDURE),
+                ProcedureStatement::Create(_)
+                | ProcedureStatement::Drop { .. }
+                | ProcedureStatement::Grant(_) => command(ResultKind::Nothing),
+                // Each statement of the script joins the transaction itself.
+                ProcedureStatement::Call(_) | ProcedureStatement::ExecuteImmediate { .. } => Class {
+                    result_kind: ResultKind::RowsAndChanges(SCRIPT_RESULT),
+                    is_job: false,
+                    joins: Joins::WithoutTables,
+                },
             },
             Statement::AdoptFiles(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
             Statement::Pipe(statement) => match statement {

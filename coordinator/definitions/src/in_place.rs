@@ -11,6 +11,7 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::event_sources::{Channel, EventSource, EventSourceCommand};
 use stevedore_state::keyed;
 use stevedore_state::pipes::{Pipe, PipeCommand, PipeDefinition};
+use stevedore_state::procedures::ProcedureCommand;
 use stevedore_state::redefine::Redefinition;
 use stevedore_state::sealing::{SecretLocation, connection_owner, stage_owner};
 use stevedore_state::streams::StreamCommand;
@@ -48,6 +49,13 @@ impl InPlace<'_> {
                     if_not_exists: false,
                     or_replace: true,
                 }
+            }
+            (Stored::Procedure(_), Command::Procedure(ProcedureCommand::Create { definition, .. })) => {
+                Command::Procedure(ProcedureCommand::Create {
+                    definition,
+                    if_not_exists: false,
+                    or_replace: true,
+                })
             }
             (Stored::FileFormat(_), Command::CreateFileFormat { name, format, .. }) => {
                 Command::CreateFileFormat { name, format, if_not_exists: false, or_replace: true }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use stevedore_bind::formats::copy_options_of;
 use stevedore_parser::connection::{display_value, masked_params};
 use stevedore_parser::stored_text::normalized;
+use stevedore_scripts::definition::{returns, typed_names};
 use stevedore_state::alerts::{self, AlertOptions};
 use stevedore_state::catalog::views::ViewDefinition;
 use stevedore_state::catalog::{Stage, StageFormat, StageKind, StageSource, quoted_name};
@@ -12,6 +13,7 @@ use stevedore_state::event_sources::{Channel, QueueKind};
 use stevedore_state::external_catalogs::CONNECTION_NAME;
 use stevedore_state::keyed;
 use stevedore_state::pipes::PipeDefinition;
+use stevedore_state::procedures::ProcedureDefinition;
 use stevedore_state::tasks::{Schedule, TaskDefinition, Webhook};
 use stevedore_state::view::ReadView;
 use stevedore_types::file_format::FileFormat;
@@ -57,6 +59,7 @@ impl Definition {
                 }
             }
             Stored::Pipe(pipe) => sql.pipe(&pipe.definition),
+            Stored::Procedure(procedure) => sql.procedure(&procedure.definition),
             Stored::Role(role) => sql.string("COMMENT", &role.comment),
             Stored::Stage(stage) => sql.stage(stage)?,
             Stored::Stream(stream) => {
@@ -164,6 +167,25 @@ impl Definition {
         self.option("PIPE_EXECUTION_PAUSED", is_paused.then_some("TRUE"));
         self.string("COMMENT", comment);
         self.sql("the COPY", "AS", statement);
+    }
+
+    fn procedure(&mut self, procedure: &ProcedureDefinition) {
+        let ProcedureDefinition {
+            name: _,
+            parameters,
+            returns: _,
+            is_nullable: _,
+            columns: _,
+            comment,
+            body,
+        } = procedure;
+        self.long_clause("parameters", typed_names(parameters), typed_names(parameters));
+        self.clause("RETURNS", format!("RETURNS {}", returns(procedure)));
+        self.clause("LANGUAGE", "LANGUAGE SQL".to_owned());
+        self.string("COMMENT", comment);
+        let quoted =
+            if body.contains("$$") || body.ends_with('$') { literal(body) } else { format!("$${body}$$") };
+        self.long_clause("body", format!("AS {quoted}"), normalized(body));
     }
 
     fn task(&mut self, definition: &TaskDefinition) {

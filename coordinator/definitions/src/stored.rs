@@ -9,6 +9,7 @@ use stevedore_state::catalog::{self, Connection, Database, NamedFileFormat, Stag
 use stevedore_state::event_sources::{EventSource, event_source};
 use stevedore_state::external_catalogs::{self, ExternalCatalog};
 use stevedore_state::pipes::{self, Pipe};
+use stevedore_state::procedures::{Procedure, overloads};
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::{self, NotificationIntegration, Task};
 use stevedore_state::view::ReadView;
@@ -21,6 +22,8 @@ pub struct Target {
     pub kind: ObjectKind,
     /// Qualified by its database if it belongs to one. A token is qualified by its user.
     pub name: ObjectRef,
+    /// Selects an overload of a procedure.
+    pub signature: String,
 }
 
 #[allow(clippy::large_enum_variant, reason = "records are not kept in collections")]
@@ -31,6 +34,7 @@ pub enum Stored {
     EventSource(EventSource),
     FileFormat(NamedFileFormat),
     Pipe(Pipe),
+    Procedure(Procedure),
     Role(Role),
     Stage(Stage),
     Stream(Stream),
@@ -48,7 +52,7 @@ impl Target {
         if kind.is_in_database() {
             name.database.get_or_insert_with(|| database.to_owned());
         }
-        Self { kind, name }
+        Self { kind, name, signature: String::new() }
     }
 
     /// Does not look into external catalogs.
@@ -65,6 +69,10 @@ impl Target {
                 None => tasks::integration(view, name)?.map(Stored::Webhook),
             },
             K::Pipe => pipes::pipe(view, name)?.map(Stored::Pipe),
+            K::Procedure => {
+                let mut overloads = overloads(view, name)?.into_iter();
+                overloads.find(|known| known.definition.signature() == self.signature).map(Stored::Procedure)
+            }
             K::Role => accounts::roles(view)?.into_iter().find(|role| role.name == name).map(Stored::Role),
             K::Stage => catalog::stage(view, name)?.map(Stored::Stage),
             K::Stream => streams::stream(view, parent, name)?.map(Stored::Stream),

@@ -5,7 +5,7 @@ use stevedore_parser::stored_text::mentions;
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{self, StageFormat};
 use stevedore_state::view::ReadView;
-use stevedore_state::{pipes, tasks};
+use stevedore_state::{pipes, procedures, tasks};
 use stevedore_types::Result;
 
 const MAX_NAMED: usize = 20;
@@ -41,6 +41,11 @@ fn find(view: &dyn ReadView, kind: ObjectKind, name: &str) -> Result<Vec<String>
     for task in tasks::tasks(view)? {
         if uses(&task.definition.body) || task.definition.condition.as_deref().is_some_and(uses) {
             users.push(format!("task '{}'", task.name));
+        }
+    }
+    for procedure in procedures::procedures(view)? {
+        if uses(&procedure.definition.body) {
+            users.push(format!("procedure '{}'", procedure.definition.name));
         }
     }
     for database in catalog::databases(view)? {

@@ -79,6 +79,7 @@ fn is_write(statement: &Statement) -> bool {
     match statement {
         Statement::WithSettings { statement, .. } => is_write(statement),
         Statement::ConsumeStream { .. } => true,
+        _ if statement.runs_script() => true,
         Statement::Query(query) => query.relations.iter().any(
             |relation| matches!(&relation.target, RelationTarget::Stream { options, .. } if options.consume),
         ),

@@ -26,6 +26,8 @@ mod registration;
 pub mod rest_catalog;
 mod result_columns;
 mod retries;
+#[doc(hidden)]
+pub mod scripts;
 mod statement_results;
 mod statements;
 mod submit;
@@ -75,11 +77,7 @@ pub use self::session::settings::WAREHOUSE;
 use self::session::tuning;
 #[doc(hidden)]
 pub use self::statements::copy::for_pipe::PipeBinder;
-#[doc(hidden)]
-pub use self::statements::external_catalogs::first_database;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
-#[doc(hidden)]
-pub use self::statements::tasks::check_fits_task;
 use crate::audited::begin_entry;
 use crate::results::schema_of;
 
@@ -102,7 +100,10 @@ impl Engine {
         handle: &StatementHandle,
         statement: &Statement,
     ) -> Option<Arc<Schema>> {
-        if handle.transaction.is_some() || matches!(Class::of(statement).result_kind, ResultKind::Nothing) {
+        if handle.transaction.is_some()
+            || statement.runs_script()
+            || matches!(Class::of(statement).result_kind, ResultKind::Nothing)
+        {
             return None;
         }
         Some(self.describe(handle).await.ok()?.schema)
@@ -144,8 +145,16 @@ impl Engine {
             Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
             _ => self.note_of_task(statement).await?,
         };
+        let of_tasks =
+            statements::task_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
         let of_pipes = statements::pipe_notes::notes(self, handle, statement).boxed().await;
-        Ok(tuned.into_iter().chain(own).chain(of_pipes).chain(formats::option_warnings(statement)).collect())
+        Ok(tuned
+            .into_iter()
+            .chain(own)
+            .chain(of_tasks)
+            .chain(of_pipes)
+            .chain(formats::option_warnings(statement))
+            .collect())
     }
 
     async fn describe_statement(

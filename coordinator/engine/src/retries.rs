@@ -49,7 +49,11 @@ impl Engine {
         parsed: Result<&Statement, &Error>,
     ) -> Result<Option<(Statement, CommandResult)>> {
         let may_have_run = match parsed {
-            Ok(statement) => Class::has_recorded_result(statement) || Class::of(statement).is_job,
+            Ok(statement) => {
+                Class::has_recorded_result(statement)
+                    || Class::of(statement).is_job
+                    || statement.runs_script()
+            }
             Err(error) => is_final(error),
         };
         if !may_have_run {

@@ -13,6 +13,7 @@ use crate::audited::begin_entry;
 use crate::core::Engine;
 use crate::job_keys::stored_key;
 use crate::jobs::SubmittedJob;
+use crate::scripts::submitted;
 use crate::session::handle::StatementHandle;
 
 /// A digest that distinguishes requests under the same idempotency key. It excludes secrets.
@@ -91,7 +92,16 @@ impl Engine {
             {
                 return Ok(SubmittedJob { job: JobId(handle.id), existing: true });
             }
+            if let Some(key) = &key
+                && submitted::seen(&rights, submitted::id_under_key(&rights, key))?.is_some()
+            {
+                return submitted::submit(self, &rights, handle, Some(key.as_str())).await;
+            }
+            let as_sent = handle;
             let (statement, handle) = &self.parsed(handle, entry).await?;
+            if statement.runs_script() {
+                return submitted::submit(self, &rights, as_sent, key.as_deref()).await;
+            }
             let mut load_options = None;
             let mut spec = match statement {
                 Statement::CopyIntoTable(copy) => {
@@ -116,7 +126,7 @@ impl Engine {
                     return Err(other.unsupported().unwrap_or_else(|| {
                         Error::invalid(format!("{} does not run as a job", other.name()))
                             .hint(
-                                "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO, REVERT and CREATE TABLE AS; run others \
+                                "jobs are COPY INTO, INSERT, DELETE, UPDATE, MERGE INTO, REVERT, CREATE TABLE AS and scripts; run others \
                                  through Flight SQL",
                             )
                     }));

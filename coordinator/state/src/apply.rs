@@ -138,6 +138,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
             jobs::load_options::create_load(writes, *job, spec, options)
         }
         Command::RemoveLoads { job, round, step } => jobs::removal::run(writes, *job, *round, step),
+        Command::Procedure(command) => crate::procedures::run(writes, command),
         Command::Keyed(command) => crate::keyed::run(writes, command),
         Command::Pipe(command) => pipes::run(writes, command),
         Command::EventSource(command) => event_sources::run(writes, command),

@@ -59,6 +59,7 @@ use crate::keyed::KeyedCommand;
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::pipes::PipeCommand;
+use crate::procedures::ProcedureCommand;
 use crate::sealing::SealingCommand;
 use crate::statements::StatementCommand;
 use crate::streams::StreamCommand;
@@ -419,6 +420,8 @@ pub enum Command {
     },
     #[doc(hidden)]
     Keyed(KeyedCommand),
+    #[doc(hidden)]
+    Procedure(ProcedureCommand),
     View(ViewCommand),
     #[doc(hidden)]
     Redefine(crate::redefine::Redefinition),
@@ -541,6 +544,7 @@ impl Command {
             Self::PipeStep { .. } => "change_pipe",
             Self::CreateLoadJob { .. } => "create_job",
             Self::RemoveLoads { .. } => "remove_loads",
+            Self::Procedure(command) => command.name(),
             Self::Keyed(command) => command.name(),
             Self::Pipe(command) => command.name(),
             Self::EventSource(command) => command.name(),
@@ -587,6 +591,7 @@ impl Command {
                 | Self::Stream(StreamCommand::Create { .. })
                 | Self::Task(TaskCommand::Create { .. })
                 | Self::Keyed(KeyedCommand::Create { .. })
+                | Self::Procedure(ProcedureCommand::Create { .. })
                 | Self::Pipe(PipeCommand::Create { .. })
         )
     }

@@ -574,6 +574,16 @@ pub(crate) fn tasks() -> Key {
 pub(crate) fn task(name: &str) -> Key {
     tasks().text(name)
 }
+pub(crate) fn procedures() -> Key {
+    Key::new(b"Tp")
+}
+/// Followed by the id of each.
+pub(crate) fn overloads(name: &str) -> Key {
+    procedures().text(name).end()
+}
+pub(crate) fn submission(run: Uuid) -> Key {
+    Key::new(b"Ts").uuid(run)
+}
 /// Runs, newest first.
 pub(crate) fn task_runs() -> Key {
     Key::new(b"Tr")

@@ -32,6 +32,8 @@ pub mod memory;
 pub mod overlay;
 pub mod pipes;
 #[doc(hidden)]
+pub mod procedures;
+#[doc(hidden)]
 pub mod redefine;
 pub mod restore;
 pub mod result;

@@ -32,6 +32,8 @@ use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_cluster::security::sign_in::{Caller, Credential, SignIn};
 pub use stevedore_engine::CATALOG;
+use stevedore_engine::results::schema_of;
+use stevedore_engine::scripts::SCRIPT_RESULT;
 use stevedore_engine::{
     Description, Engine, Execution, IDEMPOTENCY_KEY, SessionChange, StatementHandle, StatementKind,
     TransactionRef,
@@ -344,6 +346,11 @@ impl FlightSql {
             let given = metadata.contains_key(ASSIGNED_SESSION);
             check_begin(handle, session_id(metadata, caller), given).map_err(status_of)?;
             let execution = self.run(handle).await?;
+            // The columns of a script are known only now.
+            let mut description = description.clone();
+            if description.schema == schema_of(SCRIPT_RESULT) {
+                description.schema = execution.schema.clone();
+            }
             let mut handle = handle.clone();
             if let Some(SessionChange::SignedIn(user)) = &execution.session_change {
                 // The client will fetch the result as the newly signed-in user.
@@ -352,7 +359,7 @@ impl FlightSql {
             if let Some(result) = finished::Finished::of(execution, &handle.user).await.map_err(status_of)? {
                 self.finished.keep(handle.id, result);
             }
-            return statement_info(&handle, &self.noted(&handle, description, true), descriptor);
+            return statement_info(&handle, &self.noted(&handle, &description, true), descriptor);
         }
         statement_info(handle, &self.noted(handle, description, false), descriptor)
     }

@@ -42,6 +42,7 @@ pub fn show_create_columns(kind: ObjectKind) -> Columns {
     match kind {
         ObjectKind::Table | ObjectKind::View => SHOW_CREATE,
         ObjectKind::Stage => SHOW_CREATE_STAGE,
+        ObjectKind::Procedure => SHOW_CREATE_PROCEDURE,
         ObjectKind::Task => SHOW_CREATE_TASK,
         ObjectKind::Pipe => &[("Pipe", Text), ("Create Pipe", Text), ("Database", Text)],
         ObjectKind::Catalog => &[("Catalog", Text), ("Create Catalog", Text)],
@@ -56,6 +57,18 @@ pub fn show_create_columns(kind: ObjectKind) -> Columns {
     }
 }
 
+pub const PROCEDURES: Columns = &[
+    ("name", Text),
+    ("procedure_id", UnsignedBigInt),
+    ("arguments", Text),
+    ("comment", Text),
+    ("description", Text),
+    ("created_on", Timestamp),
+];
+pub const DESC_PROCEDURE: Columns = &[("Property", Text), ("Value", Text)];
+pub const SHOW_CREATE_PROCEDURE: Columns = &[("Procedure", Text), ("Create Procedure", Text)];
+/// The columns of a script, unless it returns a table.
+pub const SCRIPT_RESULT: Columns = &[("Result", Text)];
 /// The columns of SHOW CONNECTIONS.
 pub const CONNECTIONS: Columns = &[("name", Text), ("storage_type", Text), ("storage_params", Text)];
 /// The columns of SHOW FILE FORMATS.

@@ -89,6 +89,15 @@ pub const SETTINGS: &[Setting] = &[
         description: "the product that version() and the catalog name identify as: stevedore or databend",
         check: |value| one_of(value, &["stevedore", DATABEND]),
     },
+    Setting {
+        name: SCRIPT_MAX_STEPS,
+        default: "10000",
+        description: "the number of steps after which a procedure or script fails (1 to 100000)",
+        check: |value| match value.parse::<u32>() {
+            Ok(1..=100_000) => Ok(()),
+            _ => Err("1 to 100000".to_owned()),
+        },
+    },
 ];
 
 /// The setting that selects the workers that statements run on.
@@ -98,6 +107,12 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency_key";
 /// The setting for how long a transaction may be idle.
 const TRANSACTION_IDLE_TIMEOUT: &str = "transaction_idle_timeout";
 pub const DEFAULT_IDLE_SECONDS: i64 = 600;
+
+pub const SCRIPT_MAX_STEPS: &str = "script_max_steps";
+
+pub fn script_max_steps(settings: &BTreeMap<String, String>) -> u32 {
+    settings.get(SCRIPT_MAX_STEPS).and_then(|value| value.parse::<u32>().ok()).unwrap_or(10_000).min(100_000)
+}
 
 /// How long a transaction that begins with these settings may be idle, in milliseconds.
 pub fn idle_limit_ms(settings: &BTreeMap<String, String>) -> i64 {

@@ -44,6 +44,7 @@ const TUNING: &[&str] = &[
     "enable_experiment_aggregate",
     "enable_experiment_hash_index",
     "enable_experimental_new_join",
+    "enable_experimental_procedure",
     "enable_experimental_virtual_column",
     "enable_fixed_rows_sort",
     "enable_hive_parquet_predict_pushdown",

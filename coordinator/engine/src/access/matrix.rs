@@ -17,6 +17,7 @@ use stevedore_state::catalog::views::{self, ViewChange, ViewCommand};
 use stevedore_state::catalog::{self, StageKind};
 use stevedore_state::command::{Command, Envelope, NewTable, TableContents};
 use stevedore_state::pipes::{PipeCommand, Scope, require_pipe};
+use stevedore_state::procedures::{ProcedureCommand, ProcedureDefinition};
 use stevedore_state::result::CommandResult;
 use stevedore_state::streams::{self, NewStream, StreamCommand};
 use stevedore_state::tasks::{self, TaskCommand, TaskDefinition};
@@ -31,7 +32,7 @@ use super::{Check, Verdict, needs_to_run};
 use crate::session::handle::StatementHandle;
 
 /// Statements on existing objects: table `t`, view `v`, stream `c` on it, stage `s`, connection `k`, file format `f`, task `j`,
-/// pipe `p`, user `bob`, role `r`. They appear in the guide in this order.
+/// pipe `p`, procedure `q`, user `bob`, role `r`. They appear in the guide in this order.
 const EXAMPLES: &[&str] = &[
     "SELECT * FROM t",
     "SELECT * FROM t AT (SNAPSHOT => '1')",
@@ -128,6 +129,11 @@ const EXAMPLES: &[&str] = &[
     "DESC TASK j",
     "SHOW CREATE TASK j",
     "DROP TASK j",
+    "CREATE PROCEDURE n() RETURNS INT AS 'RETURN 1'",
+    "CREATE PROCEDURE q(a INT) RETURNS INT AS 'RETURN 1'",
+    "CALL PROCEDURE q()",
+    "DESC PROCEDURE q",
+    "DROP PROCEDURE q",
     "CREATE PIPE n AS COPY INTO t FROM @s",
     "SHOW CREATE PIPE p",
     "CREATE OR REPLACE PIPE p AS COPY INTO t FROM @s",
@@ -310,6 +316,7 @@ fn number(statement: &Statement) -> usize {
         Statement::Keyed(_) => 101,
         Statement::CreateOrAlter { .. } => 102,
         Statement::ShowCreate { .. } => 103,
+        Statement::Procedure(_) => 104,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -404,6 +411,12 @@ impl World {
             if_not_exists: false,
             or_replace: false,
         }));
+        let definition = Box::new(ProcedureDefinition { name: "q".into(), ..Default::default() });
+        world.run(Command::Procedure(ProcedureCommand::Create {
+            definition,
+            if_not_exists: false,
+            or_replace: false,
+        }));
         let store = StoreIdentity { kind: "fs".into(), endpoint: String::new(), container: String::new() };
         let scope = Scope {
             store,
@@ -472,6 +485,7 @@ impl World {
             Object::FileFormat(catalog::file_format(view, "f").unwrap().unwrap().id),
             Object::Connection(catalog::connection(view, "k").unwrap().unwrap().id),
             Object::Task(tasks::task(view, "j").unwrap().unwrap().id),
+            Object::Procedure("q".into()),
             Object::Pipe(require_pipe(view, "p").unwrap().id),
             Object::Warehouse(WorkerGroup::default()),
         ];
@@ -586,7 +600,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 104, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 105, "a statement with a new number has no example");
 }
 
 #[test]
@@ -633,6 +647,8 @@ fn errors_do_not_reveal_whether_objects_exist() {
         ("COPY INTO t FROM 's3://b/' CONNECTION = (CONNECTION_NAME = '{}')", "k"),
         ("EXECUTE TASK {}", "j"),
         ("DROP TASK {}", "j"),
+        ("CALL PROCEDURE {}()", "q"),
+        ("DROP PROCEDURE {}", "q"),
         ("DESC PIPE {}", "p"),
         ("SHOW CREATE PIPE {}", "p"),
         ("SHOW CREATE STREAM {}", "c"),

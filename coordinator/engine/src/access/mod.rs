@@ -26,6 +26,7 @@ use stevedore_parser::ast::{GrantedOn, KeyedAction, ObjectRef, PipeStatement, St
 use stevedore_state::accounts::sponsors::require_for_stage;
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Kind, Object, Rights, Seen};
 use stevedore_state::pipes::require_pipe;
+use stevedore_state::procedures::require_overloads;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs, keyed, streams, tasks};
 use stevedore_tables::stores::Stores;
@@ -345,6 +346,9 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
             one(Object::Warehouse(WorkerGroup::parse(name).map_err(|error| error.about(name))?), name)
         }
         On::Task(name) => one(Object::Task(tasks::require_task(view, name)?.id), name),
+        On::Procedure(name) => {
+            require_overloads(view, name).and_then(|_| one(Object::Procedure(name.clone()), name))
+        }
         On::Pipe(name) => one(Object::Pipe(require_pipe(view, name)?.id), name),
         On::Integration(name) => Ok(vec![integrations::found(name)]),
         On::Predecessor(given) => {
@@ -352,6 +356,19 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
             find(view, handle, &On::Task(name))
         }
     }
+}
+
+/// The errors for the objects that a statement needs and `view` lacks.
+pub(crate) fn missing_objects(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Vec<Error> {
+    let errors = needs(statement).0.into_iter().filter_map(|need| match need {
+        Need::Privilege { on, if_exists: false, .. } | Need::Sight(on) => find(view, handle, &on).err(),
+        _ => None,
+    });
+    errors.filter(|error| error.kind() == ErrorKind::NotFound).collect()
 }
 
 fn find_database(view: &dyn ReadView, name: &str) -> Result<Vec<FoundObject>> {

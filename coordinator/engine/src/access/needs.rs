@@ -4,8 +4,8 @@
 use stevedore_parser::ast::{
     AlterTaskAction, AnalyzedQuery, CatalogStatement, Change, ConnectionRef, ConnectionSpec, CopyInto,
     CreateMode, FunctionArg, GivenName, Granted, GrantedOn, KeyedAction, KeyedOption, KeyedStatement,
-    LocationRef, MergeAction, Mutation, ObjectKind, ObjectRef, PipeOption, PipeStatement, RelationRef,
-    RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
+    LocationRef, MergeAction, Mutation, ObjectKind, ObjectRef, PipeOption, PipeStatement, ProcedureStatement,
+    RelationRef, RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
 };
 use stevedore_parser::catalog_options::CONNECTION_NAME;
 use stevedore_parser::connection::StorageType;
@@ -37,6 +37,7 @@ pub(crate) enum On {
     Warehouse(String),
     Task(String),
     Pipe(String),
+    Procedure(String),
     /// A webhook. It is resolved by name only.
     Integration(String),
     /// A task that AFTER names.
@@ -312,6 +313,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::AdoptFiles(adopt) => {
             needs.existing(P::Ownership, On::Pipe(adopt.pipe.clone()), adopt.if_exists)
         }
+        Statement::Procedure(statement) => needs.procedure(statement),
         Statement::Pipe(statement) => needs.pipe(statement),
         Statement::Set { global, settings } => {
             needs.global(*global);
@@ -423,6 +425,7 @@ impl On {
             K::Connection => Self::Connection(name.name),
             K::Database => Self::Database(name.name),
             K::FileFormat => Self::FileFormat(name.name),
+            K::Procedure => Self::Procedure(name.name),
             K::Pipe => Self::Pipe(name.name),
             K::Stage => Self::Stage(name.name),
             K::Task => Self::Task(name.name),
@@ -487,6 +490,28 @@ impl Needs {
 
     pub(crate) fn warehouse(&mut self, name: &str) {
         self.on(Privilege::Usage, On::Warehouse(name.to_owned()));
+    }
+
+    /// The statements of a script are checked as they run.
+    fn procedure(&mut self, statement: &ProcedureStatement) {
+        use Privilege as P;
+        let on = |name: &str| On::Procedure(name.to_owned());
+        match statement {
+            ProcedureStatement::Create(create) => {
+                self.on(P::CreateTask, On::Everything);
+                // A new overload can take over the calls of an existing one.
+                self.0.push(Need::Replacing(P::Ownership, on(&create.name)));
+            }
+            ProcedureStatement::Drop { procedure, if_exists } => {
+                self.existing(P::Ownership, on(&procedure.name), *if_exists)
+            }
+            ProcedureStatement::Describe(procedure) | ProcedureStatement::ShowCreate(procedure) => {
+                self.0.push(Need::Sight(on(&procedure.name)))
+            }
+            ProcedureStatement::Grant(grant) => self.0.push(Need::Giving(on(&grant.name))),
+            ProcedureStatement::Call(call) => self.on(P::Usage, on(&call.name)),
+            ProcedureStatement::Show { .. } | ProcedureStatement::ExecuteImmediate { .. } => {}
+        }
     }
 
     fn pipe(&mut self, statement: &PipeStatement) {

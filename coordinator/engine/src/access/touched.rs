@@ -2,7 +2,9 @@
 //! have no privileges of their own.
 
 use stevedore_cluster::security::audit::Entry;
-use stevedore_parser::ast::{CatalogStatement, GivenName, Granted, Grantee, PipeStatement, Statement};
+use stevedore_parser::ast::{
+    CatalogStatement, GivenName, Granted, Grantee, PipeStatement, ProcedureStatement, Statement,
+};
 use stevedore_state::catalog::views;
 use stevedore_state::streams;
 use stevedore_state::view::ReadView;
@@ -98,6 +100,7 @@ fn object<'a>(
         On::Predecessor(_) => return None,
         On::Warehouse(name) => ("warehouse", name.clone()),
         On::Task(name) => ("task", name.clone()),
+        On::Procedure(name) => ("procedure", name.clone()),
         On::Pipe(name) => ("pipe", name.clone()),
         On::Integration(name) => ("notification integration", name.clone()),
     })
@@ -148,7 +151,9 @@ pub(super) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
             }
             kind_and_name(&grant.grantee)
         }
-        Statement::IntegrationGrant(grant) => kind_and_name(&grant.grantee),
+        Statement::IntegrationGrant(grant) | Statement::Procedure(ProcedureStatement::Grant(grant)) => {
+            kind_and_name(&grant.grantee)
+        }
         _ => return,
     };
     entry.touch(kind, name);

@@ -221,16 +221,27 @@ impl AccountStatements {
     pub(crate) async fn grant_on_integration(
         &self,
         handle: &StatementHandle,
-        IntegrationGrant { name, access, grantee }: IntegrationGrant,
+        grant: IntegrationGrant,
     ) -> Result<Execution> {
+        let name = &grant.name;
         self.replica.require_level(sponsors::LEVEL, "privileges on an integration")?;
-        if event_source(&*self.replica.read().await?, &name)?.is_some() {
+        if event_source(&*self.replica.read().await?, name)?.is_some() {
             return Err(Error::not_supported(format!("privileges on '{name}', which is not a webhook"))
                 .hint("its events need ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"));
         }
-        let object = Object::Integration(require_integration(&*self.replica.local(), &name)?.name);
-        let (privileges, grantee) = ([Privilege::Usage].into(), grantee_of(&grantee));
-        let command = match access {
+        let object = Object::Integration(require_integration(&*self.replica.local(), name)?.name);
+        self.change_access(handle, object, &grant).await
+    }
+
+    /// For an object whose only privilege is USAGE.
+    pub(crate) async fn change_access(
+        &self,
+        handle: &StatementHandle,
+        object: Object,
+        grant: &IntegrationGrant,
+    ) -> Result<Execution> {
+        let (privileges, grantee) = ([Privilege::Usage].into(), grantee_of(&grant.grantee));
+        let command = match grant.access {
             IntegrationAccess::GrantUsage => AccountCommand::Grant { object, privileges, to: grantee },
             IntegrationAccess::RevokeUsage => AccountCommand::Revoke { object, privileges, from: grantee },
             IntegrationAccess::GrantOwnership => AccountCommand::GiveOwnership { object, to: grantee },

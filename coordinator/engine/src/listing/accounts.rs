@@ -66,7 +66,7 @@ impl<'a> Names<'a> {
             Object::View(id) => {
                 catalog::views::by_id(self.view, *id)?.and_then(|view| within(view.database.0, &view.name))
             }
-            Object::Integration(name) => Some(quoted_name(name)),
+            Object::Integration(name) | Object::Procedure(name) => Some(quoted_name(name)),
             Object::Warehouse(group) => Some(quoted_name(group.as_str())),
             Object::External(ExternalObject { catalog, database: Some(database), table }) => {
                 let catalog =
@@ -91,7 +91,11 @@ fn on_text(object: &Object, name: &str) -> String {
 
 fn id_of(object: &Object) -> Option<u64> {
     match object {
-        Object::Everything | Object::Warehouse(_) | Object::Integration(_) | Object::External(_) => None,
+        Object::Everything
+        | Object::Warehouse(_)
+        | Object::Integration(_)
+        | Object::Procedure(_)
+        | Object::External(_) => None,
         Object::Database(id) => Some(id.0),
         Object::Table(id) => Some(id.0),
         Object::Stream(id) => Some(id.0),

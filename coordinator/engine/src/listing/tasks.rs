@@ -22,6 +22,7 @@ use crate::execution::Execution;
 use crate::results::Value;
 use crate::rows::{MAX_ROWS, RowBuffer};
 use crate::session::handle::StatementHandle;
+use crate::statements::task_notes::why_idle;
 
 /// The row limit of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: u64 = 100;
@@ -50,11 +51,15 @@ pub(crate) fn task_row(task: &Task, awaited: &Awaited) -> Vec<Value> {
         definition.after.join(", ").into(),
         definition.suspend_after.map(i64::from).into(),
         definition.error_integration.clone().into(),
-        task.next_tick_ms.into(),
+        task.next_tick_ms.filter(|_| definition.schedule.is_some()).into(),
         task.last_committed_on_ms.into(),
         task.last_suspended_on_ms.into(),
         settings_text(&definition.settings).into(),
-        awaited.remark(&definition.warehouse).map(|remark| format!("{remark}: its runs are waiting")).into(),
+        awaited
+            .remark(&definition.warehouse)
+            .map(|remark| format!("{remark}: its runs are waiting"))
+            .or_else(|| why_idle(task, false))
+            .into(),
     ]
 }
 
@@ -102,7 +107,8 @@ struct HistoryFilter {
 
 impl HistoryFilter {
     fn matches(&self, run: &Run) -> bool {
-        self.from_ms.is_none_or(|from| run.scheduled_on_ms >= from)
+        run.task != tasks::submissions::NO_TASK
+            && self.from_ms.is_none_or(|from| run.scheduled_on_ms >= from)
             && self.to_ms.is_none_or(|to| run.scheduled_on_ms <= to)
             && (!self.errors || matches!(run.state, RunState::Failed | RunState::Cancelled))
             && self.root.is_none_or(|root| run.root == root)

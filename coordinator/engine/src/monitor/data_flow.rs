@@ -8,6 +8,7 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_parser::ast::{ObjectRef, Statement};
 use stevedore_parser::session::Session;
 use stevedore_parser::variables::Variables;
+use stevedore_scripts::definition::reachable_statements;
 use stevedore_state::accounts::{Identity, Rights, Seen};
 use stevedore_state::catalog::{self, views};
 use stevedore_state::view::ReadView;
@@ -63,7 +64,7 @@ impl FlowReader<'_> {
         }
         for task in tasks::tasks(self.seen)? {
             let (name, definition) = (ObjectName::new(ObjectKind::Task, None, &task.name), &task.definition);
-            let mut statements = stevedore_parser::task::statements(&definition.body).unwrap_or_default();
+            let mut statements = reachable_statements(self.seen, &definition.body)?;
             statements.extend(definition.condition.as_deref().map(stevedore_parser::task::condition_query));
             self.add_statements(&name, &definition.database, statements)?;
             for earlier in &definition.after {

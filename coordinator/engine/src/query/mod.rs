@@ -157,7 +157,7 @@ impl Engine {
     }
 
     /// Adds a query to SHOW PROCESSLIST.
-    fn list_query(&self, query: RunningQuery) -> Running {
+    pub(crate) fn list_query(&self, query: RunningQuery) -> Running {
         let running = Running { queries: self.running.clone(), key: Uuid::now_v7() };
         self.running.insert(running.key, query);
         running
@@ -250,7 +250,7 @@ fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -
     }
 }
 
-fn new_query(handle: &StatementHandle) -> RunningQuery {
+pub(crate) fn new_query(handle: &StatementHandle) -> RunningQuery {
     RunningQuery {
         handle: Arc::new(handle.clone()),
         started: std::time::Instant::now(),
@@ -260,7 +260,7 @@ fn new_query(handle: &StatementHandle) -> RunningQuery {
 }
 
 /// A query that can be cancelled for as long as its stream exists.
-struct Running {
+pub(crate) struct Running {
     queries: Arc<DashMap<Uuid, RunningQuery>>,
     key: Uuid,
 }

@@ -30,6 +30,7 @@ mod rewrite_table;
 mod session;
 mod stages;
 mod streams;
+pub(crate) mod task_notes;
 pub(crate) mod tasks;
 mod unload;
 pub(crate) mod vacuum;

@@ -11,6 +11,7 @@ use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
 use stevedore_state::command::Command;
+use stevedore_state::procedures;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
@@ -64,23 +65,41 @@ fn check_no_secret(text: &str) -> Result<()> {
 
 fn check_body(body: &str) -> Result<()> {
     check_no_secret(body)?;
-    for sql in stevedore_parser::task::statements(body)? {
-        check_fits_task(&stevedore_parser::task::parse(&sql)?)?;
+    for (_, statement) in stevedore_parser::scripting::compile(body, &[])?.constant_statements {
+        check_fits_task(&statement)?;
     }
     Ok(())
 }
 
+fn check_level(engine: &Engine, body: &str) -> Result<()> {
+    if stevedore_parser::task::is_procedural(body) {
+        engine.replica.require_level(procedures::LEVEL, "SQL scripting")?;
+    }
+    Ok(())
+}
+
+/// Whether streams can start the task.
+pub(super) fn has_trigger(definition: &TaskDefinition) -> bool {
+    let has_stream = |condition: &str| !stevedore_parser::task::trigger_streams(condition).is_empty();
+    definition.schedule.is_none()
+        && definition.after.is_empty()
+        && definition.condition.as_deref().is_some_and(has_stream)
+}
+
 /// Rejects statements that a task cannot run. The task chooses the workers of a run, not its statements, and a coordinator that
 /// resumes a run does not know its variables.
-pub fn check_fits_task(statement: &Statement) -> Result<()> {
-    let chooses = match statement {
+pub(crate) fn check_fits_task(statement: &Statement) -> Result<()> {
+    let chooses = match statement.without_or_alter() {
+        Statement::CreateTask(_) | Statement::AlterTask(_) => {
+            return Err(Error::not_supported("CREATE TASK and ALTER TASK within a task"));
+        }
         Statement::Set { settings, .. } | Statement::WithSettings { settings, .. } => {
             settings.iter().any(|(name, _)| name == WAREHOUSE)
         }
         Statement::Unset { names, .. } => names.iter().any(|name| name == WAREHOUSE),
         Statement::SetVariables { .. } | Statement::UnsetVariables { .. } => {
             return Err(Error::not_supported(format!("{} within a task", statement.name()))
-                .hint("write the value itself, or keep it in a table"));
+                .hint("use LET name := value"));
         }
         Statement::SetRole { .. } | Statement::SetSecondaryRoles { .. } => {
             return Err(Error::not_supported(format!("{} within a task", statement.name()))
@@ -165,7 +184,11 @@ fn unset(definition: &mut TaskDefinition, name: &str) -> Result<()> {
 }
 
 /// The task's definition after a statement, and whether the task is resumed.
-fn altered(view: &dyn ReadView, task: &Task, action: &AlterTaskAction) -> Result<(TaskDefinition, bool)> {
+pub(super) fn altered(
+    view: &dyn ReadView,
+    task: &Task,
+    action: &AlterTaskAction,
+) -> Result<(TaskDefinition, bool)> {
     let mut definition = task.definition.clone();
     let mut started = task.started;
     match action {
@@ -216,7 +239,10 @@ fn next_tick(
     now_ms: UnixMillis,
 ) -> Result<Option<UnixMillis>> {
     match &definition.schedule {
-        None => Ok(None),
+        // Only RESUME arms a trigger.
+        None => {
+            Ok(task.next_tick_ms.filter(|_| task.definition.schedule.is_none() && has_trigger(definition)))
+        }
         Some(_) if !started => Ok(None),
         Some(schedule) if task.started && task.definition.schedule.as_ref() == Some(schedule) => {
             Ok(task.next_tick_ms.or(Some(Ticks::of(schedule)?.first(now_ms)?)))
@@ -277,6 +303,7 @@ impl Engine {
     pub(super) async fn bind_task(&self, handle: &StatementHandle, create: &CreateTask) -> Result<Command> {
         let view = self.replica.read().await?;
         check_body(&create.body)?;
+        check_level(self, &create.body)?;
         create.condition.as_deref().map_or(Ok(()), check_no_secret)?;
         let mut definition = TaskDefinition {
             database: handle.database.clone(),
@@ -320,11 +347,15 @@ impl Engine {
             check_cluster(self, options).await?;
         }
         self.read_and_propose(handle, |view| {
-            let task = match tasks::require_task(view, &alter.name) {
+            let mut task = match tasks::require_task(view, &alter.name) {
                 Err(error) if alter.if_exists && error.kind() == ErrorKind::NotFound => return Ok(None),
                 task => task?,
             };
             let (definition, started) = altered(view, &task, &alter.action)?;
+            check_level(self, &definition.body)?;
+            if alter.action == AlterTaskAction::Resume && has_trigger(&definition) {
+                task.next_tick_ms = Some(self.replica.now_ms());
+            }
             let is_rewritten =
                 matches!(alter.action, AlterTaskAction::ModifyBody(_) | AlterTaskAction::ModifyCondition(_));
             alter_command(view, handle, &task, (definition, started), is_rewritten, self.replica.now_ms())

@@ -259,6 +259,7 @@ impl Resolver<'_> {
             | S::ShowCreateTask { .. }
             | S::ShowTasks { .. }
             | S::ExecuteTask { .. }
+            | S::Procedure(_)
             | S::Pipe(_)
             | S::AdoptFiles(_)
             | S::IntegrationGrant(_)

@@ -22,6 +22,8 @@ mod query;
 pub mod quote;
 pub mod render;
 pub mod script;
+#[doc(hidden)]
+pub mod scripting;
 pub mod session;
 mod statement_text;
 pub mod stored_default;

@@ -11,6 +11,9 @@ use crate::lexer::{Tok, Token, tokenize};
 use crate::variables::text_literal;
 use stevedore_types::location::azure::AzureUri;
 
+/// Scripts that are nested more deeply are masked as a whole.
+const MAX_SCRIPT_DEPTH: usize = 4;
+
 /// What the masked text is used for. Each purpose hides everything that the previous one does, except column values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
@@ -46,10 +49,19 @@ pub fn mask_for_record(sql: &str) -> String {
 
 /// Masks only URL signatures. For the text of a task, which is displayed as written.
 pub fn mask_signatures(sql: &str) -> String {
+    mask_nested_signatures(sql, 0)
+}
+
+fn mask_nested_signatures(sql: &str, depth: usize) -> String {
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
-    for token in tokenize(sql).unwrap_or_else(|failed| failed.tokens) {
+    let tokens = tokenize(sql).unwrap_or_else(|failed| failed.tokens);
+    for (index, token) in tokens.iter().enumerate() {
         let (Tok::Str(url) | Tok::Uri(url)) = &token.tok else { continue };
-        let shown = signatures::masked(url);
+        let shown = if depth < MAX_SCRIPT_DEPTH && is_script(&tokens, index, true) {
+            mask_nested_signatures(url, depth + 1)
+        } else {
+            signatures::masked(url)
+        };
         if shown != *url {
             masked.extend([sql.get(copied..token.start).unwrap_or(""), &text_literal(&shown)]);
             copied = token.end;
@@ -65,8 +77,11 @@ pub fn mask_row_values(sql: &str) -> String {
     let has = |word: &str| tokens.iter().position(|token| token.is_word(word));
     let writes = ["INSERT", "UPDATE", "DELETE", "MERGE"].into_iter().filter_map(has).min();
     let replaces = tokens.windows(2).position(|pair| pair[0].is_word("REPLACE") && pair[1].is_word("INTO"));
+    let calls = has("CALL").or(has("IMMEDIATE"));
     let creates = has("CREATE").and(has("TABLE")).and(has("AS"));
-    let Some(first) = [writes, replaces, creates].into_iter().flatten().min() else { return sql.to_owned() };
+    let Some(first) = [writes, replaces, creates, calls].into_iter().flatten().min() else {
+        return sql.to_owned();
+    };
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
     for token in &tokens[first..] {
         if let Tok::Str(_) | Tok::Hex(_) | Tok::Number(_) = token.tok {
@@ -77,7 +92,22 @@ pub fn mask_row_values(sql: &str) -> String {
     masked + sql.get(copied..readable).unwrap_or("")
 }
 
+/// Whether a string is the script of EXECUTE IMMEDIATE or CREATE PROCEDURE.
+fn is_script(tokens: &[Token], index: usize, has_procedure: bool) -> bool {
+    matches!(tokens[index].tok, Tok::Str(_))
+        && tokens[..index]
+            .last()
+            .is_some_and(|before| before.is_word("IMMEDIATE") || (has_procedure && before.is_word("AS")))
+}
+
 fn mask(whole: &str, purpose: Purpose) -> String {
+    mask_nested(whole, purpose, 0)
+}
+
+fn mask_nested(whole: &str, purpose: Purpose, depth: usize) -> String {
+    if depth > MAX_SCRIPT_DEPTH {
+        return MASK.to_owned();
+    }
     let sql = &whole[..whole.floor_char_boundary(MAX_STATEMENT_BYTES)];
     let (tokens, readable) = match tokenize(sql) {
         Ok(tokens) => (tokens, sql.len()),
@@ -93,14 +123,27 @@ fn mask(whole: &str, purpose: Purpose) -> String {
         text => text,
     };
     let mut secrets = Secrets::new(&tokens, purpose);
+    let has_procedure = tokens.iter().any(|token| token.is_word("PROCEDURE"));
     let mut copied = 0;
     for (index, token) in tokens.iter().enumerate() {
         masked.push_str(between(copied, token.start));
+        if depth > 0
+            && index > 0
+            && (tokens[index - 1].is_sym(";") || token.is_word("CREATE") || token.is_word("ALTER"))
+        {
+            secrets.begin_statement(index);
+        }
         copied = token.end;
         let text = sql.get(token.start..token.end).unwrap_or("");
         match (&token.tok, secrets.is_secret(index)) {
             (Tok::Str(_), true) => masked.extend(["'", MASK, "'"]),
             (_, true) => masked.push_str(MASK),
+            (Tok::Str(script), false) if is_script(&tokens, index, has_procedure) => {
+                match mask_nested(script, purpose, depth + 1) {
+                    inner if inner == *script => masked.push_str(text),
+                    inner => masked.push_str(&text_literal(&inner)),
+                }
+            }
             (Tok::Str(value) | Tok::Uri(value), false) if value.contains("://") => {
                 let text = if user_part(value).is_some() { mask_user_parts(text) } else { text.to_owned() };
                 masked.push_str(if purpose >= Purpose::Job { without_query(&text) } else { text }.as_str());
@@ -169,6 +212,10 @@ impl<'t> Secrets<'t> {
             in_expression: false,
             outer: Vec::new(),
         }
+    }
+
+    fn begin_statement(&mut self, index: usize) {
+        *self = Self { tokens: self.tokens, ..Self::new(&self.tokens[index..], self.purpose) };
     }
 
     fn is_secret(&mut self, index: usize) -> bool {

@@ -45,7 +45,7 @@ pub fn placeholders(text: &str) -> Result<Vec<(Range<usize>, Placeholder)>> {
 }
 
 /// Whether the colon starts a path on the preceding token, as in `v:name`.
-fn begins_path(before: &Token, colon: &Token) -> bool {
+pub(crate) fn begins_path(before: &Token, colon: &Token) -> bool {
     before.end == colon.start && !matches!(before.tok, Tok::Sym(mark) if mark != ")" && mark != "]")
 }
 

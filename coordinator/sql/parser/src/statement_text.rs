@@ -40,52 +40,14 @@ pub(crate) fn split(tokens: &[Token]) -> Vec<(&[Token], bool)> {
     pieces
 }
 
-/// Procedural statements, which task scripts do not support.
-const PROCEDURAL: &[&str] = &[
-    "IF",
-    "FOR",
-    "WHILE",
-    "LOOP",
-    "REPEAT",
-    "CASE",
-    "DECLARE",
-    "LET",
-    "RETURN",
-    "EXCEPTION",
-    "OPEN",
-    "FETCH",
-    "CLOSE",
-    "BREAK",
-    "CONTINUE",
-];
 /// Constructs other than blocks that `END …` can close.
 const ENDED: &[&str] = &["IF", "FOR", "WHILE", "LOOP", "REPEAT"];
 
 /// Whether this is a BEGIN that opens a block rather than a transaction (`BEGIN;`, `BEGIN TRANSACTION`, `BEGIN WORK`).
-fn begins_block(token: &Token, next: Option<&Token>) -> bool {
+pub(crate) fn begins_block(token: &Token, next: Option<&Token>) -> bool {
     let of_transaction =
         |next: &Token| next.is_sym(";") || next.is_word("TRANSACTION") || next.is_word("WORK");
     token.is_word("BEGIN") && !next.is_some_and(of_transaction)
-}
-
-/// Returns the keyword if this is a procedural statement, which task scripts do not support.
-pub(crate) fn procedural(piece: &[Token]) -> Option<&'static str> {
-    let first = piece.first()?;
-    if piece.len() > 1 && begins_block(first, piece.get(1)) {
-        return Some("BEGIN … END");
-    }
-    PROCEDURAL.iter().find(|word| first.is_word(word)).copied()
-}
-
-/// Returns the statements of a task body: the contents of its BEGIN … END, or its single statement.
-pub(crate) fn body_statements(tokens: &[Token]) -> Vec<&[Token]> {
-    let is_block = tokens.first().is_some_and(|first| begins_block(first, tokens.get(1)))
-        && tokens.last().is_some_and(|last| last.is_word("END"));
-    if !is_block {
-        return vec![tokens];
-    }
-    let inner = tokens.get(1..tokens.len() - 1).unwrap_or(&[]);
-    inner.split(|token| token.is_sym(";")).filter(|piece| !piece.is_empty()).collect()
 }
 
 /// Tracks BEGIN … END and CASE … END inside a task statement.

@@ -7,3 +7,4 @@
 mod notify;
 mod run;
 pub mod task_driver;
+mod triggers;

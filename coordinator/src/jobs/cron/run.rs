@@ -1,8 +1,6 @@
 //! Executes one run of a task, from its condition to its end.
 //!
-//! A run that another leader began is resumed. Completed statements are skipped, although their session changes are applied
-//! again. The interrupted statement runs again under the same id, which lets it find its earlier effects. Transient failures
-//! are retried for a limited time.
+//! The script runner resumes a run that another leader began. Transient failures are retried for a limited time.
 
 use std::time::Duration;
 
@@ -10,19 +8,15 @@ use arrow::array::{Array, BooleanArray};
 use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::panic_as_error;
-use stevedore_engine::{
-    Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
-    first_database,
-};
+use stevedore_engine::{Engine, StatementHandle, WAREHOUSE, scripts};
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
-use stevedore_parser::ast::{CatalogStatement, Statement, TransactionControl};
 use stevedore_state::accounts::{self, Grantee, Identity, Object};
 use stevedore_state::command::Command;
-use stevedore_state::external_catalogs;
-use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
-use stevedore_state::{catalog, jobs};
+use stevedore_state::tasks::submissions::{NO_TASK, submission};
+use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand};
+use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::backoff::Backoff;
-use stevedore_types::ids::{JobId, TaskRun, TransactionId};
+use stevedore_types::ids::TaskRun;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -44,48 +38,6 @@ fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
         who: Identity::of_owner(owner),
         ..StatementHandle::new(String::new(), session, user, database)
     }
-}
-
-fn change_session(session: &mut StatementHandle, change: SessionChange) {
-    match change {
-        SessionChange::Database(database) => session.database = database,
-        SessionChange::Settings(changes) => change_values(&mut session.settings, &changes),
-        SessionChange::Variables(changes) => change_values(&mut session.variables, &changes),
-        // A task cannot change its role or user.
-        SessionChange::Role(_) | SessionChange::SecondaryRoles(_) | SessionChange::SignedIn(_) => {}
-    }
-}
-
-/// The session change that an already completed statement made.
-fn past_change(engine: &Engine, session: &StatementHandle, sql: &str) -> Result<Option<SessionChange>> {
-    Ok(match engine.parse(&StatementHandle { sql: sql.to_owned(), ..session.clone() })?.0 {
-        Statement::Catalog(statement) => match *statement {
-            CatalogStatement::Use { name } => Some(SessionChange::Database(first_database(name.as_deref()))),
-            _ => None,
-        },
-        Statement::Use { database } => Some(SessionChange::Database(database)),
-        Statement::Set { settings, .. } => {
-            let set = settings.into_iter().map(|(name, value)| (name, Some(value)));
-            Some(SessionChange::Settings(set.collect()))
-        }
-        Statement::Unset { names, .. } => {
-            Some(SessionChange::Settings(names.into_iter().map(|name| (name, None)).collect()))
-        }
-        _ => None,
-    })
-}
-
-/// The transaction that the finished statements of a run have begun and not ended.
-fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<TransactionRef>> {
-    let mut begun_by = None;
-    for (step, sql) in finished.iter().enumerate() {
-        match stevedore_parser::task::parse(sql)? {
-            Statement::Transaction(TransactionControl::Begin) => begun_by = begun_by.or(Some(step)),
-            Statement::Transaction(_) => begun_by = None,
-            _ => {}
-        }
-    }
-    Ok(begun_by.map(|step| TransactionRef { id: TransactionId(statement_id(run, step)), named: false }))
 }
 
 /// Executes a run to its end. Never returns before the run has ended, but the future can be dropped.
@@ -158,7 +110,9 @@ impl<'a> Attempt<'a> {
     async fn awaited_warehouse(&self) -> Result<Option<Waits>> {
         let view = self.engine.replica().local();
         let run = tasks::task_run(&*view, self.number)?;
-        let Some(run) = run.filter(|run| run.state == RunState::Scheduled) else { return Ok(None) };
+        let Some(run) = run.filter(|run| run.state == RunState::Scheduled && run.task != NO_TASK) else {
+            return Ok(None);
+        };
         let task = tasks::task(&*view, &run.name)?.filter(|task| task.id == run.task);
         drop(view);
         let warehouse = &run.definition.warehouse;
@@ -203,6 +157,10 @@ impl<'a> Attempt<'a> {
         let Some(run) = run.filter(|run| !run.state.is_ended()) else { return Ok(()) };
         let owner = accounts::owner(&*view, &Object::Task(run.task)).map_err(without_query)?;
         let mut session = session_of(&run, owner);
+        if let Some(submitted) = submission(&*view, run.id).map_err(without_query)? {
+            session.who = submitted.by.identity();
+            session.session = format!("script-{}", run.id.simple());
+        }
         if let Some(task) = tasks::task(&*view, &run.name).map_err(without_query)?
             && tasks::owner_is_replaced(&*view, &task).map_err(without_query)?
         {
@@ -227,92 +185,16 @@ impl<'a> Attempt<'a> {
             }
             self.propose(TaskCommand::BeginRun { run: self.number }).await?;
         }
-        let (end, query) = self.run_statements(&run, session.clone()).await?;
-        let left_open = self.engine.transaction_of_session(&session.session).await;
-        let end = match left_open.map_err(|error| (error, query))? {
-            None => end,
-            Some(_) => {
-                self.engine.close_session(&session.session).await.map_err(|error| (error, query))?;
-                match end {
-                    RunEnd::Succeeded => RunEnd::Failed(
-                        Error::invalid(
-                            "the statements of the task left a transaction open: it was rolled back",
-                        )
-                        .hint("end it with COMMIT"),
-                    ),
-                    end => end,
-                }
-            }
+        let attempted = scripts::run_body(self.engine, &run, session.clone()).await;
+        let query = attempted.last_statement.or(run.query);
+        let end = match attempted.outcome.map_err(|error| (error, query))? {
+            Ok(_) => RunEnd::Succeeded,
+            Err(error) if error.kind() == ErrorKind::Cancelled => RunEnd::Cancelled(error),
+            Err(error) => RunEnd::Failed(self.about_database(&run, error)),
         };
+        self.engine.close_session(&session.session).await.map_err(|error| (error, query))?;
         pause_point("task-run-done").await;
         self.end(end, query).await
-    }
-
-    /// Runs the remaining statements. Returns the run's outcome and its last statement.
-    async fn run_statements(
-        &self,
-        run: &Run,
-        mut session: StatementHandle,
-    ) -> Result<(RunEnd, Option<Uuid>), Failed> {
-        let without_query = |error: Error| (error, None);
-        let statements = match stevedore_parser::task::statements(&run.definition.body) {
-            Ok(statements) => statements,
-            Err(error) => return Ok((RunEnd::Failed(error), None)),
-        };
-        let done = usize::try_from(run.step).unwrap_or(usize::MAX);
-        let mut query = run.query;
-        let which = |error: Error, step: usize| {
-            let error = self.about_database(run, error);
-            match statements.len() {
-                1 => error,
-                all => error.context(format!("statement {} of {all}", step + 1)),
-            }
-        };
-        for (step, sql) in statements.iter().enumerate() {
-            if step < done {
-                if let Some(change) = past_change(self.engine, &session, sql).map_err(without_query)? {
-                    change_session(&mut session, change);
-                }
-                continue;
-            }
-            let id = statement_id(run.id, step);
-            // After BEGIN, the run's session is in a transaction. A leader that takes over the run finds it through the session.
-            let transaction = self.engine.transaction_of_session(&session.session).await;
-            let mut transaction = transaction.map_err(|error| (error, query))?;
-            // The interrupted attempt may have ended the transaction. The statement must not run outside of it.
-            if step == done && transaction.is_none() {
-                transaction = begun_transaction(run.id, &statements[..step]).map_err(without_query)?;
-            }
-            let handle = StatementHandle { id, sql: sql.clone(), transaction, ..session.clone() };
-            query = Some(id);
-            match panic_as_error(self.execute(&handle)).await {
-                Ok(Some(change)) => change_session(&mut session, change),
-                Ok(None) => {}
-                Err(error) if error.kind() == ErrorKind::Cancelled => {
-                    return Ok((RunEnd::Cancelled(which(error, step)), query));
-                }
-                Err(error) if may_pass(&error) && !self.job_has_ended(id) => {
-                    return Err((which(error, step), query));
-                }
-                Err(error) => return Ok((RunEnd::Failed(which(error, step)), query)),
-            }
-            pause_point("task-statement-done").await;
-            if step + 1 < statements.len() {
-                let step = u32::try_from(step + 1).unwrap_or(u32::MAX);
-                self.propose(TaskCommand::AdvanceRun { run: self.number, step, query: id }).await?;
-            }
-        }
-        Ok((RunEnd::Succeeded, query))
-    }
-
-    /// Runs a statement to completion, and discards its rows.
-    async fn execute(&self, handle: &StatementHandle) -> Result<Option<SessionChange>> {
-        check_fits_task(&stevedore_parser::task::parse(&handle.sql)?)?;
-        let mut execution = self.engine.execute(handle).await?;
-        while let Some(batch) = execution.batches.next().await {
-            batch?;
-        }
-        Ok(execution.session_change)
     }
 
     /// Evaluates a condition. NULL counts as false.
@@ -339,7 +221,7 @@ impl<'a> Attempt<'a> {
         let view = self.engine.replica().local();
         let gone = matches!(catalog::database(&*view, name), Ok(None))
             && matches!(external_catalogs::split(&*view, name), Ok(None));
-        if error.kind() != ErrorKind::NotFound || !gone {
+        if error.kind() != ErrorKind::NotFound || !gone || run.task == NO_TASK {
             return error;
         }
         error.hint(format!(
@@ -347,12 +229,6 @@ impl<'a> Attempt<'a> {
              the task in another one",
             run.name
         ))
-    }
-
-    /// A job that has ended never changes, so waiting for it again is pointless.
-    fn job_has_ended(&self, id: Uuid) -> bool {
-        let job = jobs::job(&*self.engine.replica().local(), JobId(id)).ok().flatten();
-        job.is_some_and(|job| job.phase.is_ended())
     }
 }
 
@@ -362,6 +238,8 @@ fn may_pass(error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use stevedore_state::tasks::statement_id;
+
     use super::*;
 
     #[test]

@@ -28,6 +28,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::triggers::Triggers;
 use super::{notify, run};
 
 /// The state is polled at this interval, regardless of events and schedules.
@@ -82,13 +83,14 @@ impl CronDriver {
         let mut events = self.engine.replica().events();
         let mut runs: JoinSet<TaskRun> = JoinSet::new();
         let mut driven: HashSet<TaskRun> = HashSet::new();
+        let mut triggers = Triggers::default();
         let mut notifying = JoinSet::new();
         notifying.spawn(notify::deliver(self.engine.replica().clone(), self.stores.clone()));
         let timer = self.engine.replica().timer();
         let mut trimmed = timer.now();
         loop {
             let look = async {
-                let wait = match self.run_pass(&mut runs, &mut driven).await {
+                let wait = match self.run_pass(&mut runs, &mut driven, &mut triggers).await {
                     Ok(wait) => wait,
                     Err(error) => {
                         tracing::error!(%error, "could not check scheduled tasks");
@@ -124,15 +126,21 @@ impl CronDriver {
     }
 
     /// One pass over the state. Starts the work that is due, and returns when the next pass should run.
-    async fn run_pass(&self, runs: &mut JoinSet<TaskRun>, driven: &mut HashSet<TaskRun>) -> Result<Duration> {
+    async fn run_pass(
+        &self,
+        runs: &mut JoinSet<TaskRun>,
+        driven: &mut HashSet<TaskRun>,
+        triggers: &mut Triggers,
+    ) -> Result<Duration> {
         pause_point("task-driver").await;
         let replica = self.engine.replica();
         let view = replica.local();
         self.start_runs(&*view, runs, driven)?;
         let now_ms = replica.now_ms();
-        let mut ticks = Vec::new();
+        let all = tasks::tasks(&*view)?;
+        let mut ticks = triggers.due_ticks(&*view, &all, now_ms)?;
         let mut wait = POLL_INTERVAL;
-        for task in tasks::tasks(&*view)? {
+        for task in all {
             match due_tick(&task, now_ms, Uuid::now_v7()) {
                 Ok(Some(tick)) => ticks.push(tick),
                 Ok(None) => {

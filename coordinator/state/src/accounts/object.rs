@@ -39,6 +39,9 @@ pub enum Object {
     /// A webhook, by name. Feature level 3.
     #[doc(hidden)]
     Integration(String),
+    /// All overloads of a procedure, by name. Feature level 3.
+    #[doc(hidden)]
+    Procedure(String),
 }
 
 /// The type of an [`Object`].
@@ -60,6 +63,8 @@ pub enum Kind {
     Pipe,
     #[doc(hidden)]
     Integration,
+    #[doc(hidden)]
+    Procedure,
 }
 
 impl Kind {
@@ -77,6 +82,7 @@ impl Kind {
             Self::Task => "task",
             Self::Pipe => "pipe",
             Self::Integration => "integration",
+            Self::Procedure => "procedure",
             Self::View => "view",
             Self::Catalog => "catalog",
         }
@@ -107,7 +113,7 @@ impl Kind {
             Self::Stage => &[P::Read, P::Write],
             Self::FileFormat => &[],
             Self::Connection => &[P::AccessConnection],
-            Self::Warehouse | Self::Task | Self::Integration => &[P::Usage],
+            Self::Warehouse | Self::Task | Self::Integration | Self::Procedure => &[P::Usage],
             Self::Pipe => &[P::Operate, P::Monitor],
         }
     }
@@ -127,6 +133,7 @@ impl Object {
             Self::Task(_) => Kind::Task,
             Self::Pipe(_) => Kind::Pipe,
             Self::Integration(_) => Kind::Integration,
+            Self::Procedure(_) => Kind::Procedure,
             Self::View(_) => Kind::View,
             Self::External(ExternalObject { table: Some(_), .. }) => Kind::Table,
             Self::External(ExternalObject { database: Some(_), .. }) => Kind::Database,
@@ -151,6 +158,7 @@ impl Object {
             | Self::Warehouse(_)
             | Self::Task(_)
             | Self::Integration(_)
+            | Self::Procedure(_)
             | Self::Pipe(_) => Some(Self::Everything),
         })
     }
@@ -170,6 +178,7 @@ impl Object {
             Self::Task(id) => key.u8(b'k').u64(id.0),
             Self::Pipe(id) => key.u8(b'p').u64(id.0),
             Self::Integration(name) => key.u8(b'i').text(name).end(),
+            Self::Procedure(name) => key.u8(b'q').text(name).end(),
             Self::External(ExternalObject { catalog, database, table }) => {
                 let [database, table] = [database, table].map(|name| name.as_deref().unwrap_or_default());
                 key.u8(b'e').u64(catalog.0).text(database).end().text(table).end()

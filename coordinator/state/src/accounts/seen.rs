@@ -14,6 +14,7 @@ use crate::catalog::{Connection, Database, Stage};
 use crate::external_catalogs::ExternalCatalog;
 use crate::keys;
 use crate::pipes::Pipe;
+use crate::procedures::Procedure;
 use crate::tasks::{Run, Task};
 use crate::transactions::ClientTransaction;
 use crate::view::{KeyValue, ReadView};
@@ -41,6 +42,7 @@ impl Seen {
             [b'E', b'c', ..] => of::<ExternalCatalog>(key, value)?.object(None, None),
             [b'I', b'p', ..] => Object::Pipe(of::<Pipe>(key, value)?.id),
             [b'S', b'n', ..] => Object::Stream(of(key, value)?),
+            [b'T', b'p', ..] => Object::Procedure(of::<Procedure>(key, value)?.definition.name),
             [b'T', b't', ..] => Object::Task(of::<Task>(key, value)?.id),
             [b'T', b'r', ..] => Object::Task(of::<Run>(key, value)?.task),
             [b'M', b'w', ..] => Object::Warehouse(of::<KnownGroup>(key, value)?.group),

@@ -97,7 +97,7 @@ impl Command {
                 NEW_IN_2
             }
             Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
-            Self::Keyed(_) => NEW_IN_3,
+            Self::Keyed(_) | Self::Procedure(_) => NEW_IN_3,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
                 highest(columns.iter().map(of_column))
@@ -425,6 +425,8 @@ fn of_task_command(command: &TaskCommand) -> u32 {
         | TaskCommand::DropIntegration { name: _, if_exists: _ }
         | TaskCommand::EndNotification { run: _ } => 0,
         TaskCommand::WithAlertOptions { options: _, command: _ }
+        | TaskCommand::Submit { run: _, by: _, definition: _ }
+        | TaskCommand::CancelSubmitted { run: _ }
         | TaskCommand::SealAlerts { sender: _, group: _ }
         | TaskCommand::EndAlerts { sender: _, group: _ } => NEW_IN_3,
     }
@@ -506,9 +508,11 @@ fn of_sealing_command(command: &SealingCommand) -> u32 {
 
 fn of_account_command(command: &AccountCommand) -> u32 {
     match command {
-        AccountCommand::Grant { object: Object::Integration(_), .. }
-        | AccountCommand::Revoke { object: Object::Integration(_), .. }
-        | AccountCommand::GiveOwnership { object: Object::Integration(_), .. } => sponsors::LEVEL,
+        AccountCommand::Grant { object: Object::Integration(_) | Object::Procedure(_), .. }
+        | AccountCommand::Revoke { object: Object::Integration(_) | Object::Procedure(_), .. }
+        | AccountCommand::GiveOwnership { object: Object::Integration(_) | Object::Procedure(_), .. } => {
+            sponsors::LEVEL
+        }
         AccountCommand::Grant { object: Object::External(_) | Object::Pipe(_), .. }
         | AccountCommand::Revoke { object: Object::External(_) | Object::Pipe(_), .. }
         | AccountCommand::GiveOwnership { object: Object::External(_) | Object::Pipe(_), .. } => NEW_IN_2,

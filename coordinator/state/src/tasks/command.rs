@@ -6,6 +6,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
+use super::submissions::{self, Submitter};
 use super::{TaskDefinition, Webhook, define, integrations, runs};
 use crate::alerts::{self, AlertOptions, Sender};
 use crate::command::Command;
@@ -118,6 +119,12 @@ pub enum TaskCommand {
     /// Removes a group that was delivered or is undeliverable.
     #[doc(hidden)]
     EndAlerts { sender: Sender, group: u64 },
+    /// Starts a run without a task, unless one has this id.
+    #[doc(hidden)]
+    Submit { run: Uuid, by: Submitter, definition: Box<TaskDefinition> },
+    /// Asks such a run to stop.
+    #[doc(hidden)]
+    CancelSubmitted { run: Uuid },
 }
 
 /// A tick of a schedule, together with any later ticks that are also due.
@@ -180,6 +187,8 @@ impl TaskCommand {
             Self::WithAlertOptions { .. } => "set_alert_options",
             Self::SealAlerts { .. } => "seal_alerts",
             Self::EndAlerts { .. } => "end_alerts",
+            Self::Submit { .. } => "submit_script",
+            Self::CancelSubmitted { .. } => "cancel_script",
         }
     }
 
@@ -209,6 +218,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &TaskCommand) -> Outcome<C
         }
         TaskCommand::Drop { name, if_exists } => define::drop(writes, name, *if_exists),
         TaskCommand::Execute { name, run } => runs::execute(writes, name, *run),
+        TaskCommand::Submit { run, by, definition } => submissions::submit(writes, *run, by, definition),
+        TaskCommand::CancelSubmitted { run } => submissions::cancel(writes, *run),
         TaskCommand::TakeTick(tick) => runs::take_tick(writes, tick),
         TaskCommand::BeginRun { run } => runs::begin(writes, *run),
         TaskCommand::AdvanceRun { run, step, query } => runs::advance(writes, *run, *step, *query),

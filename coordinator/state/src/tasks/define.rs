@@ -45,22 +45,7 @@ pub(crate) fn create(
     let id = TaskId(writes.count(|counters| next(&mut counters.tasks))?);
     // A run of the replaced task continues, and still blocks the next run.
     let (live, graph) = existing.map_or((None, None), |existing| (existing.live, existing.graph));
-    let task = Task {
-        id,
-        name: name.to_owned(),
-        owner: owner.to_owned(),
-        definition: definition.clone(),
-        version: 1,
-        started: false,
-        created_on_ms: writes.now_ms,
-        next_tick_ms: None,
-        last_committed_on_ms: writes.now_ms,
-        last_suspended_on_ms: None,
-        failures: 0,
-        live,
-        graph,
-        idle_since_ms: None,
-    };
+    let task = Task { live, graph, ..Task::new(id, name, owner, definition, writes.now_ms) };
     put_task(writes, &task)?;
     accounts::own(writes, Object::Task(id))?;
     Ok(CommandResult::Created { id: id.0, created: true })

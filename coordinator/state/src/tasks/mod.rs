@@ -11,6 +11,8 @@ pub(crate) mod define;
 pub(crate) mod integrations;
 mod read;
 pub(crate) mod runs;
+#[doc(hidden)]
+pub mod submissions;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -94,7 +96,7 @@ pub struct Task {
     /// Whether it is resumed.
     pub started: bool,
     pub created_on_ms: UnixMillis,
-    /// The next tick, if the task is resumed and has a schedule.
+    /// The next tick, if the task is resumed and has a schedule. If streams trigger it, the earliest time of its next run.
     pub next_tick_ms: Option<UnixMillis>,
     /// When it was created or last altered.
     pub last_committed_on_ms: UnixMillis,
@@ -107,6 +109,27 @@ pub struct Task {
     pub graph: Option<TaskRun>,
     /// When its last graph ended.
     pub idle_since_ms: Option<UnixMillis>,
+}
+
+impl Task {
+    fn new(id: TaskId, name: &str, owner: &str, definition: &TaskDefinition, now_ms: UnixMillis) -> Self {
+        Self {
+            id,
+            name: name.to_owned(),
+            owner: owner.to_owned(),
+            definition: definition.clone(),
+            version: 1,
+            started: false,
+            created_on_ms: now_ms,
+            next_tick_ms: None,
+            last_committed_on_ms: now_ms,
+            last_suspended_on_ms: None,
+            failures: 0,
+            live: None,
+            graph: None,
+            idle_since_ms: None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use crate::write_set::{Outcome, WriteSet, next, refuse};
 const MAX_TRIM: usize = 10_000;
 
 /// The graph that a run belongs to.
-struct Root {
+pub(super) struct Root {
     graph: TaskRun,
     graph_id: Uuid,
     task: TaskId,
@@ -30,7 +30,7 @@ impl Root {
 }
 
 /// Creates a run of a task. A run without a root starts a new graph.
-fn new_run(
+pub(super) fn new_run(
     writes: &mut WriteSet<'_>,
     task: &Task,
     id: Uuid,
@@ -63,7 +63,7 @@ fn new_run(
 }
 
 /// Starts a run. The caller must write the task's record.
-fn start(writes: &mut WriteSet<'_>, task: &mut Task, run: &Run) -> Outcome<()> {
+pub(super) fn start(writes: &mut WriteSet<'_>, task: &mut Task, run: &Run) -> Outcome<()> {
     task.live = Some(run.number);
     if run.graph == run.number {
         task.graph = Some(run.number);
@@ -337,6 +337,9 @@ pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32)
                 continue;
             }
             writes.delete(keys::task_run(number));
+            if run.task == super::submissions::NO_TASK {
+                writes.delete(keys::submission(run.id));
+            }
             writes.delete(keys::run_of_name(&run.name, number));
             writes.delete(keys::graph_member(run.graph, run.task));
         }

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::{Target, preview};
-use stevedore_parser::ast::{CreateMode, KeyedAction, Statement};
+use stevedore_parser::ast::{CreateMode, KeyedAction, ProcedureStatement, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights};
 use stevedore_state::{Command, CommandResult, Overlay, ReadView, external_catalogs};
 use stevedore_types::worker_group::WorkerGroup;
@@ -52,7 +52,11 @@ impl<'a> CreateOrAlter<'a> {
         engine.replica.require_level(3, "CREATE OR ALTER")?;
         let (kind, name, _) =
             create.defined().ok_or_else(|| Error::internal("CREATE OR ALTER has no object"))?;
-        Ok(Self { engine, handle, create, target: Target::new(kind, name, &handle.database), is_dry_run })
+        let mut target = Target::new(kind, name, &handle.database);
+        if let Statement::Procedure(ProcedureStatement::Create(procedure)) = create {
+            target.signature = stevedore_scripts::definition::of_statement(procedure)?.signature();
+        }
+        Ok(Self { engine, handle, create, target, is_dry_run })
     }
 
     pub(crate) async fn run(&self) -> Result<Execution> {
@@ -82,7 +86,7 @@ impl<'a> CreateOrAlter<'a> {
             Action::Unchanged => ("unchanged", Vec::new()),
         };
         let lines: Vec<String> = changes.iter().map(|change| change.replace(['\r', '\n'], " ")).collect();
-        let Target { kind, name } = &self.target;
+        let Target { kind, name, .. } = &self.target;
         Execution::rows(
             CREATE_OR_ALTER,
             &[vec![kind.as_str().into(), name.to_string().into(), action.into(), lines.join("\n").into()]],

@@ -4,7 +4,7 @@ use futures::FutureExt;
 use stevedore_definitions::guards::{Change, check_database};
 use stevedore_definitions::in_place::InPlace;
 use stevedore_definitions::{Definition, Stored};
-use stevedore_parser::ast::{CreateMode, CreateStream, PipeStatement, Statement};
+use stevedore_parser::ast::{CreateMode, CreateStream, PipeStatement, ProcedureStatement, Statement};
 use stevedore_state::accounts::{AccountCommand, Rights, Seen};
 use stevedore_state::catalog::views::ViewCommand;
 use stevedore_state::tasks::TaskCommand;
@@ -125,6 +125,9 @@ impl CreateOrAlter<'_> {
             }
             Statement::Pipe(PipeStatement::Create(create)) => {
                 engine.bind_create_pipe(handle, create).boxed().await
+            }
+            Statement::Procedure(ProcedureStatement::Create(create)) => {
+                crate::scripts::bind(create).map(Command::Procedure)
             }
             Statement::CreateTask(create) => engine.bind_task(handle, create).await,
             Statement::CreateNotification { options, .. } => {

@@ -92,7 +92,7 @@ pub struct Grant {
     pub grantee: Grantee,
 }
 
-/// GRANT and REVOKE on a notification integration.
+/// GRANT and REVOKE on a notification integration or a procedure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IntegrationGrant {
     pub name: String,

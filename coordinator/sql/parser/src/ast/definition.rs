@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use super::{CatalogStatement, CreateMode, KeyedAction, ObjectRef, PipeStatement, Statement, WebhookAction};
+use super::{
+    CatalogStatement, CreateMode, KeyedAction, ObjectRef, PipeStatement, ProcedureStatement, Statement,
+    WebhookAction,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {
@@ -12,6 +15,7 @@ pub enum ObjectKind {
     FileFormat,
     Integration,
     Pipe,
+    Procedure,
     Role,
     Stage,
     Stream,
@@ -32,6 +36,7 @@ impl ObjectKind {
             Self::FileFormat => "file format",
             Self::Integration => "notification integration",
             Self::Pipe => "pipe",
+            Self::Procedure => "procedure",
             Self::Role => "role",
             Self::Stage => "stage",
             Self::Stream => "stream",
@@ -89,6 +94,9 @@ impl Statement {
             Self::CreateConnection { name, mode, .. } => (K::Connection, global(name), *mode),
             Self::CreateStage(create) => (K::Stage, global(&create.name), create.mode),
             Self::CreateFileFormat { name, mode, .. } => (K::FileFormat, global(name), *mode),
+            Self::Procedure(ProcedureStatement::Create(create)) => {
+                (K::Procedure, global(&create.name), create.mode)
+            }
             Self::CreateTask(create) => (K::Task, global(&create.name), create.mode),
             Self::Pipe(PipeStatement::Create(create)) => (K::Pipe, global(&create.name), create.mode),
             Self::CreateNotification { options, mode } => (K::Integration, global(&options.name), *mode),

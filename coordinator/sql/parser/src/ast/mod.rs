@@ -12,6 +12,7 @@ mod keyed;
 mod location;
 mod mutation;
 mod pipe;
+mod procedure;
 mod query;
 mod revert;
 mod stage;
@@ -44,6 +45,11 @@ pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
 pub use pipe::{AdoptFiles, Adopted};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
+#[doc(hidden)]
+pub use procedure::{
+    Binding, Call, CreateProcedure, Fragment, Instruction, ProcedureRef, ProcedureStatement, RowsTarget,
+    Script, Slot,
+};
 pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
@@ -478,6 +484,8 @@ pub enum Statement {
         name: String,
     },
     Pipe(PipeStatement),
+    #[doc(hidden)]
+    Procedure(ProcedureStatement),
     /// CREATE NOTIFICATION INTEGRATION.
     CreateNotification {
         options: Box<NotificationOptions>,
@@ -707,6 +715,7 @@ impl Statement {
             Self::Kill { .. } => "KILL",
             Self::Catalog(statement) => statement.name(),
             Self::Pipe(statement) => statement.name(),
+            Self::Procedure(statement) => statement.name(),
             Self::NotSupportedYet(_) | Self::NotSupported(_) => "unsupported statement",
         }
     }
@@ -722,6 +731,7 @@ impl Statement {
             Self::Mutation(mutation) | Self::ExplainMutation { mutation, .. } => mutation.parameters,
             Self::Replace(replace) => replace.insert.source.query().parameters,
             Self::Unload(unload) => unload.query.parameters,
+            Self::Procedure(ProcedureStatement::Call(call)) => call.parameters,
             Self::CreateTable(create) => create.as_query.as_ref().map_or(0, |query| query.parameters),
             Self::CopyIntoTable(copy) | Self::ExplainCopy { copy, .. } => match &copy.source {
                 CopySource::Location(_) => 0,

@@ -6,7 +6,7 @@ use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
-    IntegrationAccess, IntegrationGrant, ObjectRef, Statement,
+    IntegrationAccess, IntegrationGrant, ObjectRef, ProcedureStatement, Statement,
 };
 use crate::catalog_names::marked;
 use crate::lexer::Tok;
@@ -208,7 +208,13 @@ impl Parser<'_> {
     pub(super) fn grant(&mut self) -> Result<Statement> {
         let revokes = self.is_kw("REVOKE");
         self.pos += 1;
-        if let Some(access) = self.integration_access(revokes) {
+        if let Some(access) = self.access_on(revokes, &[&["PROCEDURE"]]) {
+            let name = self.procedure_ref()?.name;
+            self.expect_kw(if revokes { "FROM" } else { "TO" })?;
+            let grant = IntegrationGrant { name, access, grantee: self.grantee()? };
+            return Ok(Statement::Procedure(ProcedureStatement::Grant(grant)));
+        }
+        if let Some(access) = self.access_on(revokes, &[&["INTEGRATION"], &["NOTIFICATION", "INTEGRATION"]]) {
             let name = self.object_name("the name of a notification integration")?;
             self.expect_kw(if revokes { "FROM" } else { "TO" })?;
             return Ok(Statement::IntegrationGrant(IntegrationGrant {
@@ -232,16 +238,19 @@ impl Parser<'_> {
         Ok(Statement::Revoke(grant))
     }
 
-    /// Consumes `privilege ON [NOTIFICATION] INTEGRATION`, if it comes next.
-    fn integration_access(&mut self, revokes: bool) -> Option<IntegrationAccess> {
+    /// Consumes `privilege ON kind`, if it comes next, for the kinds whose only privilege is USAGE.
+    fn access_on(&mut self, revokes: bool, kinds: &[&[&str]]) -> Option<IntegrationAccess> {
         let start = self.pos;
-        let access = if self.eat_kw("USAGE") || self.eat_kws(&["ALL", "PRIVILEGES"]) || self.eat_kw("ALL") {
+        let access = if self.eat_kw("USAGE")
+            || (self.is_kw_at(3, "PROCEDURE") && self.eat_kws(&["ACCESS", "PROCEDURE"]))
+            || self.eat_kws(&["ALL", "PRIVILEGES"])
+            || self.eat_kw("ALL")
+        {
             Some(if revokes { IntegrationAccess::RevokeUsage } else { IntegrationAccess::GrantUsage })
         } else {
             (!revokes && self.eat_kw("OWNERSHIP")).then_some(IntegrationAccess::GrantOwnership)
         };
-        let has_kind =
-            self.eat_kws(&["ON", "INTEGRATION"]) || self.eat_kws(&["ON", "NOTIFICATION", "INTEGRATION"]);
+        let has_kind = self.eat_kw("ON") && kinds.iter().any(|kind| self.eat_kws(kind));
         // A table or database may be named `integration`.
         let has_name =
             self.peek().is_some_and(|next| !next.is_sym(".") && !next.is_word("TO") && !next.is_word("FROM"));
@@ -275,6 +284,11 @@ impl Parser<'_> {
     }
 
     fn privilege(&mut self) -> Result<Privilege> {
+        if self.is_kw_at(1, "PROCEDURE") {
+            let error = Error::not_supported("cluster-wide privileges for procedures")
+                .hint("CREATE TASK allows creating them, and USAGE ON PROCEDURE name calling one");
+            return Err(self.at_token(error, self.peek()));
+        }
         let grantable =
             || Privilege::KNOWN.iter().copied().filter(|privilege| *privilege != Privilege::Ownership);
         // Try longer names first, so that CREATE DATABASE is matched before CREATE.

@@ -2,7 +2,7 @@
 
 use stevedore_types::{Error, Result};
 
-use crate::ast::{CatalogStatement, CreateMode, ObjectKind, ObjectRef, Statement};
+use crate::ast::{CatalogStatement, CreateMode, ObjectKind, ObjectRef, ProcedureStatement, Statement};
 use crate::syntax::Parser;
 
 /// The kinds for SHOW CREATE.
@@ -13,6 +13,7 @@ const KINDS: &[ObjectKind] = &[
     ObjectKind::FileFormat,
     ObjectKind::Integration,
     ObjectKind::Pipe,
+    ObjectKind::Procedure,
     ObjectKind::Role,
     ObjectKind::Stage,
     ObjectKind::Stream,
@@ -62,6 +63,9 @@ impl Parser<'_> {
             K::Stage => return Ok(Statement::ShowCreateStage { name: self.stage_name()? }),
             K::Task => return Ok(Statement::ShowCreateTask { name: self.object_name(what)? }),
             K::Stream => return Ok(Statement::ShowCreate { kind, name: self.object_ref(what)? }),
+            K::Procedure => {
+                return Ok(Statement::Procedure(ProcedureStatement::ShowCreate(self.procedure_ref()?)));
+            }
             K::Catalog => self.external_catalog_name()?,
             K::Database => self.database_name()?,
             K::Pipe => self.pipe_name()?,

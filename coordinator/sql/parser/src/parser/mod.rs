@@ -15,8 +15,10 @@ mod kill;
 mod mutation;
 mod notification;
 mod pipe;
+mod procedure;
 mod replace;
 mod revert;
+pub(crate) mod scripting;
 mod session;
 mod show;
 mod stage;
@@ -32,7 +34,7 @@ mod view;
 
 use stevedore_types::{Error, Result};
 
-use crate::ast::{ObjectRef, PipeStatement, Statement};
+use crate::ast::{ObjectRef, PipeStatement, ProcedureStatement, Statement};
 use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::Parser;
@@ -47,6 +49,14 @@ const AFTER_WITH: [(&str, &str); 5] = [
 ];
 
 const MAX_STATEMENT_DEPTH: usize = 16;
+
+fn check_depth(depth: usize) -> Result<()> {
+    if depth > MAX_STATEMENT_DEPTH {
+        let error = Error::invalid(format!("statements are nested more than {MAX_STATEMENT_DEPTH} deep"));
+        return Err(error.hint("run the inner statement on its own"));
+    }
+    Ok(())
+}
 
 /// Parses one statement, whose tokens end before its `;`.
 pub(crate) fn parse_statement(text: &str, tokens: &[Token]) -> Result<Statement> {
@@ -63,10 +73,7 @@ pub(crate) fn read_object_ref(text: &str, tokens: &[Token]) -> Result<ObjectRef>
 impl Parser<'_> {
     /// Parses a statement within this one, such as the COPY of a pipe.
     fn inner_statement(&self, tokens: &[Token]) -> Result<Statement> {
-        if self.depth >= MAX_STATEMENT_DEPTH {
-            let error = Error::invalid(format!("statements are nested more than {MAX_STATEMENT_DEPTH} deep"));
-            return Err(self.at_token(error.hint("run the inner statement on its own"), tokens.first()));
-        }
+        check_depth(self.depth + 1).map_err(|error| self.at_token(error, tokens.first()))?;
         Parser { text: self.text, tokens, pos: 0, depth: self.depth + 1 }.whole_statement()
     }
 
@@ -118,6 +125,7 @@ impl Parser<'_> {
             }
             "VACUUM" if self.is_kw_at(1, "DROP") => self.vacuum_drop_table(),
             "RENAME" if self.is_kw_at(1, "TABLE") => self.rename_table(),
+            "EXECUTE" if self.is_kw_at(1, "IMMEDIATE") => self.execute_immediate(),
             "EXECUTE" if self.is_kw_at(1, "TASK") => {
                 self.pos += 2;
                 Ok(Statement::ExecuteTask { name: self.object_name("the name of a task")? })
@@ -151,7 +159,7 @@ impl Parser<'_> {
             "SETTINGS" if self.peek_at(1).is_some_and(|next| next.is_sym("(")) => self.with_settings(),
             "CALL" => match self.call_stream_status()? {
                 Some(status) => Ok(status),
-                None => self.unsupported(&word),
+                None => self.call_procedure(),
             },
             "BEGIN" | "START" | "COMMIT" | "ROLLBACK" => self.transaction(&word),
             _ => self.unsupported(&word),
@@ -295,6 +303,10 @@ impl Parser<'_> {
             }
             "CATALOG" => self.create_catalog(or_replace),
             "VIEW" => self.create_view(or_replace),
+            "PROCEDURE" => {
+                self.pos += 1;
+                self.create_procedure(or_replace)
+            }
             "STREAM" => {
                 self.pos += 1;
                 self.create_stream(or_replace)
@@ -380,6 +392,14 @@ impl Parser<'_> {
             }
             "CATALOG" => self.drop_catalog(),
             "VIEW" => self.drop_view(),
+            "PROCEDURE" => {
+                self.pos += 1;
+                let if_exists = self.if_exists();
+                Ok(Statement::Procedure(ProcedureStatement::Drop {
+                    procedure: self.procedure_ref()?,
+                    if_exists,
+                }))
+            }
             "PIPE" => {
                 self.pos += 1;
                 let if_exists = self.if_exists();
@@ -465,5 +485,4 @@ impl Parser<'_> {
     }
 }
 
-const CREATABLE: &str =
-    "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, PIPE, CATALOG, USER, ROLE or TOKEN";
+const CREATABLE: &str = "DATABASE, TABLE, VIEW, CONNECTION, STAGE, FILE FORMAT, STREAM, TASK, PIPE, PROCEDURE, CATALOG, USER, ROLE or TOKEN";

@@ -205,7 +205,7 @@ impl<'a> Parser<'a> {
         Ok(Statement::SetVariables { names, query: Box::new(query) })
     }
 
-    /// Parses `CALL system$stream_status('s')`, the only procedure. It returns the same as the table function of that name.
+    /// Parses `CALL system$stream_status('s')`, the only built-in procedure. It returns the same as the table function of that name.
     pub(super) fn call_stream_status(&mut self) -> Result<Option<Statement>> {
         let is_status = |token: &'a Token| token.is_word("system$stream_status").then_some(token);
         let Some(name) = self.peek_at(1).and_then(is_status) else { return Ok(None) };

@@ -2,12 +2,12 @@
 
 use stevedore_types::Result;
 
-use crate::ast::{CatalogStatement, PipeStatement, Statement};
+use crate::ast::{CatalogStatement, PipeStatement, ProcedureStatement, Statement};
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
 const SHOWABLE: &str = "DATABASES, TABLES, VIEWS, COLUMNS, CREATE TABLE, CONNECTIONS, STAGES, FILE FORMATS, STREAMS, TASKS, PIPES, \
-     NOTIFICATION INTEGRATIONS, WAREHOUSES, CATALOGS, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";
+     NOTIFICATION INTEGRATIONS, PROCEDURES, WAREHOUSES, CATALOGS, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";
 
 impl Parser<'_> {
     pub(super) fn show(&mut self) -> Result<Statement> {
@@ -19,9 +19,8 @@ impl Parser<'_> {
         };
         let kind = kind.to_ascii_uppercase();
         match kind.as_str() {
-            "FUNCTIONS" | "USER" | "INDEXES" | "PROCEDURES" | "METRICS" | "ENGINES" | "STATISTICS"
-            | "SEQUENCES" | "PASSWORD" | "NETWORK" | "LOCKS" | "DROP" | "TABLE" | "DICTIONARIES" | "TAGS"
-            | "WORKERS" => {
+            "FUNCTIONS" | "USER" | "INDEXES" | "METRICS" | "ENGINES" | "STATISTICS" | "SEQUENCES"
+            | "PASSWORD" | "NETWORK" | "LOCKS" | "DROP" | "TABLE" | "DICTIONARIES" | "TAGS" | "WORKERS" => {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(format!("SHOW {kind}")));
             }
@@ -74,6 +73,7 @@ impl Parser<'_> {
             "WAREHOUSES" => Statement::ShowWarehouses { like: self.like()? },
             "TASKS" => Statement::ShowTasks { like: self.like()? },
             "PIPES" => Statement::Pipe(PipeStatement::Show { like: self.like()? }),
+            "PROCEDURES" => Statement::Procedure(ProcedureStatement::Show { like: self.like()? }),
             "JOBS" => Statement::ShowJobs { like: self.like()? },
             "PROCESSLIST" => Statement::ShowProcesslist { like: self.like()? },
             "USERS" => Statement::ShowUsers { like: self.like()? },
@@ -140,7 +140,10 @@ impl Parser<'_> {
                 let name = self.object_name("the name of a notification integration")?;
                 return Ok(Statement::DescNotification { name });
             }
-            for kind in ["FUNCTION", "PROCEDURE", "DATABASE", "USER"] {
+            if self.eat_kw("PROCEDURE") {
+                return Ok(Statement::Procedure(ProcedureStatement::Describe(self.procedure_ref()?)));
+            }
+            for kind in ["FUNCTION", "DATABASE", "USER"] {
                 if self.is_kw(kind) {
                     self.skip_rest();
                     return Ok(Statement::NotSupportedYet(format!("DESC {kind}")));

@@ -1,10 +1,12 @@
 //! Scheduled tasks.
 
+use stevedore_types::error::Position;
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule};
 use crate::lexer::Tok;
+use crate::script::error_in_script;
 use crate::statement_text;
 use crate::syntax::Parser;
 
@@ -272,55 +274,9 @@ impl Parser<'_> {
 
     /// After AS: one statement, or `BEGIN …; … END`.
     fn task_body(&mut self) -> Result<Checked> {
-        let start = self.pos;
-        let first = self.peek();
-        let tokens = self.rest();
-        if tokens.is_empty() {
+        let (start, first) = (self.pos, self.peek());
+        if self.at_end() {
             return Err(self.expected("a statement, or BEGIN …; … END"));
-        }
-        let pieces = statement_text::body_statements(tokens);
-        let alone = pieces.len() == 1;
-        for piece in pieces {
-            let token = piece.first();
-            if let Some(what) = statement_text::procedural(piece) {
-                let error = Error::not_supported(format!("{what} in the script of a task")).hint(
-                    "a script is a sequence of statements between BEGIN and END; use WHEN to run it \
-                         conditionally",
-                );
-                return Err(self.at_token(error, token));
-            }
-            let is = |at: usize, word: &str| piece.get(at).is_some_and(|token| token.is_word(word));
-            let about_tasks =
-                (is(0, "CREATE") && (is(1, "TASK") || is(3, "TASK"))) || (is(0, "ALTER") && is(1, "TASK"));
-            if about_tasks {
-                let error = Error::not_supported("CREATE TASK and ALTER TASK within a task");
-                return Err(self.at_token(error, token));
-            }
-            let statement = self.inner_statement(piece)?;
-            if let (true, Statement::Transaction(_)) = (alone, &statement) {
-                let error = Error::invalid(format!(
-                    "a task that contains only {} does nothing",
-                    statement.name()
-                ))
-                .hint(
-                    "enclose multiple statements in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END",
-                );
-                return Err(self.at_token(error, token));
-            }
-            if statement.unsupported().is_some() {
-                self.skip_rest();
-                return Ok(Checked::Unsupported(statement));
-            }
-            if let Statement::Put(_) | Statement::Get(_) = statement {
-                let error = Error::not_supported(format!(
-                    "{} in a task: it transfers files on the client",
-                    statement.name()
-                ));
-                return Err(self.at_token(error, token));
-            }
-            if statement.parameters() > 0 {
-                return Err(self.at_token(Error::invalid("parameters (?) are not allowed in a task"), token));
-            }
         }
         self.skip_rest();
         let text = self.text_between(start, self.pos);
@@ -328,6 +284,27 @@ impl Parser<'_> {
             let error = Error::exhausted(format!("the statements of a task have {} bytes", text.len()))
                 .hint(format!("at most {MAX_BODY_BYTES} are allowed"));
             return Err(self.at_token(error, first));
+        }
+        let (line, column) = self.place(first);
+        let placed = |error| error_in_script(error, Position { line, column }, 1);
+        let script = super::scripting::compile(text, &[], self.depth + 1).map_err(placed)?;
+        for (at, statement) in script.constant_statements {
+            let name = statement.name();
+            let error = match statement.without_or_alter() {
+                Statement::CreateTask(_) | Statement::AlterTask(_) => {
+                    Error::not_supported("CREATE TASK and ALTER TASK within a task")
+                }
+                Statement::Transaction(_) if script.instructions.len() == 1 => {
+                    let hint = "enclose multiple statements in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END";
+                    Error::invalid(format!("a task that contains only {name} does nothing")).hint(hint)
+                }
+                Statement::Put(_) | Statement::Get(_) => {
+                    Error::not_supported(format!("{name} in a task: it transfers files on the client"))
+                }
+                other if other.unsupported().is_some() => return Ok(Checked::Unsupported(other.clone())),
+                _ => continue,
+            };
+            return Err(placed(error.at(at.line, at.column)));
         }
         Ok(Checked::Text(text.to_owned()))
     }

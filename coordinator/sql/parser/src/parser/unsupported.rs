@@ -32,7 +32,7 @@ impl Parser<'_> {
     pub(super) fn unsupported_object(&mut self, verb: &str, kind: &str) -> Option<Statement> {
         if kind == "PROCEDURE" {
             self.skip_rest();
-            return Some(Statement::NotSupported(format!("{verb} PROCEDURE (stored procedures)")));
+            return Some(Statement::NotSupported(format!("{verb} PROCEDURE: use CREATE OR ALTER PROCEDURE")));
         }
         if kind == "WAREHOUSE" && self.rest().len() > 1 {
             self.skip_rest();
@@ -66,10 +66,6 @@ impl Parser<'_> {
             "VACUUM" | "OPTIMIZE" | "ANALYZE" | "REFRESH" | "REPORT" if more => Some(word.to_owned()),
             "UNDROP" | "RENAME" | "EXCHANGE" | "EXECUTE" | "ATTACH" | "COMMENT" if more => {
                 let second = second(self);
-                if word == "EXECUTE" && second == "IMMEDIATE" {
-                    self.skip_rest();
-                    return Ok(Statement::NotSupported("EXECUTE IMMEDIATE (stored procedures)".into()));
-                }
                 Some(format!("{word} {second}"))
             }
             _ => None,
@@ -77,10 +73,6 @@ impl Parser<'_> {
         if let Some(what) = not_yet {
             self.skip_rest();
             return Ok(Statement::NotSupportedYet(what.trim().to_owned()));
-        }
-        if word == "CALL" && more {
-            self.skip_rest();
-            return Ok(Statement::NotSupported("CALL (stored procedures)".into()));
         }
         Err(self.expected(
             "a statement (SELECT, COPY INTO, INSERT, CREATE, DROP, ALTER, SHOW, DESC, LIST, REMOVE, USE, SET, …)",

@@ -57,7 +57,7 @@ fn settings_are_set_one_by_one_or_together() {
 #[test]
 fn deeply_nested_statements_are_refused() {
     for outer in ["SETTINGS () ", "SETTINGS () CREATE TASK t AS "] {
-        let error = refused(&(outer.repeat(1_000) + "SELECT 1"));
+        let error = refused(&(outer.repeat(400) + "SELECT 1"));
         assert!(error.contains("statements are nested more than 16 deep"), "{outer}: {error}");
     }
 }

@@ -1,0 +1,125 @@
+//! Connects the script runner to the engine.
+
+use async_trait::async_trait;
+use stevedore_cluster::replica::Replica;
+use stevedore_parser::ast::{CatalogStatement, Statement};
+use stevedore_scripts::{Entry, Host};
+use stevedore_state::command::Command;
+use stevedore_state::jobs;
+use stevedore_state::tasks::submissions::{NO_TASK, submission};
+use stevedore_state::tasks::{Run, TaskCommand, statement_id};
+use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
+use stevedore_types::ids::{JobId, derived_id};
+use tokio_util::sync::CancellationToken;
+
+use crate::audited::begin_entry;
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::session::handle::StatementHandle;
+use crate::session::settings;
+use crate::statements::external_catalogs::first_database;
+use crate::statements::tasks::check_fits_task;
+
+pub(super) struct EngineHost<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) handle: &'a StatementHandle,
+    pub(super) task_run: Option<&'a Run>,
+    pub(super) killed: CancellationToken,
+}
+
+impl EngineHost<'_> {
+    /// The statement under which an entry is saved. A client that chooses a run's id cannot reach that run's journal.
+    fn key_of_entry(&self, number: usize) -> StatementHandle {
+        let kind = if self.task_run.is_some() { "task" } else { "client" };
+        let id = derived_id(self.handle.id, format!("{kind} journal {number}").as_bytes());
+        let user = self.task_run.map_or(&self.handle.user, |run| &run.owner).clone();
+        let key = StatementHandle::new(String::new(), String::new(), user, String::new());
+        StatementHandle { id, who: self.handle.who.clone(), ..key }
+    }
+}
+
+#[async_trait]
+impl Host for EngineHost<'_> {
+    fn replica(&self) -> &Replica {
+        &self.engine.replica
+    }
+
+    fn parse(&self, handle: &StatementHandle) -> Result<Statement> {
+        let (statement, _) = self.engine.parse(handle)?;
+        if self.task_run.is_some_and(|run| run.task != NO_TASK) {
+            check_fits_task(&statement)?;
+        }
+        stevedore_parser::scripting::check_statement(&statement)?;
+        if let Statement::WithSettings { settings: given, .. } = &statement {
+            given.iter().try_for_each(|(name, value)| settings::check(name, Some(value.as_str())))?;
+        }
+        Ok(statement)
+    }
+
+    fn change_session(&self, session: &mut StatementHandle, statement: &Statement) {
+        match statement {
+            Statement::Catalog(statement) => {
+                if let CatalogStatement::Use { name } = &**statement {
+                    session.database = first_database(name.as_deref());
+                }
+            }
+            Statement::Use { database } => session.database.clone_from(database),
+            Statement::Set { settings: given, .. } => {
+                session.settings.extend(given.iter().filter(|(name, _)| settings::is_known(name)).cloned());
+            }
+            Statement::Unset { names, .. } => session.settings.retain(|name, _| !names.contains(name)),
+            _ => {}
+        }
+    }
+
+    async fn authorize(&self, handle: &StatementHandle) -> Result<()> {
+        let mut entry = begin_entry(&self.engine.audit, handle);
+        if self.task_run.is_none() && handle.sql == self.handle.sql {
+            // The client's own statement has an entry already.
+            entry = entry.only_failure();
+        }
+        let parsed = self.engine.parsed(handle, &mut entry).await;
+        entry.end(parsed.map(drop))
+    }
+
+    async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
+        self.engine.execute(handle).await
+    }
+
+    fn notes(&self, handle: &StatementHandle) -> Vec<Note> {
+        let view = self.engine.replica.local();
+        match jobs::job(&*view, JobId(handle.id)) {
+            Ok(Some(job)) => jobs::job_notes(&*view, &job).unwrap_or_default(),
+            _ => self.engine.workers.take_notes(handle.id, &handle.user),
+        }
+    }
+
+    fn is_cancelled(&self) -> bool {
+        let submitted =
+            self.task_run.and_then(|run| submission(&*self.engine.replica.local(), run.id).ok()?);
+        self.killed.is_cancelled() || submitted.is_some_and(|submitted| submitted.is_cancelled)
+    }
+
+    async fn cancel(&self, handle: &StatementHandle) {
+        if let Err(error) = self.engine.cancel(handle.id, &handle.who).await {
+            tracing::debug!(%error, "a statement of a script was not cancelled yet");
+        }
+    }
+
+    async fn advance(&self, statement: usize) -> Result<()> {
+        let Some(run) = self.task_run.filter(|run| statement > run.step as usize) else { return Ok(()) };
+        let (step, query) =
+            (u32::try_from(statement).unwrap_or(u32::MAX), statement_id(run.id, statement - 1));
+        let command = TaskCommand::AdvanceRun { run: run.number, step, query };
+        self.engine.replica.propose(Command::Task(command)).await.map(drop)
+    }
+
+    async fn save(&self, number: usize, entry: &Entry) -> Result<()> {
+        self.engine.proposer.save(&self.key_of_entry(number), entry).await
+    }
+
+    async fn saved(&self, number: usize) -> Result<Option<Entry>> {
+        self.engine.proposer.saved(&self.key_of_entry(number)).await
+    }
+}

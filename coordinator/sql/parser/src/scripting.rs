@@ -1,0 +1,40 @@
+//! The scripts of procedures, tasks and EXECUTE IMMEDIATE.
+
+use stevedore_types::{Error, Result};
+
+use crate::ast::{Instruction, Script, Statement};
+use crate::statement_text::with_stack;
+use crate::variables::{Variables, inline};
+
+/// Compiles a script in which `parameters` are declared.
+///
+/// # Errors
+/// As [`crate::parse`].
+pub fn compile(text: &str, parameters: &[&str]) -> Result<Script> {
+    with_stack(|| crate::parser::scripting::compile(text, parameters, 1))
+}
+
+/// The ordinary statements of a script, for finding the objects that it names. Variables become empty strings.
+pub fn statements(script: &Script) -> Vec<String> {
+    let texts = script.instructions.iter().filter_map(|(_, instruction)| {
+        let Instruction::Run { statement, .. } = instruction else { return None };
+        let values: Variables =
+            statement.bindings.iter().map(|binding| (binding.name.clone(), "''".to_owned())).collect();
+        Some(inline(&statement.text, &values).unwrap_or_else(|| statement.text.clone()))
+    });
+    texts.collect()
+}
+
+/// Rejects a statement that no script can run.
+///
+/// # Errors
+/// Not supported.
+pub fn check_statement(statement: &Statement) -> Result<()> {
+    let hint = match statement {
+        Statement::SetVariables { .. } | Statement::UnsetVariables { .. } => "use LET name := value",
+        Statement::SetRole { .. } | Statement::SetSecondaryRoles { .. } => "set the role before the call",
+        Statement::Put(_) | Statement::Get(_) => "it transfers files on the client",
+        _ => return statement.unsupported().map_or(Ok(()), Err),
+    };
+    Err(Error::not_supported(format!("{} within a script", statement.name())).hint(hint))
+}
