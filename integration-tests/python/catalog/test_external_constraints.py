@@ -62,3 +62,20 @@ def test_a_batch_that_a_new_constraint_overtakes_is_loaded_again(detached, proxy
     is_added.set()
     wait_until(lake.ids)
     assert lake.ids() == [1, 2]
+
+
+def test_create_or_alter_changes_an_external_table_at_once(detached, proxy):
+    lake = detached
+    lake.attach(proxy.url)
+    catalog, database = lake.t.split(".")[0], lake.t.rsplit(".", 1)[0]
+    shown = lake.sql(f"SHOW CREATE CATALOG {catalog} AS SQL")[0]["Create Catalog"]
+    lake.sql(shown.replace("CREATE", "CREATE OR REPLACE"))
+    assert lake.sql(f"CREATE OR ALTER DATABASE {database}")[0]["action"] == "unchanged"
+    lake.sql(f"CREATE OR ALTER TABLE {lake.t} (id INT) RECOMPRESS = TRUE")
+    lake.sql(f"INSERT INTO {lake.t} VALUES (1)")
+    changed = f"CREATE OR ALTER TABLE {lake.t} (id BIGINT CHECK (id > {{}}), n INT DEFAULT 7) COMMENT = 'c'".format
+    assert "id = 1" in lake.error(f"EXPLAIN {changed(1)}")
+    assert "id = 1" in lake.error(changed(1))
+    assert lake.table().schema().column_names == ["id"]
+    assert [lake.sql(changed(0))[0]["action"] for _ in range(2)] == ["alter", "unchanged"]
+    assert external.scan(lake.table()) == [{"id": 1, "n": None}]

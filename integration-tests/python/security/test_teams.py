@@ -377,3 +377,36 @@ def test_a_load_into_a_keyed_table_names_the_missing_privilege(server, a, b, tmp
     a.sql(f"GRANT SELECT ON {a}.k TO ROLE {b}")
     assert "refreshes automatically" in load(0)
     wait_until(lambda: b.sql(f"SELECT * FROM {a}.k"))
+
+
+def test_create_or_alter_keeps_owners_and_grants(admin, a, b):
+    script = f"""CREATE OR ALTER STAGE {a} COMMENT = '{{0}}'; CREATE OR ALTER VIEW {a}.v AS SELECT {{0}} AS n;
+        CREATE OR ALTER STREAM {a}.c ON TABLE {a}.t COMMENT = '{{0}}'; CREATE OR ALTER TASK {a} AS SELECT {{0}};
+        CREATE OR ALTER PIPE {a} AS COPY INTO {a}.t FROM @{a} PATTERN = '{{0}}'"""
+    a.sql(script.format(1))
+    for grant in (f"READ ON STAGE {a}", f"SELECT ON {a}.v", f"SELECT ON {a}.c", f"USAGE ON TASK {a}"):
+        a.sql(f"GRANT {grant} TO ROLE {b}")
+    grants = [admin.sql(f"SHOW GRANTS FOR ROLE {team}") for team in (a, b)]
+    admin.sql(script.format(2))
+    assert [admin.sql(f"SHOW GRANTS FOR ROLE {team}") for team in (a, b)] == grants
+    assert "OWNERSHIP" in b.error(f"EXPLAIN CREATE OR ALTER STAGE {a}")
+    assert "view's owner" in admin.error(f"CREATE OR ALTER VIEW {a}.v AS SELECT * FROM {b}.t")
+
+    # Owning the database does not give the privileges of a view's owner.
+    admin.sql(f"CREATE VIEW {a}.of_admin AS SELECT 1 AS n")
+    assert "may not alter" in a.error(f"CREATE OR ALTER VIEW {a}.of_admin AS SELECT 2 AS n")
+
+    b.sql(f"CREATE TASK {b} AS LIST @{a}")
+    assert "its grants" in a.post(f"CREATE OR REPLACE STAGE {a}").text
+    assert f"pipe '{a}', other objects" in a.post(f"DROP STAGE {a}").text
+
+
+def test_show_create_shows_only_ones_own_account(a, b):
+    token = f"CREATE TOKEN t FOR USER {a} EXPIRES_IN = '90 seconds' COMMENT = 'c'"
+    assert a.sql(f"{token}; SHOW CREATE TOKEN t") == [["t", token]]
+    user = f"CREATE USER {a} IDENTIFIED BY '******' WITH DEFAULT_ROLE = '{a}'"
+    assert a.sql(f"SHOW CREATE USER {a}") == [[a.name, user]]
+    assert "is the mask" in a.error(user)
+    for kind in ("USER", "ROLE", "DATABASE"):
+        assert "does not exist" in b.error(f"SHOW CREATE {kind} {a}")
+    assert "administrator" in b.error(f"SHOW CREATE TOKEN t FOR USER {a}")
