@@ -3,6 +3,7 @@
 use http::HeaderMap;
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter, ProblemKind};
+use stevedore_sql::task::trigger_streams;
 use stevedore_types::Result;
 
 use super::pipeline::pipeline_button;
@@ -25,7 +26,7 @@ pub(super) async fn list(user: User) -> PageResult {
         html! {
             td.text {
                 a href=(url(&["tasks", &task.name])) { (task.name) }
-                @if let Some(remark) = task.remark.as_ref().or(failure.map(|failure| &failure.cause)) { small { (remark) } }
+                @if let Some(remark) = failure.map(|failure| &failure.cause).or(task.remark.as_ref()) { small { (remark) } }
             }
             td { (state(task, failure)) }
             td { (schedule(task)) }
@@ -61,7 +62,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
         }
     };
     let content = html! {
-        (warnings(task.remark.as_ref().or(failure.as_ref().map(|failure| &failure.cause))))
+        (warnings(failure.as_ref().map(|failure| &failure.cause).or(task.remark.as_ref())))
         div.columns { (code_card("Statement", &task.definition)) (card("Details", facts)) }
         (card("History", run_table(&runs, &jobs)))
     };
@@ -94,13 +95,14 @@ fn interval_seconds(schedule: &str) -> Option<u64> {
 }
 
 fn schedule(task: &Task) -> Markup {
+    let is_triggered = task.condition_text.as_deref().is_some_and(|when| !trigger_streams(when).is_empty());
     html! {
         @if let Some(interval) = task.schedule.as_deref().and_then(interval_seconds) {
             "Every " (seconds(interval))
         } @else if let Some(schedule) = &task.schedule {
             (schedule)
         } @else if task.after.is_empty() {
-            "On request"
+            @if is_triggered { "When a stream has data" } @else { "On request" }
         } @else {
             "After" @for name in task.after.split(", ") { " " a href=(url(&["tasks", name])) { (name) } }
         }
