@@ -1,6 +1,7 @@
 """The web console in Chromium. Each test also fails on a script error, a policy violation or a foreign request."""
 
 import contextlib
+import datetime
 import functools
 import http.server
 import re
@@ -135,7 +136,13 @@ def test_find_a_rejected_row_and_revert_its_file(tab, console):
     assert rejected.get_by_role("mark").evaluate("(mark) => mark.nextSibling.data").strip() == ",seven"
 
     tab.follow("march.csv")
-    tab.follow("Revert…", tab.row(name))
+    # The dry run is held until this route is removed.
+    tab.page.route(re.compile("wait=true"), lambda _: None)
+    with tab.page.expect_request(re.compile("wait=true")):
+        tab.follow("Revert…", tab.row(name))
+    expect(tab.main).to_contain_text("Counting the rows")
+    expect(tab.button("Revert")).to_have_count(0)
+    tab.page.unroute_all()
     expect(tab.main).to_contain_text("deletes 2 rows of 1 file")
     expect(tab.region("Dry run")).to_contain_text("march.csv")
     assert console.ids(name) == [1, 3, 4]
@@ -186,7 +193,7 @@ def test_retry_a_failed_load_and_verify_its_table(tab, console):
 
     tab.follow(name)
     tab.follow("Verify")
-    tab.field("Stage").select_option(label=f"@{name}")
+    expect(tab.field("Stage")).to_have_value(name)
     tab.button("Verify").click()
     expect(tab.region("Verification")).to_contain_text("The table has the rows of every file.")
     console.write(name, {"late.csv": "2,b\n"})
@@ -223,6 +230,27 @@ def test_pause_and_resume_a_pipe_and_a_task(tab, console, sample):
             tab.button(action, row).click()
             expect(row).to_contain_text(state.title())
             assert console.sql(f"DESC {kind} {identifier(NAME)}")[0]["state"] == state
+
+
+@with_accounts
+def test_failures_are_in_view_on_a_narrow_screen(tab, sample):
+    tab.page.set_viewport_size({"width": 390, "height": 844})
+    for path, status in [("/", "Failing"), ("/pipeline", "Failing"), ("/loads?source=onerror", "Aborted")]:
+        tab.open(path)
+        expect(tab.main.get_by_text(status, exact=True).first).to_be_in_viewport(ratio=1)
+        assert tab.page.evaluate("document.documentElement.scrollWidth") == 390, path
+
+
+def test_load_filters_use_the_time_zone_of_the_browser(tab, console):
+    name = console.table({})
+    console.api.load(f"COPY INTO {name} FROM @{name}")
+    an_hour_ago_in_tokyo = f"{datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=8))):%Y-%m-%dT%H:%M}"
+    tab.open(f"/loads?source={name}")
+    expect(tab.row(name)).to_be_visible()
+    tab.field("Started before").fill(an_hour_ago_in_tokyo)
+    expect(tab.main).to_contain_text("No loads to show")
+    tab.page.reload()
+    expect(tab.field("Started before")).to_have_value(an_hour_ago_in_tokyo)
 
 
 def test_an_sql_error_is_shown_and_selected_at_its_position(tab):
@@ -273,8 +301,11 @@ def test_the_theme_follows_the_system_until_it_is_switched(tab):
     tab.page.emulate_media(color_scheme="dark")
     expect(tab.title).not_to_have_css("color", light)
     tab.button("Switch theme").click()
-    tab.follow("Tables")
+    tab.open("/no/such/page", 404)
     expect(tab.title).to_have_css("color", light)
+    tab.page.evaluate("document.querySelector('main p').style.color = 'black'")
+    tab.check_accessibility()
+    assert "dark: color-contrast" in tab.problems.pop(), "the check itself must tell the themes apart"
 
 
 @with_accounts

@@ -1,11 +1,12 @@
 """Chromium, and a tab that records script errors, policy violations and requests to other origins."""
 
 import contextlib
+import functools
 import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Request, expect, sync_playwright
+from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Page, Request, expect, sync_playwright
 
 from support.console_fixture import PASSWORD, TIMEOUT_SECONDS
 
@@ -36,13 +37,24 @@ CHROMIUM_ARGUMENTS = [
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 REPORT_VIOLATIONS = "addEventListener('securitypolicyviolation', (e) => console.error(`CSP: ${e.violatedDirective}`))"
-COLOR_RULES = ["color-contrast", "link-in-text-block"]
-RUN_AXE = """async (options) => {
-    await Promise.allSettled(document.getAnimations().filter((a) => a instanceof CSSTransition).map((a) => a.finished));
-    const { violations } = await axe.run({ preload: false, resultTypes: ["violations"], ...options });
-    return violations
-        .filter(({ impact }) => impact === "serious" || impact === "critical")
-        .map(({ id, nodes }) => `${id}: ${nodes[0].html}: ${nodes[0].failureSummary}`);
+COPY_PAGE = """() => ({
+    html: document.documentElement.outerHTML,
+    css: [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules]).map((rule) => rule.cssText).join(""),
+})"""
+RUN_AXE = """async ({ html, css }) => {
+    const root = new DOMParser().parseFromString(html, "text/html").documentElement;
+    for (const element of root.querySelectorAll("script, noscript, link")) element.remove();
+    root.querySelector("head").append(Object.assign(document.createElement("style"), { textContent: css }));
+    document.documentElement.replaceWith(root);
+    const findings = [];
+    for (const [theme, runOnly] of [["light"], ["dark", ["color-contrast", "link-in-text-block"]]]) {
+        root.dataset.theme = theme;
+        const { violations } = await axe.run({ preload: false, selectors: false, reporter: "no-passes", runOnly });
+        for (const { id, impact, nodes } of violations) {
+            if (["serious", "critical"].includes(impact)) findings.push(`${theme}: ${id}: ${nodes[0].html}`);
+        }
+    }
+    return findings;
 }"""
 
 
@@ -58,14 +70,25 @@ def chromium() -> Iterator[Browser]:
             yield browser
 
 
+@functools.cache
+def audit_page(browser: Browser) -> Page:
+    """Checks copies of other pages. Loading and compiling axe for each would cost more than running it."""
+    page = browser.new_page(reduced_motion="reduce")
+    page.set_content("<!DOCTYPE html>")
+    page.add_script_tag(path=Path(os.environ["STEVEDORE_NODE_MODULES"], "node_modules/axe-core/axe.min.js"))
+    return page
+
+
 class Tab:
     """Has its own cookies. Leaving its `with` block fails if any of its pages had a problem."""
 
     def __init__(self, browser: Browser, url: str) -> None:
-        self.url = url
+        self.browser, self.url = browser, url
         self.problems: list[str] = []
         self.confirms = True
-        self.context = browser.new_context(base_url=url, permissions=["clipboard-read", "clipboard-write"])
+        self.context = browser.new_context(
+            base_url=url, permissions=["clipboard-read", "clipboard-write"], timezone_id="Asia/Tokyo"
+        )
         self.context.set_default_timeout(TIMEOUT_SECONDS * 1000)
         self.context.add_init_script(REPORT_VIOLATIONS)
         self.page = self.context.new_page()
@@ -161,10 +184,5 @@ class Tab:
 
     def check_accessibility(self) -> None:
         """Records axe's serious findings in both themes, which differ only in color."""
-        axe = Path(os.environ["STEVEDORE_NODE_MODULES"], "node_modules/axe-core/axe.min.js")
-        self.page.evaluate(f"() => {{ {axe.read_text()} }}")
-        self.page.emulate_media(color_scheme="dark")
-        findings = [f"dark: {text}" for text in self.page.evaluate(RUN_AXE, {"runOnly": COLOR_RULES})]
-        self.page.emulate_media(color_scheme="light")
-        findings += self.page.evaluate(RUN_AXE, {})
+        findings = audit_page(self.browser).evaluate(RUN_AXE, self.page.evaluate(COPY_PAGE))
         self.problems += [f"{self.page.url}: {text}" for text in findings]

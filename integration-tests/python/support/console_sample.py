@@ -51,12 +51,13 @@ class Sample:
 
     def lists(self) -> list[str]:
         """The pages that list these objects."""
-        return ["/", "/files", "/loads", "/loads?all_kinds=true", "/stages", "/tables", "/pipes", "/tasks", "/streams"]
+        objects = ["/stages", "/tables", "/pipes", "/tasks", "/streams"]
+        return ["/", "/pipeline", "/files", "/loads", "/loads?all_kinds=true", *objects]
 
     def details(self) -> list[str]:
         """The pages of these objects."""
         name, file, upload = self.segment, quote(FILE), quote(UPLOAD)
-        tabs = ["", "files", "loads", "snapshots", "health", "verify", "connect"]
+        tabs = ["", "rows&wait=true", "schemas", "files", "loads", "snapshots", "health", "verify", "connect"]
         return [
             f"/loads/{self.load}",
             f"/loads/{self.failed_load}",
@@ -64,7 +65,7 @@ class Sample:
             f"/stages/{name}/preview?path={upload}",
             f"/stages/{name}/load?path={upload}",
             *(f"/tables/{name}/{name}?tab={tab}" for tab in tabs),
-            f"/tables/{name}/{name}/revert?file={file}",
+            f"/tables/{name}/{name}/revert?file={file}&wait=true",
             f"/tables/{name}/{name}_keyed",
             f"/pipes/{name}",
             f"/tasks/{name}",

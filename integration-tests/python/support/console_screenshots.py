@@ -20,6 +20,15 @@ IMAGES = Path(__file__).parents[3] / "docs/images"
 HEADER = "id,country,amount,placed_on\n"
 BAD_ROWS = "90417,DE,n/a,2026-03-02\n90418,FR,18.40,2026-02-30\n"
 SECONDS_BETWEEN_FILES = 20
+DOWNSTREAM = """
+CREATE TABLE IF NOT EXISTS latest_orders FROM CHANGES orders ON (id);
+CREATE VIEW IF NOT EXISTS large_orders AS SELECT * FROM latest_orders WHERE amount > 400;
+CREATE STREAM IF NOT EXISTS new_payments ON TABLE payments;
+CREATE TABLE IF NOT EXISTS revenue (country VARCHAR, amount DECIMAL(18, 2));
+CREATE TASK IF NOT EXISTS add_revenue SCHEDULE = 1 MINUTE AS
+    INSERT INTO revenue SELECT country, sum(amount) FROM new_payments GROUP BY country;
+ALTER TASK add_revenue RESUME
+"""
 
 
 def rows(count: int) -> str:
@@ -35,12 +44,12 @@ def upload(api: Api, table: str, text: str) -> None:
 def create_objects(api: Api) -> None:
     statements = ["CREATE STAGE IF NOT EXISTS landing FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"]
     for table in ("orders", "payments", "refunds", "invoices"):
-        columns = "id BIGINT, country VARCHAR, amount DECIMAL(10, 2), placed_on DATE"
+        columns = "id BIGINT NOT NULL, country VARCHAR, amount DECIMAL(10, 2), placed_on DATE"
         statements.append(f"CREATE TABLE IF NOT EXISTS {table} ({columns})")
     for table in ("orders", "payments"):
         copy = f"COPY INTO {table} FROM @landing/{table}/"
         statements.append(f"CREATE PIPE IF NOT EXISTS {table}_pipe AUTO_INGEST = TRUE AS {copy}")
-    api.post("statements", sql=";".join(statements))
+    api.post("statements", sql=";".join([*statements, DOWNSTREAM]))
 
 
 def deliver_files(api: Api, minutes: int) -> None:
@@ -51,6 +60,9 @@ def deliver_files(api: Api, minutes: int) -> None:
 
 
 def capture(api: Api, tab: Tab) -> None:
+    tab.page.set_viewport_size({"width": 1440, "height": 600})
+    tab.open("/pipeline")
+    tab.page.screenshot(path=IMAGES / "console-pipeline.png")
     upload(api, "refunds", rows(48_210) + BAD_ROWS)
     load = api.load("COPY INTO refunds\nFROM @landing/refunds/\nON_ERROR = CONTINUE\nREJECTS = refunds_rejects")
     tab.page.set_viewport_size({"width": 1280, "height": 900})
