@@ -12,7 +12,7 @@ CREATE OR ALTER TABLE orders_raw (
 CREATE OR ALTER TABLE orders FROM CHANGES orders_raw ON (id) SEQUENCE BY (updated_at)
     MAX_DELAY = 10 SECOND ERROR_INTEGRATION = 'on_call_${env}';
 
-CREATE OR ALTER TABLE review_queue (id BIGINT, amount DECIMAL(10, 2));
+CREATE OR ALTER TABLE large_orders (id BIGINT, amount DECIMAL(10, 2));
 
 -- Created before the pipe, so that it sees the first files too.
-CREATE OR ALTER STREAM new_orders ON TABLE orders_raw;
+CREATE OR ALTER STREAM order_changes ON TABLE orders APPEND_ONLY = FALSE;

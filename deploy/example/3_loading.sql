@@ -5,8 +5,24 @@ CREATE OR ALTER PIPE load_orders_${env} AUTO_INGEST = TRUE MAX_DELAY = 10 SECOND
 COPY INTO orders_raw FROM @vendor_${env}
     LOSSLESS = TRUE ON_ERROR = SKIP_FILE ON_WARNING = SKIP_FILE ON_CHANGE = REPLACE;
 
-CREATE OR ALTER TASK queue_large_orders_${env} SCHEDULE = 5 MINUTE
-    WHEN STREAM_STATUS('new_orders') ERROR_INTEGRATION = 'on_call_${env}' AS
-INSERT INTO review_queue SELECT id, amount FROM new_orders WHERE amount >= 1000;
+-- An update or a corrected file yields a DELETE and an INSERT for one order. QUALIFY keeps the INSERT.
+CREATE OR ALTER PROCEDURE merge_large_orders_${env}(minimum INT) RETURNS VARCHAR LANGUAGE SQL AS $$
+BEGIN
+    MERGE INTO shop_${env}.large_orders AS t USING (
+        SELECT id, amount, change$action = 'INSERT' AND amount >= :minimum AS is_large
+        FROM shop_${env}.order_changes
+        QUALIFY row_number() OVER (PARTITION BY id ORDER BY change$action DESC) = 1
+    ) AS c ON t.id = c.id
+    WHEN MATCHED AND c.is_large THEN UPDATE *
+    WHEN MATCHED THEN DELETE
+    WHEN NOT MATCHED AND c.is_large THEN INSERT *;
+    RETURN 'merged';
+END
+$$;
 
-ALTER TASK queue_large_orders_${env} RESUME;
+-- Runs when the stream has changes.
+CREATE OR ALTER TASK track_large_orders_${env}
+    WHEN STREAM_STATUS('order_changes') ERROR_INTEGRATION = 'on_call_${env}' AS
+CALL PROCEDURE merge_large_orders_${env}(1000);
+
+ALTER TASK track_large_orders_${env} RESUME;

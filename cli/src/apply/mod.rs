@@ -42,11 +42,8 @@ pub(crate) async fn run(
         print_line(&format!("{:9}  {kind} {name}", change.action.as_str()));
         change.details.iter().for_each(|detail| print_line(&format!("{:13}{detail}", "")));
     }
-    let result = if is_dry_run {
-        warn_about_tasks(&planner, steps).await
-    } else {
-        execute(client, &mut changes, variables).await
-    };
+    warn_about_bodies(&planner, steps, is_dry_run).await?;
+    let result = if is_dry_run { Ok(()) } else { execute(client, &mut changes, variables).await };
     for change in shown(&changes) {
         let (kind, name) = subject(change);
         let entry = json!({
@@ -99,14 +96,15 @@ async fn execute_step(client: &Client, change: &mut Change<'_>, variables: &Vari
     Ok(())
 }
 
-/// The server gives these warnings when it creates a task.
-async fn warn_about_tasks(planner: &Planner<'_>, steps: &[Step]) -> Result<()> {
-    for step in steps {
-        for object in planner.missing_in_task(step).await? {
+async fn warn_about_bodies(planner: &Planner<'_>, steps: &[Step], is_dry_run: bool) -> Result<()> {
+    // The server gives these warnings when it creates a task.
+    let is_task = |step: &Step| matches!(step.statement, stevedore_sql::Statement::CreateTask(_));
+    for step in steps.iter().filter(|step| is_dry_run || !is_task(step)) {
+        for object in planner.missing_in_body(step).await? {
             warn(
                 step,
                 Code::of_missing(object.kind.as_str()),
-                &format!("the task uses {object}, which does not exist"),
+                &format!("the body uses {object}, which does not exist"),
             );
         }
     }
@@ -127,7 +125,7 @@ fn shown<'a, 's>(changes: &'a [Change<'s>]) -> impl Iterator<Item = &'a Change<'
 fn subject(change: &Change<'_>) -> (&'static str, String) {
     match &change.step.effect {
         Effect::Define { kind, object, .. } | Effect::Drop { kind, object } => {
-            (kind.as_str(), object.name.to_string())
+            (kind.as_str(), format!("{}{}", object.name, object.signature))
         }
         Effect::SetTaskState { task, .. } if change.action == Action::Alter => {
             ("task", task.name.to_string())

@@ -4,19 +4,32 @@ use std::fmt;
 
 use stevedore_sql::ast::{
     ConnectionRef, CopyInto, CopySource, FileFormatRef, GivenName, Granted, GrantedOn, Grantee, KeyedAction,
-    KeyedOption, LocationRef, ObjectKind as Kind, ObjectRef, PipeOption, PipeStatement, RelationRef,
-    RelationTarget, Statement, StreamStart,
+    KeyedOption, LocationRef, ObjectKind as Kind, ObjectRef, PipeOption, PipeStatement, ProcedureStatement,
+    RelationRef, RelationTarget, Statement, StreamStart,
 };
+use stevedore_sql::task::trigger_streams;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
+use crate::shell::cells;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Object {
     /// Views and streams count as tables, whose names they share.
     pub(super) kind: Kind,
     pub(super) name: ObjectRef,
+    /// The parameter types of one overload of a procedure, in parentheses. Otherwise empty.
+    pub(super) signature: String,
+}
+
+/// The result of SHOW CREATE.
+pub(super) struct Definition {
+    pub(super) sql: String,
+    pub(super) statement: Statement,
+    /// The database of its unqualified names, if it can have any.
+    pub(super) database: String,
 }
 
 impl fmt::Display for Object {
@@ -27,15 +40,24 @@ impl fmt::Display for Object {
 
 impl Object {
     pub(super) fn global(kind: Kind, name: &str) -> Self {
-        Self { kind, name: ObjectRef { database: None, name: name.to_owned() } }
+        Self { kind, name: ObjectRef { database: None, name: name.to_owned() }, signature: String::new() }
+    }
+
+    pub(super) fn overload<'t>(name: &str, types: impl Iterator<Item = &'t SqlType>) -> Self {
+        let types: Vec<String> = types.map(ToString::to_string).collect();
+        Self { signature: format!("({})", types.join(", ")), ..Self::global(Kind::Procedure, name) }
     }
 
     pub(super) fn resolved(kind: Kind, name: &ObjectRef, current_database: &str) -> Self {
         if !kind.is_in_database() {
-            return Self { kind, name: name.clone() };
+            return Self::global(kind, &name.name);
         }
         let database = name.database.as_deref().unwrap_or(current_database).to_owned();
-        Self { kind: Kind::Table, name: ObjectRef { database: Some(database), name: name.name.clone() } }
+        Self {
+            kind: Kind::Table,
+            name: ObjectRef { database: Some(database), name: name.name.clone() },
+            signature: String::new(),
+        }
     }
 
     pub(super) fn database(&self) -> Option<Self> {
@@ -46,6 +68,16 @@ impl Object {
         Error::not_found(format!("{self} does not exist"))
             .diagnosed(Code::of_missing(self.kind.as_str()))
             .hint("correct the name, or create it earlier in the script")
+    }
+
+    /// `None` if the server does not reveal it. `kind` distinguishes tables, views and streams.
+    pub(super) async fn definition(&self, kind: Kind, client: &Client) -> Option<Definition> {
+        let rows = client.query(&format!("SHOW CREATE {kind} {}", self.name.in_sql())).await.ok()?;
+        let columns = cells(rows.iter().find(|batch| batch.num_rows() == 1)?).ok()?;
+        let mut values = columns.into_iter().flatten().skip(1);
+        let sql = values.next()?;
+        let database = self.name.database.clone().or(values.next()).unwrap_or_default();
+        Some(Definition { statement: stevedore_sql::task::parse(&sql).ok()?, sql, database })
     }
 
     /// `None` if the server does not reveal it.
@@ -59,7 +91,7 @@ impl Object {
         };
         let mut exists = None;
         for probe in probes {
-            match client.query(&format!("{probe} {}", self.name.in_sql())).await {
+            match client.query(&format!("{probe} {}{}", self.name.in_sql(), self.signature)).await {
                 Ok(_) => return Ok(Some(true)),
                 Err(error) if error.is_transient() || error.kind() == ErrorKind::Unauthenticated => {
                     return Err(error);
@@ -141,6 +173,9 @@ impl References {
             Statement::CreateTask(create) => {
                 self.current_database();
                 self.needs_cluster |= create.options.warehouse.is_some();
+                for stream in create.condition.as_deref().map(trigger_streams).unwrap_or_default() {
+                    self.table(&stream);
+                }
                 create.after.iter().for_each(|name| self.given(Kind::Task, name));
                 create.options.error_integration.iter().for_each(|name| self.given(Kind::Integration, name));
             }
@@ -156,7 +191,12 @@ impl References {
                 self.grantee(&grant.grantee);
                 self.add(Kind::Integration, &grant.name);
             }
-            // The bodies of tasks.
+            Statement::Procedure(ProcedureStatement::Grant(grant)) => {
+                self.grantee(&grant.grantee);
+                self.add(Kind::Procedure, &grant.name);
+            }
+            // The bodies of tasks and procedures.
+            Statement::Procedure(ProcedureStatement::Call(call)) => self.add(Kind::Procedure, &call.name),
             Statement::CopyIntoTable(copy) => self.copy(copy),
             Statement::Insert(insert) => {
                 self.table(&insert.table);

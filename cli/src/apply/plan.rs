@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use arrow::array::RecordBatch;
-use stevedore_sql::ast::{ObjectKind as Kind, Statement};
+use stevedore_sql::ast::{ObjectKind as Kind, ProcedureStatement, Statement};
+use stevedore_sql::scripting;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result, quote};
 
@@ -92,11 +93,18 @@ impl<'a> Planner<'a> {
         Ok(changes)
     }
 
-    /// The objects that a task's statements name, and that will not exist. The task may create them itself.
-    pub(super) async fn missing_in_task(&self, step: &Step) -> Result<Vec<Object>> {
-        let Statement::CreateTask(task) = &step.statement else { return Ok(Vec::new()) };
+    /// The objects that a task or procedure names, and that will not exist unless a task or load creates them.
+    pub(super) async fn missing_in_body(&self, step: &Step) -> Result<Vec<Object>> {
+        let script = match &step.statement {
+            Statement::CreateTask(task) => scripting::compile(&task.body, &[])?,
+            Statement::Procedure(ProcedureStatement::Create(create)) => {
+                let parameters: Vec<&str> = create.parameters.iter().map(|(name, _)| name.as_str()).collect();
+                scripting::compile(&create.body, &parameters)?
+            }
+            _ => return Ok(Vec::new()),
+        };
         let mut missing = Vec::new();
-        for sql in stevedore_sql::task::statements(&task.body).unwrap_or_default() {
+        for sql in scripting::statements(&script) {
             let Ok(statement) = stevedore_sql::task::parse(&sql) else { continue };
             if statement.defined().is_some() {
                 break;
@@ -127,8 +135,12 @@ impl<'a> Planner<'a> {
             is_applied: false,
         };
         match &step.effect {
-            Effect::Define { object, may_alter, .. } => {
-                self.check_definition(&mut change, object, *may_alter).await?;
+            Effect::Define { kind, object, may_alter } => {
+                self.check_definition(&mut change, *kind, object, *may_alter).await?;
+                if *kind == Kind::Procedure {
+                    // Calls and grants name no overload.
+                    self.planned.insert(Object::global(*kind, &object.name.name), change.action);
+                }
                 // Keyed tables, streams and views follow the columns of their sources.
                 let follows = change.action == Action::Unchanged && self.uses_any(&change, Action::Alter);
                 self.planned.insert(object.clone(), if follows { Action::Alter } else { change.action });
@@ -158,6 +170,7 @@ impl<'a> Planner<'a> {
     async fn check_definition(
         &self,
         change: &mut Change<'_>,
+        kind: Kind,
         object: &Object,
         may_alter: bool,
     ) -> Result<()> {
@@ -179,13 +192,31 @@ impl<'a> Planner<'a> {
         change.is_deferred = true;
         change.action = Action::Create;
         if object.exists(self.client).await? == Some(true) {
-            if has_new_database && matches!(object.kind, Kind::Pipe | Kind::Task) {
-                return Err(Error::invalid(format!("{object} already exists for another database"))
-                    .diagnosed(Code::UNSAFE_CHANGE)
-                    .hint("its name is cluster-wide: add a variable to it, as in name_${env}"));
-            }
+            self.refuse_takeover(change, kind, object).await?;
             change.action = Action::Alter;
             change.details.push("depends on the changes above".to_owned());
+        }
+        Ok(())
+    }
+
+    /// The server would refuse to move an existing object to a new database or table, but only after that is created.
+    async fn refuse_takeover(&self, change: &Change<'_>, kind: Kind, object: &Object) -> Result<()> {
+        let fixed: &[Kind] = match kind {
+            Kind::Task => &[Kind::Database],
+            Kind::Pipe | Kind::Stream | Kind::Table => &[Kind::Database, Kind::Table],
+            _ => return Ok(()),
+        };
+        let Some(stored) = object.definition(kind, self.client).await else { return Ok(()) };
+        let known = References::of(&stored.statement, &stored.database).objects;
+        for used in &change.uses {
+            if fixed.contains(&used.kind) && self.will(Action::Create, used) && !known.contains(used) {
+                return Err(Error::invalid(format!(
+                    "{kind} '{}' already exists, and cannot move to {used}",
+                    object.name
+                ))
+                .diagnosed(Code::UNSAFE_CHANGE)
+                .hint("give it a new name, such as name_${env}, or drop it first with stevedore sql"));
+            }
         }
         Ok(())
     }

@@ -9,12 +9,11 @@ use stevedore_sql::ast::{CreateStage, FileFormatRef, ObjectKind as Kind, PipeSta
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Result, quote};
 
-use super::objects::{Object, References};
+use super::objects::{Definition, Object, References};
 use super::plan::{Action, Change};
 use super::script::Effect;
 use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
-use crate::shell::cells;
 
 pub(super) async fn rehearse(server: &Client, changes: &[Change<'_>]) -> Result<()> {
     if !changes.iter().any(|change| change.is_deferred) {
@@ -101,7 +100,9 @@ impl Rehearsal<'_> {
             }
         }
         self.enter(&step.database).await?;
-        self.scratch.query(&sql).await?;
+        if !(existing && change.action == Action::Unchanged) {
+            self.scratch.query(&sql).await?;
+        }
         Ok(true)
     }
 
@@ -131,14 +132,12 @@ impl Rehearsal<'_> {
                 "CREATE NOTIFICATION INTEGRATION {name} TYPE = WEBHOOK ENABLED = FALSE WEBHOOK = (URL = 'http://127.0.0.1:1/')"
             )),
             kind => {
-                let rows = self.server.query(&format!("SHOW CREATE {kind} {name}")).await.ok()?;
-                let sql =
-                    cells(rows.iter().find(|batch| batch.num_rows() > 0)?).ok()?.get(1)?.first()?.clone();
-                match stevedore_sql::parse(&sql).ok()? {
+                let Definition { sql, statement, database } = object.definition(kind, self.server).await?;
+                match statement {
                     Statement::CreateStage(stage) => Some(internal_stage(&stage)),
                     Statement::CreateFileFormat { .. } => Some(sql),
                     Statement::CreateTable(_) => {
-                        self.enter(object.name.database.as_deref()?).await.ok()?;
+                        self.enter(&database).await.ok()?;
                         Some(sql)
                     }
                     _ => None,

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use stevedore_sql::ast::{AlterTaskAction, CreateMode, ObjectKind as Kind, PipeStatement, Statement};
+use stevedore_sql::ast::{
+    AlterTaskAction, CreateMode, ObjectKind as Kind, PipeStatement, ProcedureRef, ProcedureStatement,
+    Statement,
+};
 use stevedore_sql::script::{split_script, split_script_with_positions, token_ranges};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
@@ -161,7 +164,19 @@ fn effect_of(statement: &Statement, database: &str) -> Result<Effect> {
     };
     Ok(match statement {
         Statement::Use { .. } | Statement::Set { global: false, .. } => Effect::Session,
-        Statement::Grant(_) | Statement::Revoke(_) | Statement::IntegrationGrant(_) => Effect::Privileges,
+        Statement::Grant(_)
+        | Statement::Revoke(_)
+        | Statement::IntegrationGrant(_)
+        | Statement::Procedure(ProcedureStatement::Grant(_)) => Effect::Privileges,
+        Statement::Procedure(ProcedureStatement::Drop {
+            procedure: ProcedureRef { name, types },
+            if_exists,
+        }) => {
+            let types = types.as_ref().filter(|_| *if_exists).ok_or_else(|| {
+                Error::invalid("DROP PROCEDURE needs IF EXISTS and the parameter types to be safe to repeat")
+            })?;
+            Effect::Drop { kind: Kind::Procedure, object: Object::overload(name, types.iter()) }
+        }
         Statement::AlterTask(alter)
             if matches!(alter.action, AlterTaskAction::Resume | AlterTaskAction::Suspend) =>
         {
@@ -197,7 +212,13 @@ fn effect_of(statement: &Statement, database: &str) -> Result<Effect> {
                 };
                 return Err(Error::invalid(problem).hint("use CREATE OR ALTER, or IF NOT EXISTS"));
             }
-            Effect::Define { kind, object: Object::resolved(kind, &name, database), may_alter }
+            let object = match statement.without_or_alter() {
+                Statement::Procedure(ProcedureStatement::Create(create)) => {
+                    Object::overload(&create.name, create.parameters.iter().map(|(_, ty)| ty))
+                }
+                _ => Object::resolved(kind, &name, database),
+            };
+            Effect::Define { kind, object, may_alter }
         }
     })
 }

@@ -77,26 +77,28 @@ def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, 
     with serving(slack.respond) as receiver, ThreadPoolExecutor() as pool:
         vendor = pool.submit(keep_delivering)
         try:
-            assert deploy() == "applied: 10 created, 0 altered, 0 dropped, 0 unchanged"
+            assert deploy() == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
             wait_until(lambda: ids("orders_raw"))
-            assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 10 unchanged"
-            edit("review_queue (id BIGINT, amount DECIMAL(10, 2)", "review_queue (id BIGINT, amount DECIMAL(10, 2), day DATE")
-            edit("SELECT id, amount", "SELECT id, amount, updated_at::DATE")
+            assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 11 unchanged"
+            edit("(id BIGINT, amount DECIMAL(10, 2)", "(id BIGINT, amount DECIMAL(10, 2), updated_at TIMESTAMP")
+            edit("SELECT id, amount", "SELECT id, amount, updated_at")
             edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
             edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
-            assert deploy() == "applied: 0 created, 4 altered, 0 dropped, 6 unchanged"
-            assert deploy("dev") == "applied: 10 created, 0 altered, 0 dropped, 0 unchanged"
+            assert deploy() == "applied: 0 created, 4 altered, 0 dropped, 7 unchanged"
+            assert deploy("dev") == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
         finally:
             stop.set()
         deliver(-1, -5)
         wait_until(lambda: ids("orders") == vendor.result() and any("-1.csv" in body["text"] for body in slack.accepted))
-        run(connection, "EXECUTE TASK queue_large_orders_prod")
-        wait_until(lambda: count(connection, "shop_prod.new_orders") == 0)
-        assert ids("orders_raw") == ids("review_queue") == vendor.result()
+        wait_until(lambda: ids("large_orders") == vendor.result())
+        deliver(-1, 2000)
+        deliver(0, 5)
+        wait_until(lambda: ids("large_orders") == [-1, *vendor.result()[1:]])
+        assert ids("orders_raw") == ids("orders") == [-1, *vendor.result()]
         assert count(connection, "shop_dev.orders_raw") == 0
         for env in ("prod", "dev"):
             run(connection, f"ALTER PIPE load_orders_{env} SET PIPE_EXECUTION_PAUSED = TRUE")
-        assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 10 unchanged"
+        assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 11 unchanged"
         assert run(connection, "SELECT state FROM system.pipes WHERE name = 'load_orders_prod'") == [{"state": "PAUSED"}]
         run(connection, "REMOVE @vendor_prod")
 
@@ -153,13 +155,27 @@ def test_a_run_that_failed_halfway_can_be_repeated(apply, connection):
     assert count(connection, "numbers") == 1
 
 
-def test_a_second_environment_cannot_take_over_a_task(apply):
+def test_a_second_environment_cannot_take_over_a_task(apply, connection):
     script = in_database("${env}", "CREATE OR ALTER TASK shared SCHEDULE = 60 MINUTE AS DELETE FROM nope")
     assert [warning["line"] for warning in apply(script, "--var=env=one", "--dry-run")["warnings"]] == [3]
     assert actions(apply(script, "--var=env=one")) == ["create", "create"]
     refused = apply(script, "--var=env=two")
     assert (refused["error"]["code"], refused["changes"]) == ("unsafe_change", [])
+    run(connection, "DROP DATABASE one")
+    assert actions(apply(script, "--var=env=one")) == ["create", "unchanged"]
     assert [actions(apply(["DROP TASK IF EXISTS shared"])) for _ in range(2)] == [["drop"], ["unchanged"]]
+
+
+def test_overloads_of_a_procedure_are_separate_objects(apply, connection):
+    def overload(parameters):
+        return f"CREATE OR ALTER PROCEDURE p({parameters}) RETURNS VARCHAR LANGUAGE SQL AS $$ BEGIN RETURN '${{v}}'; END $$"
+
+    script = [overload(""), overload("a INT"), "GRANT USAGE ON PROCEDURE p TO ROLE public"]
+    assert actions(apply(script, "--var=v=a")) == ["create", "create", "run"]
+    script[1] = "DROP PROCEDURE IF EXISTS p(INT)"
+    for expected in (["alter", "drop", "run"], ["unchanged", "unchanged", "run"]):
+        assert actions(apply(script, "--var=v='; END $$")) == expected
+    assert run(connection, "CALL PROCEDURE p()") == [{"Result": "'; END $$"}]
 
 
 def test_random_values_arrive_unchanged(apply, connection):
