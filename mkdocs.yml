@@ -117,6 +117,7 @@ nav:
           - guide/definitions.md
           - guide/streams.md
           - guide/tasks.md
+          - guide/procedures.md
           - guide/accounts.md
           - guide/settings.md
           - guide/system-tables.md

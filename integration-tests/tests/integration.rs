@@ -24,6 +24,7 @@ mod members;
 mod model;
 mod operations;
 mod pipeline;
+mod procedures;
 mod random_kills;
 mod record_level;
 mod recovery;

@@ -18,7 +18,7 @@ use stevedore::load::{self, Load};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::{files, show, wait};
-use stevedore_proto::v1::{Job, JobPhase};
+use stevedore_proto::v1::{CancelJobRequest, Job, JobPhase, SubmitJobRequest};
 use stevedore_raft::log_store::{LogStore, SledLogStore};
 use stevedore_raft::state_store::StateStore;
 use stevedore_state::command::Envelope;
@@ -341,6 +341,22 @@ async fn record_external_catalog(client: &Client, folder: &Path) {
     }
 }
 
+async fn record_procedures(client: &Client) {
+    for sql in [
+        "CREATE PROCEDURE twice(n INT) RETURNS INT AS 'RETURN n'",
+        "CREATE PROCEDURE twice() RETURNS TABLE(n INT) AS 'SELECT 2'",
+        "CREATE OR ALTER PROCEDURE twice(n INT) RETURNS INT AS 'RETURN 2 * n'",
+        "GRANT USAGE ON PROCEDURE twice TO ROLE public",
+        "CALL PROCEDURE twice()",
+        "DROP PROCEDURE twice()",
+    ] {
+        client.query(sql).await.unwrap();
+    }
+    let call = SubmitJobRequest { sql: "CALL PROCEDURE twice(1)".to_owned(), ..Default::default() };
+    let job_id = client.jobs().submit_job(call).await.unwrap().into_inner().job_id;
+    client.jobs().cancel_job(CancelJobRequest { job_id }).await.unwrap();
+}
+
 /// One load creates its table and joins a transaction. The other cannot join.
 async fn record_loads_in_transaction(cluster: &Cluster, client: &Client) {
     let session = cluster.client(0).await;
@@ -410,6 +426,7 @@ async fn record() {
     cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
     record_loads_in_transaction(&cluster, &client).await;
+    record_procedures(&client).await;
     record_external_catalog(&client, &folder).await;
     record_pipes(&client, &folder).await;
     // Its worker never returns.

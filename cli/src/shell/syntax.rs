@@ -27,6 +27,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/streams",
     "guide/tables",
     "guide/tasks",
+    "guide/procedures",
     "guide/transactions",
     "guide/unload",
     "guide/views",

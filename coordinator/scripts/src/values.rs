@@ -15,7 +15,7 @@ const MAX_BYTES: usize = 64 << 10;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Scalar {
     pub(crate) literal: String,
-    /// `None` for NULL.
+    /// `None` for a NULL without a type.
     pub(crate) ty: Option<String>,
 }
 
@@ -23,8 +23,12 @@ impl Scalar {
     /// A value of the first row.
     pub(crate) fn of(row: &RecordBatch, column: usize) -> Result<Self> {
         let (field, array) = (row.schema_ref().field(column), row.column(column));
+        let ty = SqlType::from_arrow_field(field)
+            .ok()
+            .filter(|_| !field.data_type().is_null())
+            .map(|ty| ty.to_string());
         if array.logical_null_count() > 0 {
-            return Ok(Self { literal: "NULL".to_owned(), ty: None });
+            return Ok(Self { literal: "NULL".to_owned(), ty });
         }
         let mut literal = literal(field.name(), field, array)?;
         if literal.len() > MAX_BYTES {
@@ -37,7 +41,7 @@ impl Scalar {
         if field.data_type().is_floating() && literal.parse::<f64>().is_ok() {
             literal = format!("to_float64('{literal}')");
         }
-        Ok(Self { literal, ty: Some(SqlType::from_arrow_field(field)?.to_string()) })
+        Ok(Self { literal, ty })
     }
 }
 

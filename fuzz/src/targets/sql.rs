@@ -7,6 +7,10 @@ pub fn check(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = stevedore_sql::parse(&text);
     let _ = stevedore_sql::parse_script(&text);
+    // Also without the quotes, which most mutations would break.
+    let _ = stevedore_sql::task::statements(text.split("$$").nth(1).unwrap_or(&text));
+    let _ = stevedore_sql::task::trigger_streams(&text);
+    let _ = stevedore_sql::mask_signatures(&text);
     let _ = split_script(&text);
     let _ = completeness(&text);
     let _ = stevedore_sql::stored_text::mentions(&text);

@@ -410,3 +410,19 @@ def test_show_create_shows_only_ones_own_account(a, b):
     for kind in ("USER", "ROLE", "DATABASE"):
         assert "does not exist" in b.error(f"SHOW CREATE {kind} {a}")
     assert "administrator" in b.error(f"SHOW CREATE TOKEN t FOR USER {a}")
+
+
+def test_procedure_runs_with_the_privileges_of_its_caller(a, b):
+    create = f"PROCEDURE {a}(v INT) RETURNS INT AS 'INSERT INTO {a}.t VALUES (:v)'"
+    a.sql(f"CREATE {create}; CALL PROCEDURE {a}(1)")
+    assert b.sql("SHOW PROCEDURES") == []
+    for call in [f"CALL PROCEDURE {a}(2)", f"EXECUTE IMMEDIATE 'CALL PROCEDURE {a}(2)'"]:
+        assert f"procedure '{a}' does not exist" in b.error(call)
+    a.sql(f"GRANT ACCESS PROCEDURE ON PROCEDURE {a}(INT) TO ROLE {b}; GRANT SELECT ON {a}.t TO ROLE {b}")
+    assert "has no INSERT" in b.error(f"CALL PROCEDURE {a}(2)")
+    for change in [f"CREATE OR ALTER {create}", f"CREATE {create.replace('v INT', 'v DATE')}", f"DROP PROCEDURE {a}"]:
+        assert "has no OWNERSHIP" in b.error(change)
+    a.sql(f"GRANT INSERT ON {a}.t TO ROLE {b}; CREATE OR REPLACE {create}")
+    assert len(b.sql(f"CALL PROCEDURE {a}(2); SELECT * FROM {a}.t")) == 2
+    a.sql(f"DROP PROCEDURE {a}; CREATE {create}")
+    assert b.sql("SHOW PROCEDURES") == []

@@ -134,8 +134,14 @@ impl Driver {
 
     async fn run_task(&self, options: &Options) -> Result<(), String> {
         let name = statements::unique_name();
-        self.run_sql(&format!("CREATE TASK {name} AS {}; EXECUTE TASK {name}", statements::copy(options)))
-            .await?;
+        let mut body = statements::copy(options);
+        if options.len().is_multiple_of(2) {
+            // Only the journal can make a resumed run take the same branch.
+            let script = format!("IF random() < 0.5 THEN SELECT 1;\nEND IF;\nLET files RESULTSET := {body}");
+            self.run_sql(&format!("CREATE PROCEDURE {name}() RETURNS INT AS $${script}$$")).await?;
+            body = format!("CALL PROCEDURE {name}()");
+        }
+        self.run_sql(&format!("CREATE TASK {name} AS {body}; EXECUTE TASK {name}")).await?;
         let ended = format!(
             "SELECT state, exception_text FROM task_history('{name}', 1) WHERE state NOT IN ('SCHEDULED', 'EXECUTING')"
         );

@@ -7,4 +7,5 @@ mod mutations;
 mod pipes;
 mod queries;
 mod robustness;
+mod scripts;
 mod statements;

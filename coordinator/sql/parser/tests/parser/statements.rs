@@ -582,9 +582,8 @@ fn unsupported_features_are_named_and_are_not_syntax_errors() {
         assert!(answer.starts_with("not supported yet: "), "{answer}");
     }
     for sql in [
-        "CALL PROCEDURE p(30)",
         "CALL system$x()",
-        "CREATE PROCEDURE p() RETURNS INT LANGUAGE SQL AS $$ BEGIN END $$",
+        "ALTER PROCEDURE p() RENAME TO q",
         "CREATE WAREHOUSE etl WAREHOUSE_SIZE = 'XSmall'",
         "ALTER WAREHOUSE etl SUSPEND",
     ] {
@@ -974,22 +973,8 @@ fn tasks() {
         ("CREATE TASK t AS PUT fs:///a @s", "PUT in a task"),
         ("ALTER TASK t FROB", "expected RESUME, SUSPEND"),
         (
-            "CREATE TASK t AS BEGIN IF (1=1) THEN INSERT INTO a VALUES (1); END IF; END",
-            "not supported: IF in the script of a task",
-        ),
-        (
-            "CREATE TASK t AS BEGIN FOR i IN 1 TO 3 DO INSERT INTO a VALUES (1); END FOR; END",
-            "not supported: FOR in the script",
-        ),
-        ("CREATE TASK t AS BEGIN SELECT 1; LET x := 1; RETURN x; END", "not supported: LET in the script"),
-        (
             "CREATE TASK t AS BEGIN SELECT 1; EXCEPTION WHEN OTHER THEN RETURN 1; END",
-            "not supported: EXCEPTION in the script",
-        ),
-        ("CREATE TASK t AS DECLARE x INT; BEGIN SELECT 1; END", "not supported: DECLARE in the script"),
-        (
-            "CREATE TASK t AS BEGIN BEGIN SELECT 1; END; SELECT 2; END",
-            "not supported: BEGIN … END in the script",
+            "not supported: EXCEPTION handlers",
         ),
         (
             "CREATE TASK t AS BEGIN TRANSACTION; SELECT 1; COMMIT",
