@@ -152,7 +152,7 @@ impl FsBackend {
             return Err(Error::invalid(format!("'/{path}' is not a regular file")));
         }
         let file = File::open(&real).map_err(|e| explain(e, &path))?;
-        if !self.is_within_roots(&file) {
+        if !self.is_within_roots(&file, &real) {
             return Err(self.refused(&path));
         }
         check_version(&file, &path, &version)?;
@@ -160,14 +160,14 @@ impl FsBackend {
     }
 
     /// Checks an opened file again: a directory may have been replaced by a link between checking the path and opening it.
-    fn is_within_roots(&self, file: &File) -> bool {
-        opened_path::passes(file, |opened| self.allowed(opened))
+    fn is_within_roots(&self, file: &File, opened_as: &Path) -> bool {
+        opened_path::find(file, opened_as).is_some_and(|real| self.allowed(&real))
     }
 
     fn open_folder(&self, path: &str) -> Option<File> {
-        let folder =
-            open(self.resolve(path).ok()?, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).ok()?;
-        Some(File::from(folder)).filter(|folder| self.is_within_roots(folder))
+        let real = self.resolve(path).ok()?;
+        let folder = open(&real, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).ok()?;
+        Some(File::from(folder)).filter(|folder| self.is_within_roots(folder, &real))
     }
 
     /// Reads whole files. Resolving a path costs more than reading a small file, so consecutive files in one directory resolve
