@@ -1,6 +1,6 @@
 //! Tests each statement against each privilege: what is sufficient, what is not, and what a user without privileges can learn.
 //!
-//! The table in the guide is generated here. A new statement does not compile until it has a number, and fails the test until
+//! The table in `matrix.md` is generated here. A new statement does not compile until it has a number, and fails the test until
 //! it has an example.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -32,7 +32,7 @@ use super::{Check, Verdict, needs_to_run};
 use crate::session::handle::StatementHandle;
 
 /// Statements on existing objects: table `t`, view `v`, stream `c` on it, stage `s`, connection `k`, file format `f`, task `j`,
-/// pipe `p`, procedure `q`, user `bob`, role `r`. They appear in the guide in this order.
+/// pipe `p`, procedure `q`, user `bob`, role `r`. They appear in the table in this order.
 const EXAMPLES: &[&str] = &[
     "SELECT * FROM t",
     "SELECT * FROM t AT (SNAPSHOT => '1')",
@@ -605,7 +605,7 @@ fn every_statement_has_an_example() {
 
 #[test]
 fn documented_privilege_table_matches_the_generated_one() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/accounts.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/access/matrix.md");
     let guide = std::fs::read_to_string(path).unwrap();
     let (before, rest) = guide.split_once("<!-- privileges -->\n").unwrap();
     let (known, after) = rest.split_once("<!-- end -->").unwrap();
