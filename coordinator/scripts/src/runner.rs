@@ -7,6 +7,7 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::{SCRIPT_MAX_STEPS, script_max_steps};
 use stevedore_parser::ast::{Fragment, Instruction, RowsTarget, Script};
 use stevedore_parser::scripting::compile;
+use stevedore_state::members::members;
 use stevedore_state::procedures::{self, ProcedureDefinition};
 use stevedore_state::tasks::statement_id;
 use stevedore_types::diagnostic::Note;
@@ -88,7 +89,7 @@ impl<'a> Runner<'a> {
     async fn recorded_outcome(&mut self) -> Result<Rows, Stop> {
         if self.has_journal {
             let ended = self.journal.load(self.host).await.map_err(Stop::Interrupted)?;
-            self.check_journal()?;
+            self.check_journal(ended.is_some())?;
             if let Some(outcome) = ended {
                 return outcome.map_err(Stop::Failed);
             }
@@ -106,14 +107,22 @@ impl<'a> Runner<'a> {
     }
 
     /// Checks that this attempt can continue the earlier ones.
-    fn check_journal(&mut self) -> Result<()> {
+    fn check_journal(&mut self, has_ended: bool) -> Result<()> {
         if self.journal.entries == 0 && self.run.completed.unwrap_or(0) > 0 {
             return Err(Error::invalid("the run was interrupted too long ago to be resumed"));
         }
         let transaction = self.run.handle.transaction_id();
-        match self.journal.replay::<Option<TransactionId>>()? {
-            None => self.journal.record(transaction).map(drop),
-            Some(first) if first == transaction => Ok(()),
+        // The state remembers all former members, until a restore.
+        let members = members(&*self.host.replica().local())?;
+        let members: Vec<String> = members.into_iter().map(|member| member.description.incarnation).collect();
+        match self.journal.replay::<(Option<TransactionId>, Option<String>)>()? {
+            None => self.journal.record((transaction, members.first())).map(drop),
+            // The journal lacks the statements that ran after the backup.
+            Some((_, Some(member))) if !members.contains(&member) && !has_ended => Err(Error::conflict(
+                "the script cannot be resumed, because the cluster was restored from a backup",
+            )
+            .hint("check which of its statements took effect")),
+            Some((first, _)) if first == transaction => Ok(()),
             Some(_) => Err(Error::conflict("the script has already run, in a different transaction")
                 .hint("to run it again, use a new idempotency key")),
         }

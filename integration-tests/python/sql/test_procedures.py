@@ -31,7 +31,7 @@ def test_drivers_get_values_and_tables(server, connection):
     assert run(connection, "EXECUTE IMMEDIATE 'RETURN 1 + 1'") == [{"Result": "2"}]
     assert rows(connect(server), "CALL PROCEDURE pair(1, 'x')") == [(1, "x")]
     assert Http(server).data("EXECUTE IMMEDIATE $$ BEGIN LET x := 2; RETURN TABLE(SELECT :x); END; $$") == [["2"]]
-    shell = server.sql_shell("--format=csv", "EXECUTE IMMEDIATE $$ LET x := 1; RETURN x; $$; CALL pair(2, ';')")
+    shell = server.sql_shell("--format=csv", "-e", "EXECUTE IMMEDIATE $$ LET x := 1; RETURN x; $$; CALL pair(2, ';')")
     assert shell.stdout.split() == ["Result", "1", "a,b", "2,;"], shell.stderr
 
 
@@ -49,9 +49,7 @@ def test_kill_stops_the_statement_and_rolls_back(server, connection, database):
 
 
 def call_with_key(coordinator):
-    with coordinator.connect() as connection:
-        run(connection, "SET idempotency_key = 'once'")
-        return run(connection, "CALL PROCEDURE fill('called')")
+    return Http(coordinator).start("CALL PROCEDURE fill('called')", query_id="once")
 
 
 def test_no_statement_runs_twice_after_a_failover(tmp_path):
@@ -79,19 +77,24 @@ def test_no_statement_runs_twice_after_a_failover(tmp_path):
 
         assert wait_for(ended_runs) == [{"exception_text": None}]
         retries = [in_background(call_with_key, coordinator) for coordinator in others]
-        assert [retry() for retry in retries] == [[{"Result": "0"}]] * 2
+        assert [retry()["data"] for retry in retries] == [[["0"]]] * 2
         assert numbers("called") == numbers("scheduled") == [1, 2, 3]
 
 
-def test_procedures_and_triggers_survive_a_restore(tmp_path):
+def test_restore_keeps_procedures_and_triggers_but_resumes_no_script(tmp_path):
     with Cluster(tmp_path, 1, tmp_path) as cluster:
         [coordinator] = cluster.coordinators
         for sql in ["CREATE TABLE t (n INT)", "CREATE TABLE u (n INT)", "CREATE STREAM s ON TABLE t", FILL]:
             coordinator.sql(sql)
         coordinator.sql("CREATE TASK k WHEN stream_status('s') AS INSERT INTO u SELECT n FROM s")
         coordinator.sql("ALTER TASK k RESUME")
-        coordinator.back_up()
-        coordinator.kill()
+        coordinator.sql("CREATE TABLE called (n INT)")
+        with coordinator.pause("task-statement-done") as wait_for_arrival:
+            in_background(call_with_key, coordinator)
+            wait_for_arrival()
+            coordinator.back_up()
+            coordinator.kill()
         cluster.restore()
+        assert "restored from a backup" in call_with_key(coordinator)["error"]["message"]
         coordinator.sql("CALL PROCEDURE fill('t')")
         wait_for(lambda: coordinator.sql("SELECT sum(n) AS total FROM u") == [{"total": 6}])

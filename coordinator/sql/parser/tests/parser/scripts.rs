@@ -1,7 +1,7 @@
 //! Procedures and SQL scripting.
 
 use stevedore_parser::script::split_script;
-use stevedore_parser::{has_secret, mask_for_record, parse};
+use stevedore_parser::{has_secret, mask_for_record, parse, task};
 
 #[test]
 fn nesting_is_limited_across_scripts() {
@@ -31,6 +31,15 @@ fn semicolons_within_scripts_do_not_split() {
     for sql in statements {
         parse(&sql).unwrap();
     }
+}
+
+#[test]
+fn ordinary_task_bodies_are_not_taken_for_scripting() {
+    let statements =
+        ["SELECT {'a' :b}, v :c, v:d FROM t", "SELECT t.case, t.end FROM t", "SELECT CASE WHEN a THEN 1 END"];
+    let body = format!("BEGIN {} END", statements.join(";;"));
+    assert_eq!(task::statements(&body).unwrap(), statements);
+    assert!(!task::is_procedural(&body));
 }
 
 #[test]
