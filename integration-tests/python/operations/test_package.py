@@ -35,8 +35,9 @@ def python(tmp_path_factory):
     folder = tmp_path_factory.mktemp("package")
     program, environment = folder / "stevedore", folder / "environment"
     run("strip", "-o", program, binary())
-    pip = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder]
-    run(*pip, ROOT, env={**os.environ, "STEVEDORE_BIN": str(program)})
+    # Compressing a debug build is slow.
+    build = "import sys, zlib, hatchling.build as hatch; zlib.Z_DEFAULT_COMPRESSION = 0; hatch.build_wheel(sys.argv[1])"
+    run(sys.executable, "-c", build, folder, cwd=ROOT, env={**os.environ, "STEVEDORE_BIN": str(program)})
     (wheel,) = folder.glob("*.whl")
     uv = [sys.executable, "-m", "uv"]
     run(*uv, "venv", "--python", sys.executable, environment)
