@@ -35,6 +35,17 @@ OUTPUT = re.compile(r"\s*```text output\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TASKS_END_WITHIN_SECONDS = 120
 
 
+def split_statements(script):
+    """Splits at the semicolons that end a line, except between $$ and $$."""
+    parts = []
+    for part in re.split(r"(?<=;)[ \t]*(?:--(?! error:)[^\n]*)?\n", script):
+        if parts and parts[-1].count("$$") % 2:
+            parts[-1] += "\n" + part
+        else:
+            parts.append(part)
+    return parts
+
+
 def statements(page, kinds=("",)):
     """(line, statement, expected error, output) of a page's blocks that open with ```sql and one of the words."""
     text = page.read_text(encoding="utf-8")
@@ -44,7 +55,7 @@ def statements(page, kinds=("",)):
         at = block.start(2)
         output = OUTPUT.match(text, block.end())
         found = []
-        for statement in re.split(r"(?<=;)[ \t]*(?:--(?! error:)[^\n]*)?\n", block.group(2)):
+        for statement in split_statements(block.group(2)):
             line = text.count("\n", 0, at) + 1
             at += len(statement) + 1
             expected = EXPECTED_ERROR.search(statement)
