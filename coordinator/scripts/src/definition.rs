@@ -2,14 +2,22 @@
 
 use std::collections::HashSet;
 
+use stevedore_bind::names::mode_flags;
 use stevedore_bind::results::Value;
 use stevedore_parser::ast::{CreateProcedure, ProcedureRef, ProcedureStatement, Script, Statement};
 use stevedore_parser::quote::identifier;
 use stevedore_parser::{has_secret, mask_signatures, scripting, task};
-use stevedore_state::procedures::{Procedure, ProcedureDefinition, overloads, require_overloads};
+use stevedore_state::procedures::{
+    Procedure, ProcedureCommand, ProcedureDefinition, overloads, require_overloads,
+};
 use stevedore_state::view::ReadView;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
+
+pub fn command(create: &CreateProcedure) -> Result<ProcedureCommand> {
+    let (if_not_exists, or_replace) = mode_flags(create.mode);
+    Ok(ProcedureCommand::Create { definition: Box::new(of_statement(create)?), if_not_exists, or_replace })
+}
 
 pub fn of_statement(create: &CreateProcedure) -> Result<ProcedureDefinition> {
     check_storable(&create.body)?;

@@ -14,6 +14,7 @@ mod journal;
 mod rows;
 mod runner;
 mod statements;
+pub mod triggers;
 mod values;
 
 use async_trait::async_trait;

@@ -6,6 +6,7 @@ use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
 use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
 use stevedore_parser::mask_signatures;
+use stevedore_scripts::triggers::why_idle;
 use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
@@ -22,7 +23,6 @@ use crate::execution::Execution;
 use crate::results::Value;
 use crate::rows::{MAX_ROWS, RowBuffer};
 use crate::session::handle::StatementHandle;
-use crate::statements::task_notes::why_idle;
 
 /// The row limit of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: u64 = 100;

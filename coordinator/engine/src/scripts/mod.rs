@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stevedore_definitions::{Definition, Stored, Target};
-use stevedore_parser::ast::{CreateProcedure, ObjectKind, ObjectRef, ProcedureRef, ProcedureStatement};
+use stevedore_parser::ast::{ObjectKind, ObjectRef, ProcedureRef, ProcedureStatement};
 use stevedore_scripts::{Attempted, Run, definition};
 use stevedore_state::accounts::Object;
 use stevedore_state::command::Command;
@@ -23,7 +23,6 @@ use crate::columns::statements::{DESC_PROCEDURE, PROCEDURES, SHOW_CREATE_PROCEDU
 use crate::core::Engine;
 use crate::execution::Execution;
 use crate::listing::like::Like;
-use crate::names::mode_flags;
 use crate::query::new_query;
 use crate::session::handle::StatementHandle;
 
@@ -41,7 +40,7 @@ pub(crate) async fn run(
     let command = match statement {
         ProcedureStatement::Create(create) => {
             engine.replica.require_level(procedures::LEVEL, "CREATE PROCEDURE")?;
-            bind(&create)?
+            definition::command(&create)?
         }
         ProcedureStatement::Drop { procedure, if_exists } => match find(procedure) {
             Ok(found) => ProcedureCommand::Drop { name: found.definition.name, id: found.id },
@@ -76,15 +75,6 @@ pub(crate) async fn run(
         }
     };
     engine.proposer.command(handle, Command::Procedure(command)).await
-}
-
-pub(crate) fn bind(create: &CreateProcedure) -> Result<ProcedureCommand> {
-    let (if_not_exists, or_replace) = mode_flags(create.mode);
-    Ok(ProcedureCommand::Create {
-        definition: Box::new(definition::of_statement(create)?),
-        if_not_exists,
-        or_replace,
-    })
 }
 
 async fn run_for_client(engine: Engine, handle: StatementHandle) -> Result<Execution> {

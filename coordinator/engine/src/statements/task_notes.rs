@@ -1,9 +1,9 @@
 //! Warns about a task that cannot run, or will not run as its author probably expects.
 
 use stevedore_parser::ast::{AlterTaskAction, Statement};
-use stevedore_parser::quote::identifier;
 use stevedore_parser::task::{self, trigger_streams};
 use stevedore_parser::{mask_signatures, scripting};
+use stevedore_scripts::triggers::{ONLY_ON_REQUEST, why_idle};
 use stevedore_state::tasks::{self, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
@@ -13,9 +13,6 @@ use crate::access::missing_objects;
 use crate::class::{Class, Joins};
 use crate::core::Engine;
 use crate::session::handle::StatementHandle;
-
-const ONLY_ON_REQUEST: &str =
-    "only EXECUTE TASK runs the task, because it has no SCHEDULE, no AFTER and no stream in WHEN";
 
 /// The same before and after the statement has run.
 pub(crate) async fn notes(
@@ -72,20 +69,6 @@ fn of_change(
     notes.extend(suspended.map(|other| ignored(name, &other.name)));
     notes.extend(why_idle(&task, *action == AlterTaskAction::Resume));
     Ok(notes)
-}
-
-/// Why a started task never runs automatically.
-pub(crate) fn why_idle(task: &Task, is_being_resumed: bool) -> Option<String> {
-    let definition = &task.definition;
-    if !task.started || definition.schedule.is_some() || !definition.after.is_empty() {
-        return None;
-    }
-    if !super::tasks::has_trigger(definition) {
-        return Some(ONLY_ON_REQUEST.to_owned());
-    }
-    (task.next_tick_ms.is_none() && !is_being_resumed).then(|| {
-        format!("its streams trigger the task only after ALTER TASK {} RESUME", identifier(&task.name))
-    })
 }
 
 fn of_statements(

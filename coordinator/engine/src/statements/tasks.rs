@@ -10,6 +10,7 @@ use stevedore_jobs::schedule::Ticks;
 use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
+use stevedore_scripts::triggers::has_trigger;
 use stevedore_state::command::Command;
 use stevedore_state::procedures;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
@@ -76,14 +77,6 @@ fn check_level(engine: &Engine, body: &str) -> Result<()> {
         engine.replica.require_level(procedures::LEVEL, "SQL scripting")?;
     }
     Ok(())
-}
-
-/// Whether streams can start the task.
-pub(super) fn has_trigger(definition: &TaskDefinition) -> bool {
-    let has_stream = |condition: &str| !stevedore_parser::task::trigger_streams(condition).is_empty();
-    definition.schedule.is_none()
-        && definition.after.is_empty()
-        && definition.condition.as_deref().is_some_and(has_stream)
 }
 
 /// Rejects statements that a task cannot run. The task chooses the workers of a run, not its statements, and a coordinator that

@@ -127,7 +127,7 @@ impl CreateOrAlter<'_> {
                 engine.bind_create_pipe(handle, create).boxed().await
             }
             Statement::Procedure(ProcedureStatement::Create(create)) => {
-                crate::scripts::bind(create).map(Command::Procedure)
+                stevedore_scripts::definition::command(create).map(Command::Procedure)
             }
             Statement::CreateTask(create) => engine.bind_task(handle, create).await,
             Statement::CreateNotification { options, .. } => {
