@@ -151,7 +151,7 @@ fn append_steps(file: &str, text: &str, variables: &Variables, steps: &mut Vec<S
 
 fn visible_secret() -> Error {
     Error::invalid("this statement would store a secret where other users can read it")
-        .hint("use --secret only for credentials, passwords and webhook URLs, and --var for other values")
+        .hint("use --secret for secret keys, passwords and webhook URLs, and --var for the rest, such as ACCESS_KEY_ID")
 }
 
 fn effect_of(statement: &Statement, database: &str) -> Result<Effect> {
