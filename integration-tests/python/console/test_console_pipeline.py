@@ -110,6 +110,7 @@ def test_schema_history(console):
     console.sql(f"INSERT INTO {name} VALUES (1, 'a')")
     for change in "RENAME COLUMN note TO memo", "MODIFY COLUMN id BIGINT", "ADD COLUMN due DATE", "DROP COLUMN due":
         console.sql(f"ALTER TABLE {name} {change}")
+    console.sql(f"INSERT INTO {name} VALUES (2, 'b')")
     schemas = console.api.get(f"tables/default/{name}/schemas")["schemas"]
     assert [[(change["before"], change["after"]) for change in schema["changes"]] for schema in schemas] == [
         [("due DATE", None)],
@@ -118,7 +119,7 @@ def test_schema_history(console):
         [("note VARCHAR", "memo VARCHAR")],
         [(None, "id INT"), (None, "note VARCHAR")],
     ]
-    assert [bool(schema["oldest_snapshot_on"]) for schema in schemas] == [False] * 4 + [True]
+    assert [bool(schema["oldest_snapshot_on"]) for schema in schemas] == [False, False, True, False, True]
 
 
 def test_external_tables_are_listed(console, tmp_path):

@@ -119,14 +119,14 @@ fn reach(start: usize, neighbors: impl Fn(usize) -> Vec<usize>) -> Nodes {
     found
 }
 
-/// An edge that would cross a node runs below the row of its source.
+/// An edge that would cross a node runs below the row of its source, or above it if it leads back.
 fn edge(from: Cell, to: Cell, occupants: &BTreeMap<Cell, usize>) -> String {
     let (exit, entry) = ((from.0 + 1) * CELL, to.0 * CELL);
     let (start, end) = (exit - MARGIN, entry + MARGIN);
     let (start_y, end_y) = (from.1 * CELL + CELL / 2, to.1 * CELL + CELL / 2);
     let is_forward = from.0 < to.0;
     let is_free = is_forward && (from.0 + 1..to.0).all(|column| !occupants.contains_key(&(column, from.1)));
-    let y = if is_free { start_y } else { start_y + CELL / 2 };
+    let y = if is_free { start_y } else { (from.1 + usize::from(is_forward)) * CELL };
     let (after_exit, before_entry) = if is_forward { (exit + MARGIN, entry - MARGIN) } else { (start, end) };
     let detour =
         if is_free { String::new() } else { format!("C{exit} {start_y} {exit} {y} {after_exit} {y}") };
