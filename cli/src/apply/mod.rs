@@ -16,6 +16,7 @@ use plan::{Action, Change, Planner};
 pub(crate) use script::read;
 use script::{Effect, Step};
 use serde_json::json;
+use stevedore_sql::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::printable::printable;
 use stevedore_types::{Error, Result};
@@ -76,9 +77,23 @@ pub(crate) fn redacted(error: Error, variables: &Variables) -> Error {
 }
 
 async fn execute(client: &Client, changes: &mut [Change<'_>], variables: &Variables) -> Result<()> {
+    let mut altered = Vec::new();
     for change in changes {
         let step = change.step;
         execute_step(client, change, variables).await.map_err(|error| step.locate(error))?;
+        let Effect::Define { object, .. } = &step.effect else { continue };
+        // A keyed table gets new columns only with its next refresh, and later steps may use them.
+        let is_stale = matches!(step.statement, Statement::Keyed(_))
+            && change.uses.iter().any(|used| used.kind == object.kind && altered.contains(used));
+        if is_stale
+            && let Err(error) = client.query(&format!("ALTER TABLE {} REFRESH", object.name.in_sql())).await
+        {
+            let text = format!("{object} was not refreshed: {}", error.without_position());
+            warn(step, Code::default(), &variables.redact(&text));
+        }
+        if is_stale || change.action == Action::Alter {
+            altered.push(object.clone());
+        }
     }
     Ok(())
 }
@@ -98,7 +113,7 @@ async fn execute_step(client: &Client, change: &mut Change<'_>, variables: &Vari
 
 async fn warn_about_bodies(planner: &Planner<'_>, steps: &[Step], is_dry_run: bool) -> Result<()> {
     // The server gives these warnings when it creates a task.
-    let is_task = |step: &Step| matches!(step.statement, stevedore_sql::Statement::CreateTask(_));
+    let is_task = |step: &Step| matches!(step.statement, Statement::CreateTask(_));
     for step in steps.iter().filter(|step| is_dry_run || !is_task(step)) {
         for object in planner.missing_in_body(step).await? {
             warn(

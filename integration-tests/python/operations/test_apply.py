@@ -5,8 +5,7 @@ import os
 import random
 import shutil
 import subprocess
-import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -47,7 +46,7 @@ def in_database(name, *statements):
 
 def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, connection, s3_endpoint, tmp_path):
     project = shutil.copytree(DOCS.parent / "deploy/example", tmp_path / "deploy/example")
-    s3, slack, stop = s3_client(s3_endpoint), Webhook(), threading.Event()
+    s3, slack, delivered = s3_client(s3_endpoint), Webhook(), []
 
     def edit(old, new):
         for file in project.iterdir():
@@ -61,45 +60,46 @@ def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, 
         return shell(f"cd {tmp_path}\n{command}", environment).splitlines()[-1]
 
     def deliver(number, amount):
-        s3.put_object(Bucket="acme", Key=f"prod/{number}.csv", Body=f"id,amount,updated_at\n{number},{amount},2026-03-02\n")
+        s3.put_object(
+            Bucket="acme", Key=f"prod/{number}.csv", Body=f"id,amount,updated_at\n{number},{amount},2026-03-02\n"
+        )
 
-    def keep_delivering():
-        delivered = []
-        while not stop.wait(0.2):
+    def deploy_while_delivering():
+        deployment = pool.submit(deploy)
+        for pause in (0.1, 0.2, 0.4, 0.8, 1.6):
+            deliver(len(delivered), 1000)
             delivered.append(len(delivered))
-            deliver(delivered[-1], 1000)
-        return delivered
+            wait([deployment], pause)
+        return deployment.result()
 
     def ids(table):
         return [row["id"] for row in run(connection, f"SELECT id FROM shop_prod.{table} ORDER BY id")]
 
     edit("10 SECOND", "0")
     with serving(slack.respond) as receiver, ThreadPoolExecutor() as pool:
-        vendor = pool.submit(keep_delivering)
-        try:
-            assert deploy() == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
-            wait_until(lambda: ids("orders_raw"))
-            assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 11 unchanged"
-            edit("(id BIGINT, amount DECIMAL(10, 2)", "(id BIGINT, amount DECIMAL(10, 2), updated_at TIMESTAMP")
-            edit("SELECT id, amount", "SELECT id, amount, updated_at")
-            edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
-            edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
-            assert deploy() == "applied: 0 created, 4 altered, 0 dropped, 7 unchanged"
-            assert deploy("dev") == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
-        finally:
-            stop.set()
+        assert deploy_while_delivering() == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
+        wait_until(lambda: ids("orders_raw"))
+        assert deploy_while_delivering() == "applied: 0 created, 0 altered, 0 dropped, 11 unchanged"
+        edit("(id BIGINT, amount DECIMAL(10, 2)", "(id BIGINT, amount DECIMAL(10, 2), updated_at TIMESTAMP")
+        edit("SELECT id, amount", "SELECT id, amount, updated_at")
+        edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
+        edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
+        assert deploy_while_delivering() == "applied: 0 created, 4 altered, 0 dropped, 7 unchanged"
+        assert deploy("dev") == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
         deliver(-1, -5)
-        wait_until(lambda: ids("orders") == vendor.result() and any("-1.csv" in body["text"] for body in slack.accepted))
-        wait_until(lambda: ids("large_orders") == vendor.result())
+        wait_until(lambda: ids("orders") == delivered and any("-1.csv" in body["text"] for body in slack.accepted))
+        wait_until(lambda: ids("large_orders") == delivered)
         deliver(-1, 2000)
         deliver(0, 5)
-        wait_until(lambda: ids("large_orders") == [-1, *vendor.result()[1:]])
-        assert ids("orders_raw") == ids("orders") == [-1, *vendor.result()]
+        wait_until(lambda: ids("large_orders") == [-1, *delivered[1:]])
+        assert ids("orders_raw") == ids("orders") == [-1, *delivered]
         assert count(connection, "shop_dev.orders_raw") == 0
         for env in ("prod", "dev"):
             run(connection, f"ALTER PIPE load_orders_{env} SET PIPE_EXECUTION_PAUSED = TRUE")
         assert deploy() == "applied: 0 created, 0 altered, 0 dropped, 11 unchanged"
-        assert run(connection, "SELECT state FROM system.pipes WHERE name = 'load_orders_prod'") == [{"state": "PAUSED"}]
+        assert run(connection, "SELECT state FROM system.pipes WHERE name = 'load_orders_prod'") == [
+            {"state": "PAUSED"}
+        ]
         run(connection, "REMOVE @vendor_prod")
 
 
@@ -127,7 +127,9 @@ def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, 
     ],
 )
 def test_a_mistake_in_the_last_statement_prevents_all(apply, connection, statement, expected):
-    error = apply(in_database("never", TABLE, "CREATE OR ALTER STAGE never FILE_FORMAT = (TYPE = CSV)", statement))["error"]
+    error = apply(in_database("never", TABLE, "CREATE OR ALTER STAGE never FILE_FORMAT = (TYPE = CSV)", statement))[
+        "error"
+    ]
     assert expected in error["message"]
     assert (error["file"], error["line"]) == ("a.sql", 5 + statement.count("\n"))
     assert run(connection, "SHOW DATABASES LIKE 'never'") == []
@@ -135,13 +137,14 @@ def test_a_mistake_in_the_last_statement_prevents_all(apply, connection, stateme
 
 def test_a_view_can_use_a_column_that_the_script_adds(apply):
     def script(table, column):
-        return in_database("grown", table, f"CREATE OR ALTER VIEW w AS SELECT {column} FROM t")
+        keyed = "CREATE OR ALTER TABLE k FROM CHANGES t ON (id) MAX_DELAY = 1 HOUR"
+        return in_database("grown", table, keyed, f"CREATE OR ALTER VIEW w AS SELECT {column} FROM k")
 
     wider = TABLE.replace("VARCHAR", "VARCHAR, added INT")
-    assert actions(apply(script(TABLE, "v"))) == ["create"] * 3
+    assert actions(apply(script(TABLE, "v"))) == ["create"] * 4
     assert "addde" in apply(script(wider, "addde"))["error"]["message"]
     for arguments in (["--dry-run"], []):
-        assert actions(apply(script(wider, "added"), *arguments)) == ["unchanged", "alter", "alter"]
+        assert actions(apply(script(wider, "added"), *arguments)) == ["unchanged", "alter", "unchanged", "alter"]
     assert apply(script(TABLE, "v"))["error"]["code"] == "unsafe_change"
 
 
