@@ -8,6 +8,7 @@ import atexit
 import contextlib
 import fcntl
 import os
+import shutil
 import socket
 import subprocess
 import time
@@ -25,10 +26,13 @@ _KEEPER = '"$@" </dev/null & exec >/dev/null 2>&1; read -r _; kill "$!"; wait "$
 
 
 def program() -> Path:
-    """The path of the `stevedore` binary that this package installed."""
-    for file in metadata.files("stevedore-load") or ():
-        if file.name == "stevedore":
-            return Path(os.fspath(file.locate()))
+    """The `stevedore` binary that this package installed, or else the one on PATH."""
+    with contextlib.suppress(metadata.PackageNotFoundError):
+        for file in metadata.files("stevedore-load") or ():
+            if file.name == "stevedore":
+                return Path(os.fspath(file.locate()))
+    if found := shutil.which("stevedore"):
+        return Path(found)
     raise StevedoreError("not_found", "the stevedore binary is missing", "reinstall the stevedore-load package")
 
 

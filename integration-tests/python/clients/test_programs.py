@@ -15,11 +15,11 @@ from stevedore_server import Server, binary, free_port, run
 
 
 @pytest.fixture
-def module(monkeypatch):
+def module(monkeypatch, tmp_path):
     monkeypatch.syspath_prepend(Path(__file__).resolve().parents[3] / "python")
-    module = importlib.import_module("stevedore_load")
-    monkeypatch.setattr(module._server, "program", binary)
-    return module
+    (tmp_path / "stevedore").symlink_to(Path(binary()).resolve())
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    return importlib.import_module("stevedore_load")
 
 
 @pytest.fixture

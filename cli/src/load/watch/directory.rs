@@ -43,7 +43,12 @@ impl Directory {
             [argument] if argument != "-" => FileSource::parse(argument, &std::env::current_dir()?)?,
             _ => return Err(not_a_directory()),
         };
-        let Some(path) = source.local.clone() else {
+        let is_stage = |path: &PathBuf| {
+            let named =
+                if source.pattern.as_deref() == Some("") { path.join(&source.path) } else { path.clone() };
+            arguments[0].starts_with('@') && !named.exists()
+        };
+        let Some(path) = source.local.clone().filter(|path| !is_stage(path)) else {
             return Err(Error::invalid("--watch needs a local directory")
                 .hint("CREATE PIPE loads from a bucket continuously"));
         };

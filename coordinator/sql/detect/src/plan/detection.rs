@@ -40,7 +40,9 @@ impl Planner<'_> {
         else {
             return Ok(options.to_owned());
         };
-        self.note(&format!("the stage declares {}; options with a TYPE replace that", declared.shown()));
+        if self.is_reviewed() || !options.is_empty() {
+            self.note(&format!("the stage declares {}; options with a TYPE replace that", declared.shown()));
+        }
         let stated = FormatOptions::parse(options, Some(declared.kind))?
             .unwrap_or(FormatOptions::of_kind(declared.kind));
         // The stage skips the header, so the line after it must not be taken for one.
