@@ -233,7 +233,10 @@ def test_pause_and_resume_a_pipe_and_a_task(tab, console, sample):
 
 
 @with_accounts
-def test_failures_are_in_view_on_a_narrow_screen(tab, sample):
+def test_failures_are_in_view_on_a_narrow_screen(tab, console, sample):
+    # Suspending the task, as another test does, dismisses its failure.
+    console.api.post(f"tasks/{sample.segment}/run")
+    wait_for(lambda: any(problem["kind"] == "failing" for problem in console.api.get("problems")["problems"]))
     tab.page.set_viewport_size({"width": 390, "height": 844})
     for path, status in [("/", "Failing"), ("/pipeline", "Failing"), ("/loads?source=onerror", "Aborted")]:
         tab.open(path)
