@@ -134,7 +134,8 @@ impl Compiler<'_> {
         let Some(name) = name_of(tokens.get(at)).filter(|_| has_colon || is_bare) else { return Ok(None) };
         let Some(variable) = self.variable(&name) else {
             // `v :field` is a path, and `a[:n]` a slice.
-            let is_meant = has_colon && is_operand && !before.is_some_and(|before| before.is_sym("["));
+            let is_meant =
+                self.slots > 0 && has_colon && is_operand && !before.is_some_and(|before| before.is_sym("["));
             return if is_meant { Err(self.undeclared(&name, Some(token))) } else { Ok(None) };
         };
         let slot = variable.slot;
