@@ -146,6 +146,22 @@ def test_a_rollback_fails_if_bulk_ingestion_has_committed(server, connection, ta
     assert rows(connection, f"SELECT count(*), max(id) FROM {table}") == [(6, 2)]
 
 
+def test_a_rollback_does_not_seem_to_undo_a_truncation(server, connection, table):
+    ingest(connection, table)
+    with adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=CLIENT_OPTIONS | AUTOCOMMIT_OFF) as mine:
+        with pytest.raises(adbc_driver_manager.Error, match="transaction"):
+            run(mine, f"TRUNCATE TABLE {table}")
+        mine.rollback()
+    assert rows(connection, f"SELECT count(*) FROM {table}") == [(2,)]
+    with manual(server) as mine:
+        with pytest.raises(adbc_driver_manager.Error, match="nowhere"):
+            run(mine, "TRUNCATE TABLE nowhere")
+        mine.rollback()
+        run(mine, f"TRUNCATE TABLE {table}")
+        with pytest.raises(adbc_driver_manager.Error, match="TRUNCATE changed table"):
+            mine.rollback()
+
+
 def test_the_autocommit_header_makes_bulk_ingestion_transactional(server, connection, table):
     counts = f"SELECT (SELECT count(*) FROM {table}) AS a, (SELECT count(*) FROM ingested) AS b"
     with adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=CLIENT_OPTIONS | AUTOCOMMIT_OFF) as mine:

@@ -19,15 +19,12 @@ use crate::jobs::SubmittedJob;
 use crate::names::qualified;
 use crate::session::handle::{StatementHandle, TransactionRef};
 pub use crate::transactions::AUTOCOMMIT;
-use crate::transactions::unknown;
-
-/// The feature level of both commands.
-const LEVEL: u32 = 3;
+use crate::transactions::{OUTSIDE_LEVEL, note_outside, unknown};
 
 pub struct ClientWrites<'a>(pub &'a Engine);
 
 impl ClientWrites<'_> {
-    /// Whether a statement changes something that a transaction can undo.
+    /// Whether a statement changes rows or stream offsets.
     pub fn is_write(&self, handle: &StatementHandle) -> bool {
         self.0.parse(handle).is_ok_and(|(statement, _)| is_write(&statement))
     }
@@ -68,10 +65,7 @@ impl ClientWrites<'_> {
 
     /// Must precede the job, so that no crash can leave it unrecorded.
     pub async fn note_outside(&self, transaction: TransactionId, job: JobId) -> Result<()> {
-        if self.0.replica.level()? >= LEVEL {
-            self.0.replica.propose(Command::NoteOutsideJob { transaction, job }).await?;
-        }
-        Ok(())
+        note_outside(&self.0.replica, transaction, job, None).await
     }
 }
 
@@ -79,6 +73,9 @@ fn is_write(statement: &Statement) -> bool {
     match statement {
         Statement::WithSettings { statement, .. } => is_write(statement),
         Statement::ConsumeStream { .. } => true,
+        // The transaction rejects these, so that a rollback cannot seem to undo them.
+        Statement::TruncateTable { .. } => true,
+        Statement::Revert(_) | Statement::RevertDeliveries(..) => Class::of(statement).is_job,
         _ if statement.runs_script() => true,
         Statement::Query(query) => query.relations.iter().any(
             |relation| matches!(&relation.target, RelationTarget::Stream { options, .. } if options.consume),
@@ -102,7 +99,7 @@ pub(crate) async fn admit_table(
     if let Some((record, table)) = found
         && table.id.0 > record.last_table
     {
-        replica.require_level(LEVEL, "loading a new table in a transaction")?;
+        replica.require_level(OUTSIDE_LEVEL, "loading a new table in a transaction")?;
         replica.propose(Command::AdmitTable { transaction, table: table.id }).await?;
     }
     Ok(())

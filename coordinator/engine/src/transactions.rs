@@ -12,12 +12,15 @@ use stevedore_jobs::scheduler::transaction_commits::{commit, rolled_back};
 use stevedore_jobs::scheduler::transactions::propose;
 use stevedore_parser::ast::{Statement, TransactionControl};
 use stevedore_state::accounts::Identity;
-use stevedore_state::jobs;
+use stevedore_state::command::Command;
 use stevedore_state::result::TransactionOutcome;
-use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
+use stevedore_state::transactions::{
+    self, ClientTransaction, OutsideWrite, TransactionCommand, TransactionPhase,
+};
 use stevedore_state::view::ReadView;
+use stevedore_state::{catalog, jobs};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::ids::TransactionId;
+use stevedore_types::ids::{JobId, TableId, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -25,9 +28,12 @@ use crate::audited::user_of;
 use crate::class::{Class, Joins};
 use crate::core::{Engine, Unrecorded};
 use crate::execution::Execution;
+use crate::names::qualified;
 use crate::session::handle::{StatementHandle, TransactionRef, age_ms};
 use crate::session::settings::idle_limit_ms;
 
+/// The feature level of the commands about writes beside a transaction.
+pub(crate) const OUTSIDE_LEVEL: u32 = 3;
 /// The header with which a Flight SQL client turns autocommit off.
 pub const AUTOCOMMIT: &str = "x-stevedore-autocommit";
 /// How often a long-running result records that its client is still active.
@@ -46,25 +52,65 @@ pub(crate) fn unknown(id: TransactionId) -> Error {
         .hint("begin another one")
 }
 
-/// Fails if the rollback of a transaction has left rows that its client wrote.
+pub(crate) async fn note_outside(
+    replica: &Replica,
+    transaction: TransactionId,
+    job: JobId,
+    truncated: Option<(TableId, u64)>,
+) -> Result<()> {
+    if replica.level()? >= OUTSIDE_LEVEL {
+        replica.propose(Command::NoteOutsideJob { transaction, job, truncated }).await?;
+    }
+    Ok(())
+}
+
+/// Records a statement that a driver's transaction runs immediately, if it removes rows.
+async fn note_immediate(
+    replica: &Replica,
+    transaction: TransactionId,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Result<()> {
+    let truncated = match statement {
+        Statement::Revert(_) | Statement::RevertDeliveries(..) => None,
+        Statement::TruncateTable { table } => {
+            let (database, name) = qualified(handle, table);
+            let table = catalog::table(&*replica.local(), &database, &name)?;
+            table.filter(|table| table.snapshot_id.is_some()).map(|table| (table.id, table.epoch))
+        }
+        _ => return Ok(()),
+    };
+    note_outside(replica, transaction, JobId(handle.id), truncated).await
+}
+
+/// Fails if the rollback of a transaction has left changes that its client made to rows.
 fn check_undone(view: &dyn ReadView, id: TransactionId) -> Result<()> {
-    let Some(job) = transactions::outside_write(view, id)? else { return Ok(()) };
+    let incomplete = |writer: &str, table: &str| {
+        Error::conflict(format!(
+            "the transaction was rolled back, but {writer} changed table '{table}' outside it, and that change remains"
+        ))
+        .diagnosed(Code::INCOMPLETE_ROLLBACK)
+    };
+    let job = match transactions::outside_write(view, id)? {
+        None => return Ok(()),
+        Some(OutsideWrite::Truncation { table }) => {
+            return Err(
+                incomplete("TRUNCATE", &table).hint("in a transaction, use DELETE or INSERT OVERWRITE")
+            );
+        }
+        Some(OutsideWrite::Job(job)) => job,
+    };
     let Some(spec) = jobs::job_spec(view, job)? else { return Ok(()) };
     let hint = match spec.kind {
-        jobs::JobKind::Copy => {
-            "run loads that replace files or write to an external catalog outside of BEGIN … COMMIT"
-                .to_owned()
+        jobs::JobKind::Copy | jobs::JobKind::Revert => {
+            "revert or replace files, and load into external catalogs, outside of transactions".to_owned()
         }
         _ => format!(
             "to make bulk ingestion transactional, send the header {AUTOCOMMIT}: false (in ADBC, the option \
              adbc.flight.sql.rpc.call_header.{AUTOCOMMIT})"
         ),
     };
-    let message = format!(
-        "the transaction was rolled back, but job {job} wrote to table '{}' outside it, and its rows remain",
-        spec.table_name
-    );
-    Err(Error::conflict(message).diagnosed(Code::INCOMPLETE_ROLLBACK).hint(hint))
+    Err(incomplete(&format!("job {job}"), &spec.table_name).hint(hint))
 }
 
 impl Engine {
@@ -250,7 +296,12 @@ impl Engine {
         if let Statement::Transaction(_) = statement {
             return Ok((statement, handle.clone()));
         }
-        let entered = self.join(handle, transaction, Class::of(&statement).joins, statement.name()).await;
+        let mut entered = self.join(handle, transaction, Class::of(&statement).joins, statement.name()).await;
+        if entered.as_ref().is_ok_and(|entered| entered.transaction.is_none()) {
+            entered = Box::pin(note_immediate(&self.replica, transaction.id, handle, &statement))
+                .await
+                .and(entered);
+        }
         match entered {
             Ok(entered) => Ok((statement, entered)),
             // The client learns that this statement did not run, so a commit must not proceed without it.
@@ -274,7 +325,7 @@ impl Engine {
         let view = self.replica.read().await?;
         let record = transactions::transaction(&*view, id)?;
         // A ticket that is redeemed again finds its job, whatever has happened to the transaction.
-        if jobs::job(&*view, stevedore_types::ids::JobId(handle.id))?.is_some() {
+        if jobs::job(&*view, JobId(handle.id))?.is_some() {
             return Ok(handle.clone());
         }
         drop(view);

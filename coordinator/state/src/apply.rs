@@ -154,8 +154,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::AdmitTable { transaction, table } => {
             transactions::outside::admit_table(writes, *transaction, *table)
         }
-        Command::NoteOutsideJob { transaction, job } => {
-            transactions::outside::note_job(writes, *transaction, *job)
+        Command::NoteOutsideJob { transaction, job, truncated } => {
+            transactions::outside::note_job(writes, *transaction, *job, *truncated)
         }
         Command::Member(command) => members::run(writes, command),
         Command::Account(command) => accounts::run(writes, command),

@@ -450,6 +450,9 @@ pub enum Command {
     NoteOutsideJob {
         transaction: TransactionId,
         job: JobId,
+        /// For a TRUNCATE, which has no job: its table, and that table's epoch.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        truncated: Option<(TableId, u64)>,
     },
     /// The coordinators of the cluster.
     Member(MemberCommand),

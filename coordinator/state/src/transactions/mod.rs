@@ -17,7 +17,7 @@ mod read;
 pub use command::{JobPreparation, TransactionCommand};
 pub(crate) use end::{forget, lost_job};
 #[doc(hidden)]
-pub use outside::outside_write;
+pub use outside::{OutsideWrite, outside_write};
 pub use read::*;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;

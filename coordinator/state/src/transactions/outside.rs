@@ -1,5 +1,6 @@
 //! What a client does beside its transaction: it creates tables to load into, and runs jobs that commit on their own.
 
+use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
@@ -14,6 +15,20 @@ use crate::{catalog, jobs, keys};
 const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 /// How many expired ones each new one deletes.
 const TRIM_BATCH_SIZE: usize = 8;
+
+#[doc(hidden)]
+pub enum OutsideWrite {
+    Job(JobId),
+    Truncation { table: String },
+}
+
+#[derive(Serialize, Deserialize)]
+struct Noted {
+    job: JobId,
+    /// The table of a TRUNCATE, and its epoch before.
+    truncated: Option<(TableId, u64)>,
+    noted_ms: UnixMillis,
+}
 
 pub(crate) fn admit_table(
     writes: &mut WriteSet<'_>,
@@ -35,29 +50,39 @@ pub(super) fn is_admitted(view: &dyn ReadView, id: TransactionId, table: TableId
     Ok(view.get(&keys::admitted_table(id, table))?.is_some())
 }
 
-pub(crate) fn note_job(writes: &mut WriteSet<'_>, id: TransactionId, job: JobId) -> Outcome<CommandResult> {
+pub(crate) fn note_job(
+    writes: &mut WriteSet<'_>,
+    id: TransactionId,
+    job: JobId,
+    truncated: Option<(TableId, u64)>,
+) -> Outcome<CommandResult> {
     let now_ms = writes.now_ms;
     // Transaction ids sort by time.
     let oldest = writes.view().scan(&keys::all_outside_jobs(), None, TRIM_BATCH_SIZE)?;
     for (key, value) in oldest {
-        let (_, noted_ms): (JobId, UnixMillis) = keys::decode(&key, &value)?;
+        let Noted { noted_ms, .. } = keys::decode(&key, &value)?;
         if noted_ms + RETENTION_MS < now_ms {
             writes.delete(key);
         }
     }
-    writes.put(keys::outside_jobs(id).job(job), &(job, now_ms))?;
+    writes.put(keys::outside_jobs(id).job(job), &Noted { job, truncated, noted_ms: now_ms })?;
     Ok(CommandResult::Done)
 }
 
-/// Returns a job beside the transaction that has changed rows, or still may.
+/// Returns a statement beside the transaction that has changed rows, or still may.
 #[doc(hidden)]
-pub fn outside_write(view: &dyn ReadView, id: TransactionId) -> Result<Option<JobId>> {
+pub fn outside_write(view: &dyn ReadView, id: TransactionId) -> Result<Option<OutsideWrite>> {
     let writes = |job: jobs::Job| {
         job.phase.is_loading() || (job.phase.is_committed() && job.rows + job.rows_deleted > 0)
     };
-    for (job, _) in keys::read_all::<(JobId, UnixMillis)>(view, &keys::outside_jobs(id))? {
+    for Noted { job, truncated, .. } in keys::read_all(view, &keys::outside_jobs(id))? {
+        if let Some((table, epoch)) = truncated
+            && let Some(table) = catalog::table_by_id(view, table)?.filter(|table| table.epoch != epoch)
+        {
+            return Ok(Some(OutsideWrite::Truncation { table: table.name }));
+        }
         if jobs::job(view, job)?.is_some_and(writes) {
-            return Ok(Some(job));
+            return Ok(Some(OutsideWrite::Job(job)));
         }
     }
     Ok(None)
