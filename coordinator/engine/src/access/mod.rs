@@ -283,7 +283,10 @@ impl Check<'_> {
                     return Ok(Verdict::Allowed);
                 }
                 for found in self.find_seen(on)? {
-                    require(rights, Privilege::Ownership, &found)?;
+                    // The cluster has no owner.
+                    let needed =
+                        if found.object == everything { Privilege::Grant } else { Privilege::Ownership };
+                    require(rights, needed, &found)?;
                 }
             }
             Need::ActingAs(on, owner) => self.acting_as(on, owner)?,
