@@ -1,9 +1,11 @@
 USE shop_${env};
 
+-- A file may lack a nullable column, so you can add one before the vendor sends it.
 CREATE OR ALTER PIPE load_orders_${env} AUTO_INGEST = TRUE MAX_DELAY = 10 SECOND
     ERROR_INTEGRATION = 'on_call_${env}' IDLE_ALERT_AFTER = 26 HOUR AS
 COPY INTO orders_raw FROM @vendor_${env}
-    LOSSLESS = TRUE ON_ERROR = SKIP_FILE ON_WARNING = SKIP_FILE ON_CHANGE = REPLACE;
+    LOSSLESS = TRUE ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE
+    ON_WARNING = SKIP_FILE (unmatched_fields, duplicate_content, incomplete_file, joined_rows, garbled_text);
 
 -- An update or a corrected file yields a DELETE and an INSERT for one order. QUALIFY keeps the INSERT.
 CREATE OR ALTER PROCEDURE merge_large_orders_${env}(minimum INT) RETURNS VARCHAR LANGUAGE SQL AS $$
@@ -13,9 +15,9 @@ BEGIN
         FROM shop_${env}.order_changes
         QUALIFY row_number() OVER (PARTITION BY id ORDER BY change$action DESC) = 1
     ) AS c ON t.id = c.id
-    WHEN MATCHED AND c.is_large THEN UPDATE *
+    WHEN MATCHED AND c.is_large THEN UPDATE SET amount = c.amount
     WHEN MATCHED THEN DELETE
-    WHEN NOT MATCHED AND c.is_large THEN INSERT *;
+    WHEN NOT MATCHED AND c.is_large THEN INSERT (id, amount) VALUES (c.id, c.amount);
     RETURN 'merged';
 END
 $$;

@@ -83,11 +83,12 @@ def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, 
         edit("(id BIGINT, amount DECIMAL(10, 2)", "(id BIGINT, amount DECIMAL(10, 2), updated_at TIMESTAMP")
         edit("SELECT id, amount", "SELECT id, amount, updated_at")
         edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
+        edit("TIMESTAMP NOT NULL", "TIMESTAMP NOT NULL, note VARCHAR")
         edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
         assert deploy_while_delivering() == "applied: 0 created, 4 altered, 0 dropped, 7 unchanged"
         assert deploy("dev") == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
         deliver(-1, -5)
-        wait_until(lambda: ids("orders") == delivered and any("-1.csv" in body["text"] for body in slack.accepted))
+        wait_until(lambda: ids("orders") == delivered and any("amount = -5" in body["text"] for body in slack.accepted))
         wait_until(lambda: ids("large_orders") == delivered)
         deliver(-1, 2000)
         deliver(0, 5)
@@ -171,7 +172,8 @@ def test_a_second_environment_cannot_take_over_a_task(apply, connection):
 
 def test_overloads_of_a_procedure_are_separate_objects(apply, connection):
     def overload(parameters):
-        return f"CREATE OR ALTER PROCEDURE p({parameters}) RETURNS VARCHAR LANGUAGE SQL AS $$ BEGIN RETURN '${{v}}'; END $$"
+        body = "BEGIN RETURN '${v}'; END"
+        return f"CREATE OR ALTER PROCEDURE p({parameters}) RETURNS VARCHAR LANGUAGE SQL AS $$ {body} $$"
 
     script = [overload(""), overload("a INT"), "GRANT USAGE ON PROCEDURE p TO ROLE public"]
     assert actions(apply(script, "--var=v=a")) == ["create", "create", "run"]
