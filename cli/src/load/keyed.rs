@@ -398,7 +398,11 @@ async fn show_create(client: &Client, table: &str) -> Result<String> {
 
 /// Returns `None` unless the statement creates a keyed table.
 fn parse(sql: &str) -> Result<Option<CreateKeyed>> {
-    let Statement::Keyed(statement) = stevedore_sql::parse(sql)? else { return Ok(None) };
+    let statement = match stevedore_sql::parse(sql)? {
+        Statement::WithSettings { statement, .. } => *statement,
+        statement => statement,
+    };
+    let Statement::Keyed(statement) = statement else { return Ok(None) };
     let KeyedAction::Create(create) = statement.action else { return Ok(None) };
     Ok(Some(*create))
 }

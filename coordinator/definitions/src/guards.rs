@@ -104,6 +104,12 @@ impl Change<'_> {
 
     fn check_pipe(&self, old: &Pipe, new: &Pipe) -> Result<()> {
         let table = |pipe: &Pipe| table_of(&pipe.definition.statement, &pipe.definition.database);
+        let [old_zone, new_zone] =
+            [old, new].map(|pipe| pipe.definition.settings.get("timezone").map_or("UTC", String::as_str));
+        if old_zone != new_zone {
+            let reason = format!("it reads times in {old_zone}, but this session's timezone is {new_zone}");
+            return Err(self.target.needs_replacement(&reason));
+        }
         let (from, to) = (&old.scope, &new.scope);
         let overlaps = from.prefix.starts_with(&to.prefix) || to.prefix.starts_with(&from.prefix);
         let reason = match (old.definition.only_new_files, new.definition.only_new_files) {

@@ -17,4 +17,5 @@ mod users;
 pub mod warnings;
 
 pub use definition::Definition;
+pub use render::settings_clause;
 pub use stored::{Stored, Target};

@@ -28,11 +28,9 @@ impl Definition {
     pub fn of(view: &dyn ReadView, target: &Target, stored: &Stored) -> Result<Self> {
         let mut sql = Self::default();
         if let Stored::Pipe(pipe) = stored
-            && !pipe.definition.settings.is_empty()
+            && let Some(settings) = settings_clause(&pipe.definition.settings)
         {
-            let settings =
-                pipe.definition.settings.iter().map(|(name, value)| format!("{name} = {}", literal(value)));
-            sql.clause("SETTINGS", format!("SETTINGS ({})", settings.collect::<Vec<_>>().join(", ")));
+            sql.clause("SETTINGS", settings);
         }
         sql.clause("CREATE", format!("CREATE {} {}", target.kind.keyword(), quoted_name(&target.name.name)));
         match stored {
@@ -265,6 +263,13 @@ impl Definition {
         }
         self.identified(channel.type_name(), &format!("({options})"), format!("{channel:?}"));
     }
+}
+
+/// Precedes the CREATE of an object that keeps settings of its session.
+pub fn settings_clause(settings: &BTreeMap<String, String>) -> Option<String> {
+    let list: Vec<String> =
+        settings.iter().map(|(name, value)| format!("{name} = {}", literal(value))).collect();
+    (!list.is_empty()).then(|| format!("SETTINGS ({})", list.join(", ")))
 }
 
 fn boolean(value: bool) -> &'static str {

@@ -131,6 +131,14 @@ def test_a_reused_name_does_not_mix_two_deliveries(loads, rules):
     wait_until(lambda: loads.rows() == [(1, "new"), (2, "new")])
 
 
+def test_a_table_with_a_time_zone_is_recognized_as_keyed(loads):
+    loads.sql("CREATE TABLE c (id INT NOT NULL, lsn INT NOT NULL, op VARCHAR)")
+    loads.sql("SETTINGS (timezone = 'Asia/Tokyo') CREATE TABLE t FROM CHANGES c ON (id) SEQUENCE BY (lsn)")
+    loads.write({"1.csv": FIRST})
+    loads.loaded()
+    assert loads.rows() == [(1, 3, "U"), (2, 2, "I")]
+
+
 def test_a_changed_upload_is_skipped_unless_it_replaces(loads, tmp_path):
     loads.folder = tmp_path
     loads.write({"1.csv": FIRST})

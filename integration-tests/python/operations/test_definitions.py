@@ -243,6 +243,8 @@ def test_a_pipe_stays_paused_and_loads_each_file_once(db, pipe):
     db.rejects(f"STAGE {pipe.name} URL = 'fs://{pipe.folder}/dev/'", f"pipe '{pipe.name}' would use another location")
     pipe.alter("SET PIPE_EXECUTION_PAUSED = TRUE")
     assert "its paused state" in db.notes(f"CREATE OR REPLACE {tolerant}")
+    db.sql(f"SETTINGS (timezone = 'Asia/Tokyo') CREATE OR REPLACE {tolerant}")
+    db.rejects(tolerant, "reads times in Asia/Tokyo")
 
 
 def test_a_connection_in_use_moves_only_with_an_alias(db):

@@ -2,6 +2,7 @@
 
 use arrow::datatypes::Schema;
 use iceberg::spec::TableMetadata;
+use stevedore_definitions::settings_clause;
 use stevedore_definitions::tables::partition_fields;
 use stevedore_parser::variables::text_literal;
 use stevedore_parser::{ast, quote, stored_default};
@@ -66,6 +67,9 @@ impl Listings {
             quoted_name(&table.name)
         );
         let keyed = keyed::keyed_table(&*self.tables.context.replica.local(), table.id)?;
+        if let Some(settings) = keyed.as_ref().and_then(|keyed| settings_clause(&keyed.definition.settings)) {
+            text = format!("{settings} {text}");
+        }
         text += &match keyed {
             Some(keyed) => stevedore_jobs::keyed::define::clauses(&self.tables.context, &keyed).await?,
             None => column_list(&metadata, &schema)?,
