@@ -50,25 +50,37 @@ impl Rejects<'_> {
 
     /// # Errors
     /// Always of the kind storage, after which a load is not retried.
-    pub(super) async fn save(&self, job: &v1::Job, interrupt: Option<&Interrupt>) -> Result<()> {
+    pub(super) async fn save(
+        &self,
+        job: &v1::Job,
+        interrupt: Option<&Interrupt>,
+        is_committed: bool,
+    ) -> Result<()> {
         let interrupted = OptionFuture::from(interrupt.map(Interrupt::asked));
         let saved = tokio::select! {
-            saved = self.fetch_and_append(job) => saved,
+            saved = self.fetch_and_append(job, is_committed) => saved,
             Some(()) = interrupted => Err(Error::cancelled("interrupted")),
         };
         saved.map_err(|error| {
             let (path, cause) = (self.path.display(), error.message_with_context());
+            let (state, hint) = match is_committed {
+                true => (
+                    "has committed",
+                    "--dry-run --force shows the first ones; --on-change replace --force reloads the files",
+                ),
+                false => {
+                    ("is part of the open transaction", "ROLLBACK, and load the files outside a transaction")
+                }
+            };
             Error::new(
                 ErrorKind::Storage,
-                format!(
-                    "the load has committed, but its rejected rows were not written to '{path}': {cause}"
-                ),
+                format!("the load {state}, but its rejected rows were not written to '{path}': {cause}"),
             )
-            .hint("--dry-run --force shows the first ones; --on-change replace --force reloads the files")
+            .hint(hint)
         })
     }
 
-    async fn fetch_and_append(&self, job: &v1::Job) -> Result<()> {
+    async fn fetch_and_append(&self, job: &v1::Job, is_committed: bool) -> Result<()> {
         let files = job::files(self.client, &job.job_id, |file| file.errors_seen > 0, usize::MAX).await?;
         let names = files.iter().map(|file| (&*file.path, self.ready.shown(&file.path))).collect();
         let schema = Arc::new(Schema::new(COLUMNS.map(|(name, ty)| ty.to_field(name, true)).to_vec()));
@@ -80,13 +92,18 @@ impl Rejects<'_> {
         let (mut csv, options) =
             (tempfile::tempfile()?, Options { format: Format::Csv, ..Options::default() });
         let rows = shell::render(&schema, batches.boxed(), &options, &mut csv).await?;
+        let errors: u64 = files.iter().map(|file| file.errors_seen).sum();
+        if rows < errors && !is_committed {
+            return Err(Error::conflict(
+                "a file has changed, or a bad value is in a column that is not committed yet",
+            ));
+        }
         let path = self.path.to_owned();
         blocking(move || rejects_file::append(&path, csv)).await?;
         if rows > 0 {
             print_note(&format!("added {} to '{}'", counted(rows, "rejected row"), self.path.display()));
         }
         // A load stops counting the errors of a file when it skips the file.
-        let errors: u64 = files.iter().map(|file| file.errors_seen).sum();
         if rows < errors || (rows > errors && files.iter().all(|file| file.status != "failed")) {
             print_note(&format!(
                 "the load rejected {}, but reading the files again found {rows}; a file or the table may have changed",

@@ -167,6 +167,16 @@ def test_a_keyed_table_follows_the_commit(mine, load, connection):
     assert ids(connection) == [1]
 
 
+def test_rejects_in_an_uncommitted_column_are_not_lost(module, mine, load, connection, tmp_path):
+    run(connection, "CREATE TABLE t (id INT) ENABLE_SCHEMA_EVOLUTION = TRUE")
+    mine.sql("BEGIN")
+    load(pyarrow.table({"id": [7], "w": [1]}))
+    with pytest.raises(module.StevedoreError, match="not committed yet"):
+        load(write(tmp_path / "x.csv", "id,w\n1,oops\n2,3\n"), rejects=tmp_path / "rejects.csv")
+    mine.sql("ROLLBACK")
+    assert ids(connection) == []
+
+
 def test_a_replacement_commits_at_once_and_fails_the_rollback(module, mine, load, connection):
     def deliver(id, name, on_change):
         return load(pyarrow.table({"id": [id]}), name=name, on_change=on_change)

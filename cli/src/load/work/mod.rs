@@ -514,7 +514,9 @@ impl<'a> Work<'a> {
         stored_notes::send(self.client, &job_id, plan, &stored_notes::of_upload(ready, self.load)).await;
         match rejects {
             // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
-            Some(rejects) => rejects.save(job, self.settled.is_empty().then_some(self.interrupt)).await,
+            Some(rejects) => {
+                rejects.save(job, self.settled.is_empty().then_some(self.interrupt), !has_joined).await
+            }
             None => Ok(()),
         }
     }
