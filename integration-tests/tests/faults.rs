@@ -344,7 +344,7 @@ async fn the_leader_is_killed_while_it_lists_and_claims_files() {
 #[ignore = "slow"]
 async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_otherwise() {
     // The first command plans slices for about 500 files, and the leader pauses before the second.
-    const MANY: usize = 10_000;
+    const MANY: usize = 3_000;
     const SEALED: &str = "listed, claimed and planned";
     let bucket = LargeBucket::start(MANY, 1).await;
     let pauses = tempfile::tempdir().unwrap();

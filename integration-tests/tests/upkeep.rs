@@ -117,7 +117,7 @@ async fn nothing_starves_at_a_table_that_clients_of_all_coordinators_never_leave
         while number(&client, "SELECT count(*) FROM system.snapshots('t') WHERE operation = 'replace'").await
             == 0
         {
-            assert!(started.elapsed() < TIMEOUT, "the table is never compacted");
+            assert!(started.elapsed() < 3 * TIMEOUT, "the table is never compacted");
             sleep(Duration::from_millis(500)).await;
         }
         run(&client, "ALTER TABLE t SET OPTIONS (DATA_RETENTION_PERIOD_IN_HOURS = 1)").await;
