@@ -185,7 +185,8 @@ def test_every_panel_and_alert_has_data(cluster):
         for target in targets:
             legend = set(re.findall(r"{{(\w+)}}", target["legendFormat"]))
             assert all(legend <= labels.keys() for labels in cluster.wait_for(target["expr"])), target
-        connection.rollback()
+        # A rollback would abort the job, which raises an alert.
+        connection.commit()
     for phase in ("listing", "reading", "decoding", "writing", "committing"):
         cluster.wait_for(f'stevedore_load_phase_seconds_sum{{phase="{phase}"}} > 0')
 
