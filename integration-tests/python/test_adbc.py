@@ -161,7 +161,7 @@ def test_a_bad_row_fails_the_copy_and_names_file_line_and_column(connection, dat
         ("CREATE TABLE t (a NOTATYPE)", ["NOTATYPE", "line 1"]),
         ("LIST @nowhere", ["nowhere", "does not exist"]),
         ("CREATE SEQUENCE n", ["not supported yet", "CREATE SEQUENCE"]),
-        ("CALL f()", ["not supported"]),
+        ("CALL f()", ["procedure 'f' does not exist"]),
         ("CREATE STAGE s URL = 'fs:///etc/'; LIST @s", ["one statement"]),
         ("SET unknown = 1", ["unknown"]),
     ],

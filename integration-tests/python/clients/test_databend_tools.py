@@ -149,4 +149,7 @@ const { Client } = require("databend-driver");
         found = output_of(
             "node", "-e", script, dsn(server, database, body_format=body), folder=os.environ["STEVEDORE_NODE_MODULES"]
         )
-        assert json.loads(found) == [1, [1, None, None, None], [2, ["a"], '{"k":1}', "2024-01-02T03:04:05.000Z"]]
+        # The driver prints the warning of the second OR REPLACE.
+        assert ("discarded its rows" in found) == (body == "arrow")
+        result = found.splitlines()[-1]
+        assert json.loads(result) == [1, [1, None, None, None], [2, ["a"], '{"k":1}', "2024-01-02T03:04:05.000Z"]]
