@@ -23,7 +23,10 @@ use stevedore_proto::v1::JobPhase;
 use stevedore_types::secret::SealingKey;
 use tokio::time::{sleep, timeout};
 
-const FILES: usize = 200;
+/// Most tests make a slice of each file.
+const FILES: usize = 60;
+/// More than a batch of deletions, and than two samples for new columns.
+const MORE_FILES: usize = 200;
 const ROWS: usize = 100;
 const COPY: &str = "COPY INTO t FROM @s/in/";
 const KEY: &str = "the-load";
@@ -123,7 +126,11 @@ async fn assert_in_table(cluster: &Cluster, s3: &S3Server, files: usize, rows: u
 /// Asserts that the job is found by its key and has committed every row once, that repeating the COPY loads nothing, and that
 /// after adding a file only that file is loaded.
 async fn assert_loaded_exactly_once(cluster: &Cluster, s3: &S3Server, job_id: &str) {
-    assert_committed(cluster, s3, job_id, FILES, ROWS).await;
+    assert_files_loaded_exactly_once(cluster, s3, job_id, FILES).await;
+}
+
+async fn assert_files_loaded_exactly_once(cluster: &Cluster, s3: &S3Server, job_id: &str, files: usize) {
+    assert_committed(cluster, s3, job_id, files, ROWS).await;
     let (leader, _) = cluster.leader().await;
     let client = cluster.client(leader).await;
     assert!(run(&client, COPY).await.is_empty(), "a repeated COPY loads nothing");
@@ -131,9 +138,9 @@ async fn assert_loaded_exactly_once(cluster: &Cluster, s3: &S3Server, job_id: &s
         v1::SubmitJobRequest { sql: COPY.into(), idempotency_key: KEY.into(), ..Default::default() };
     let again = client.jobs().submit_job(request).await.unwrap().into_inner();
     assert_eq!((again.job_id.as_str(), again.existing), (job_id, true));
-    write_files(s3, FILES..FILES + 1);
+    write_files(s3, files..files + 1);
     assert_eq!(run(&client, COPY).await.len(), 1);
-    assert_in_table(cluster, s3, FILES + 1, ROWS).await;
+    assert_in_table(cluster, s3, files + 1, ROWS).await;
 }
 
 /// Asserts that a restarted coordinator eventually returns the rows that [`assert_loaded_exactly_once`] left.
@@ -175,8 +182,9 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
     let s3 = S3Server::start(&["bucket"]).await;
     let config = ClusterConfig { slice_bytes: 1 << 30, ..ClusterConfig::default() };
     let cluster = cluster_over(&s3, config).await;
+    write_files(&s3, FILES..MORE_FILES);
     let (leader, _) = cluster.leader().await;
-    s3.hold(Operation::Read, "/bucket/in/", FILES / 4);
+    s3.hold(Operation::Read, "/bucket/in/", MORE_FILES / 4);
     let job = submit(&cluster, leader, COPY).await;
     s3.wait_until_held(2).await;
     for follower in (0..3).filter(|coordinator| *coordinator != leader) {
@@ -186,7 +194,7 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
             let request = v1::GetJobRequest { job_id: job.clone(), ..Default::default() };
             let progress = client.jobs().get_job(request).await.unwrap().into_inner().progress.unwrap();
             if progress.files_done > 0 && progress.rows > 0 && progress.bytes_done > 0 {
-                assert!(progress.files_done <= (FILES / 4) as u64, "{progress:?}");
+                assert!(progress.files_done <= (MORE_FILES / 4) as u64, "{progress:?}");
                 break;
             }
             assert!(start.elapsed() < TIMEOUT, "coordinator {follower} tells no progress: {progress:?}");
@@ -194,7 +202,7 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
         }
     }
     s3.release();
-    assert_loaded_exactly_once(&cluster, &s3, &job).await;
+    assert_files_loaded_exactly_once(&cluster, &s3, &job, MORE_FILES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -388,7 +396,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     /// The number of files sampled for new columns.
     const SAMPLED: usize = 64;
     let (mut cluster, s3) = cluster_with_files().await;
-    for file in 0..FILES {
+    for file in 0..MORE_FILES {
         let record = |row| format!("{{\"file\":{file},\"row\":{row},\"brought\":\"{file}-{row}\"}}\n");
         let records: String = (0..ROWS).map(record).collect();
         files::write(&s3.folder(&format!("bucket/nd/{file:04}.ndjson")), records);
@@ -408,7 +416,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     assert_ne!(successor, leader);
 
     // While slices write the column.
-    s3.hold(Operation::Read, "/bucket/nd/", 2 * SAMPLED + FILES / 4);
+    s3.hold(Operation::Read, "/bucket/nd/", 2 * SAMPLED + MORE_FILES / 4);
     find_until(&cluster, "running", |job| job.phase() == JobPhase::Running).await;
     s3.wait_until_held(2).await;
     let worker = cluster.busy_worker().await;
@@ -418,13 +426,13 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     let found = find_until(&cluster, "ended", has_ended).await;
     assert_eq!((found.phase(), found.job_id), (JobPhase::Committed, job));
     let client = cluster.client(successor).await;
-    Oracle::with_buckets(cluster.url(successor), s3.root()).assert_exactly_once("e", FILES, ROWS).await;
+    Oracle::with_buckets(cluster.url(successor), s3.root()).assert_exactly_once("e", MORE_FILES, ROWS).await;
     let columns =
         run(&client, "SELECT column_name, data_type FROM information_schema.columns WHERE table_name = 'e'")
             .await;
     assert_eq!(columns, [["file", "INT"], ["row", "INT"], ["brought", "VARCHAR"]]);
     let right = "SELECT count(*) FROM e WHERE brought = concat(file::STRING, '-', row::STRING)";
-    assert_eq!(run(&client, right).await, [[(FILES * ROWS).to_string()]]);
+    assert_eq!(run(&client, right).await, [[(MORE_FILES * ROWS).to_string()]]);
     assert!(run(&client, copy).await.is_empty(), "a repeated COPY loads nothing");
 }
 
@@ -436,6 +444,7 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     let s3 = S3Server::start(&["bucket"]).await;
     let mut cluster =
         cluster_over(&s3, ClusterConfig { slice_bytes: 64 << 10, ..ClusterConfig::default() }).await;
+    write_files(&s3, FILES..MORE_FILES);
     files::write(&s3.folder("bucket/in/not-loaded.csv"), "1,1,a\n");
     files::write(&s3.folder("bucket/elsewhere/0000.csv"), "1,1,a\n");
     let (leader, _) = cluster.leader().await;
@@ -444,12 +453,12 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     // Once as many requests are held as run concurrently, none of those that passed is still in flight.
     s3.wait_until_held(16).await;
     let found = find_until(&cluster, "purging", |job| job.phase() == JobPhase::Purging).await;
-    assert_eq!(found.rows_loaded, (FILES * ROWS) as u64);
+    assert_eq!(found.rows_loaded, (MORE_FILES * ROWS) as u64);
     let is_there = |file: usize| file_of(&s3, file).exists();
-    assert_eq!((0..FILES).filter(|file| is_there(*file)).count(), FILES - DELETED);
+    assert_eq!((0..MORE_FILES).filter(|file| is_there(*file)).count(), MORE_FILES - DELETED);
     // A file that is recreated after its deletion, or changed before it, has content that was not loaded.
-    let again = (0..FILES).rev().find(|file| !is_there(*file)).unwrap();
-    let changed = (0..FILES).rev().find(|file| is_there(*file)).unwrap();
+    let again = (0..MORE_FILES).rev().find(|file| !is_there(*file)).unwrap();
+    let changed = (0..MORE_FILES).rev().find(|file| is_there(*file)).unwrap();
     for file in [again, changed] {
         files::write(&file_of(&s3, file), "other,content\n");
     }
@@ -457,8 +466,8 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     let (successor, _) = cluster.leader().await;
     assert_ne!(successor, leader);
     s3.release();
-    assert_committed(&cluster, &s3, &job, FILES, ROWS).await;
-    let mut left: Vec<usize> = (0..FILES).filter(|file| is_there(*file)).collect();
+    assert_committed(&cluster, &s3, &job, MORE_FILES, ROWS).await;
+    let mut left: Vec<usize> = (0..MORE_FILES).filter(|file| is_there(*file)).collect();
     left.sort_unstable();
     let mut kept = [again, changed];
     kept.sort_unstable();
@@ -500,7 +509,7 @@ fn versions_written(s3: &S3Server) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_leader_is_killed_before_its_commit_is_written() {
-    let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(64 << 10).await;
+    let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(20 << 10).await;
     let (leader, _) = cluster.leader().await;
     let versions = versions_written(&s3);
     s3.hold(Operation::Write, ".metadata.json", 0);
@@ -516,7 +525,7 @@ async fn the_leader_is_killed_before_its_commit_is_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_killed_when_its_commit_is_written_and_not_agreed() {
-    let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(64 << 10).await;
+    let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(20 << 10).await;
     let (leader, _) = cluster.leader().await;
     let versions = versions_written(&s3);
     s3.hold_answers(Operation::Write, ".metadata.json", 0);
