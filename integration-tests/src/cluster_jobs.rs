@@ -56,7 +56,8 @@ impl Cluster {
                 last = Some(job);
             }
             assert!(start.elapsed() < patience, "the job is not {what}: {last:?}");
-            sleep(Duration::from_millis(20)).await;
+            // Each poll opens a connection, which takes CPU time from the job.
+            sleep((start.elapsed() / 10).clamp(Duration::from_millis(20), Duration::from_millis(200))).await;
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Filter pushdown leaves the remaining rows and their row numbers unchanged, and drops nothing based on unreliable statistics.
 
+use std::sync::LazyLock;
+
 use arrow::compute;
 
 use super::*;
@@ -215,6 +217,9 @@ fn index_bytes(file: &Bytes, offsets: bool) -> std::ops::Range<usize> {
     ranges.reduce(|all, range| all.start.min(range.start)..all.end.max(range.end)).unwrap()
 }
 
+static PAGED_V1: LazyLock<Bytes> = LazyLock::new(|| paged(5_000, WriterVersion::PARQUET_1_0));
+static PAGED_V2: LazyLock<Bytes> = LazyLock::new(|| paged(5_000, WriterVersion::PARQUET_2_0));
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..Default::default() })]
 
@@ -226,7 +231,7 @@ proptest! {
         v2 in any::<bool>(),
         least in 0i64..5_000,
     ) {
-        let file = paged(5_000, if v2 { WriterVersion::PARQUET_2_0 } else { WriterVersion::PARQUET_1_0 });
+        let file = if v2 { PAGED_V2.clone() } else { PAGED_V1.clone() };
         let index = index_bytes(&file, offsets);
         let mut damaged = file.to_vec();
         damaged[index.start + place.index(index.len())] = byte;
