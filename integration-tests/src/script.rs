@@ -32,6 +32,9 @@
 //! unchanged. `#fs only` marks a script that is specific to local files. `#shared files` marks one that also accesses a stage's
 //! files in another way. An Azure container does not reflect such changes, so these scripts do not run on Azure, and neither do
 //! those with `system` commands.
+//!
+//! `#every store` marks a script that depends on how a store lists, identifies, reads, writes or deletes files. The others run
+//! on S3 and Azure only with `STEVEDORE_TEST_FULL=1`, or if `SLT` selects them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,7 +56,7 @@ use crate::instance::TestInstance;
 use crate::ipfs::IpfsGateway;
 use crate::objectstore::{ACCESS_KEY, S3Server, SECRET_KEY};
 use crate::web::WebServer;
-use crate::{files, show};
+use crate::{files, settings, show};
 
 /// A statement that takes longer has hung.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -363,9 +366,12 @@ pub async fn run_folder(folder: &str) {
     run_scripts(folder, Medium::Fs, |_| true).await;
 }
 
-/// Whether a script has local stages that can be moved to another store.
+/// Whether a script has local stages that this run moves to other stores.
 fn may_move(text: &str) -> bool {
-    text.contains(FS_STAGE) && !text.contains("\n#fs only\n")
+    let is_selected = settings::is_full()
+        || std::env::var_os("SLT").is_some()
+        || text.lines().any(|line| line == "#every store");
+    is_selected && text.contains(FS_STAGE) && !text.contains("\n#fs only\n")
 }
 
 /// Like [`run_folder`], on S3, for the scripts that have local stages.

@@ -7,6 +7,11 @@ pub fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, parse)
 }
 
+/// Whether `STEVEDORE_TEST_FULL=1` asks for all scripts, seeds and sizes.
+pub fn is_full() -> bool {
+    number("STEVEDORE_TEST_FULL", 0) == 1
+}
+
 /// The seed of a test's random choices: `STEVEDORE_SEED`, or 1. It is printed, so a failure shows it.
 pub fn seed() -> u64 {
     let seed = number("STEVEDORE_SEED", 1);
