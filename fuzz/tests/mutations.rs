@@ -12,7 +12,9 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use stevedore_fuzz::{KNOBS, seeds, targets};
 
-const MUTATIONS: usize = 2_000;
+const MUTATIONS: usize = 500;
+/// With `STEVEDORE_TEST_FULL=1`.
+const FULL_MUTATIONS: usize = 2_000;
 const MAX_INPUT_BYTES: usize = 16 << 10;
 /// An input that takes longer counts as a hang.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -64,7 +66,9 @@ fn check(name: &str, target: fn(&[u8])) {
     println!("STEVEDORE_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let seeds = seed_inputs(name);
-    let mutated = (0..MUTATIONS).map(|_| {
+    let is_full = std::env::var("STEVEDORE_TEST_FULL").is_ok_and(|value| value == "1");
+    let mutations = if is_full { FULL_MUTATIONS } else { MUTATIONS };
+    let mutated = (0..mutations).map(|_| {
         let mut input = seeds.choose(&mut random).unwrap().clone();
         for _ in 0..random.random_range(1..=4) {
             mutate(&mut input, &mut random);

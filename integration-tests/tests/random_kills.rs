@@ -1,7 +1,7 @@
 //! Loads many files while processes are killed repeatedly, at points chosen by a seed. The load must finish once, with every
 //! row in the table once, a ledger that matches the table, and no leftover files.
 //!
-//! The default is a few thousand files and a few kills, to keep the test short. `STEVEDORE_KILL_FILES=100000 STEVEDORE_KILLS=20
+//! The default is two listing pages and a few kills, to keep the test short. `STEVEDORE_KILL_FILES=100000 STEVEDORE_KILLS=20
 //! cargo test --workspace --test integration random_kills:: -- --ignored --nocapture` runs the full size and prints
 //! measurements. `STEVEDORE_SEED` changes the random choices.
 //!
@@ -21,7 +21,7 @@ use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::files::numbered_csv;
 use stevedore_integration_tests::large_bucket::{LargeBucket, key};
 use stevedore_integration_tests::oracle::Oracle;
-use stevedore_integration_tests::settings::{number, seed};
+use stevedore_integration_tests::settings::{is_full, number, seed};
 use stevedore_integration_tests::show;
 use stevedore_proto::v1::JobPhase;
 use tokio::time::sleep;
@@ -91,8 +91,8 @@ fn parquet_files(folder: &Path, found: &mut BTreeSet<String>) {
 /// Loads the bucket while killing processes, and checks the result. With `purge`, some files are invalid and skipped, and
 /// loaded files are deleted.
 async fn load_under_kills(purge: bool) {
-    let (files, kills) =
-        (number("STEVEDORE_KILL_FILES", 3_000) as usize, number("STEVEDORE_KILLS", 4) as usize);
+    let files = number("STEVEDORE_KILL_FILES", if is_full() { 3_000 } else { 1_200 }) as usize;
+    let kills = number("STEVEDORE_KILLS", 4) as usize;
     let seed = seed();
     println!("{files} files, {kills} kills, purge {purge}");
     let mut random = StdRng::seed_from_u64(seed);
@@ -101,7 +101,7 @@ async fn load_under_kills(purge: bool) {
         false => numbered_csv(file, ROWS),
     };
     let bucket = LargeBucket::start_with(files, content).await;
-    // A few hundred slices at any size.
+    // At most a few hundred slices.
     let slice_bytes = (files as u64 * 60 / 200).max(2_000);
     let mut cluster = Cluster::start(ClusterConfig { slice_bytes, ..ClusterConfig::default() }).await;
     let (leader, _) = cluster.leader().await;
