@@ -15,11 +15,11 @@ def iceberg_jar() -> str:
     return str(jar.locate())
 
 
-def start(folder: str) -> SparkSession:
+def start(folder: str, jvm_options: str) -> SparkSession:
     """No setting changes how Iceberg tables are read."""
     settings = {
         "spark.driver.extraClassPath": iceberg_jar(),
-        "spark.driver.extraJavaOptions": f"-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.io.tmpdir={folder}",
+        "spark.driver.extraJavaOptions": f"{jvm_options} -Djava.io.tmpdir={folder}",
         "spark.driver.bindAddress": "127.0.0.1",
         "spark.driver.host": "127.0.0.1",
         "spark.ui.enabled": "false",
@@ -38,8 +38,8 @@ def start(folder: str) -> SparkSession:
 
 
 def main() -> None:
-    folder, reply_descriptor = sys.argv[1:]
-    spark = start(folder)
+    jvm_options, folder, reply_descriptor = sys.argv[1:]
+    spark = start(folder, jvm_options)
     with open(int(reply_descriptor), "w", buffering=1) as replies:
         for line in sys.stdin:
             request, rows, error = json.loads(line), [], None

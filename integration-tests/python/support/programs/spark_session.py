@@ -8,6 +8,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from support.programs.engine_process import EngineProcess
+from support.programs.jvm import SHORT_RUN_OPTIONS
 
 
 class Spark(EngineProcess):
@@ -19,7 +20,7 @@ class Spark(EngineProcess):
             "SPARK_LOCAL_IP": "127.0.0.1",
             "SPARK_LOCAL_HOSTNAME": "localhost",
         }
-        super().__init__(folder, venv, "spark_driver.py", environment)
+        super().__init__(folder, venv, "spark_driver.py", environment, " ".join(SHORT_RUN_OPTIONS))
         self.numbers = itertools.count()
 
     def set(self, name: str, value: str) -> None:

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Any
 
 from stevedore_server import free_port
+from support.programs.jvm import SHORT_RUN_OPTIONS
 
 READY_WITHIN_SECONDS = 180
 CATALOG = """connector.name=iceberg
@@ -55,7 +56,7 @@ class Trino:
         }
         self.command = [
             str(self.installed / "lib/jvm/bin/java"),
-            *("-Xmx768M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
+            *("-Xms768M", "-Xmx768M", *SHORT_RUN_OPTIONS),
             *(f"-D{name}={value}" for name, value in settings.items()),
             *("-cp", str(self.installed / "opt/trino-server/lib/*"), "io.trino.server.TrinoServer"),
         ]
