@@ -7,6 +7,8 @@
     STEVEDORE_BAD_INPUT_ONLY    the name of one file, or its beginning
 
 Each file is loaded beside a good one, with ON_ERROR = CONTINUE and with ABORT, previewed, and asked for its schema.
+Without LARGE or ONLY, most files get only the load with CONTINUE and one of the other statements, in turn, and
+each damaged compressed stream is tried with one text format.
 """
 
 import contextlib
@@ -19,6 +21,7 @@ import pytest
 
 import bad_files
 from stevedore_server import Server
+from support.tiers import if_full
 
 pytestmark = pytest.mark.own_server
 
@@ -48,6 +51,10 @@ NOT_FOR_USERS = re.compile(
 TOLD = 12
 # The mutation tests in `fuzz` try thousands of these without a server.
 FURTHER_SAMPLE = re.compile(r"(bits-flipped|noise)-[1-9]")
+EVERY_COMBINATION = LARGE or bool(ONLY)
+# Each statement must limit the memory for these files in its own way.
+EXPANDING = re.compile(r"bomb|huge-field|long-texts|long-lists|one-text|without-bytes")
+DAMAGED_STREAM = re.compile(r"\w+-(truncated|not-compressed|noise-after-it|bits-flipped-0)")
 # pyarrow raises the errors that occur after the first rows.
 ERRORS = (adbc_driver_manager.Error, pa.ArrowException, OSError)
 
@@ -91,30 +98,58 @@ def run(statement, sql):
     return pa.RecordBatchReader.from_stream(stream).read_all().to_pylist()
 
 
-def outcome(statement, sql):
+def drain(statement, sql):
+    """Reads a result without keeping it. Hundreds of MiB would take seconds to become Python's values."""
+    statement.set_sql_query(sql)
+    stream, _ = statement.execute_query()
+    for batch in pa.RecordBatchReader.from_stream(stream):
+        if batch.get_total_buffer_size() < MIB:
+            batch.to_pylist()
+
+
+def outcome(statement, sql, read=run):
     """Rows, or the text of the error."""
     try:
-        return run(statement, sql), None
+        return read(statement, sql), None
     except ERRORS as error:
         # The driver says INTERNAL where it has no word for the server's status.
         return None, re.sub(r"^[A-Z_]+: \[FlightSQL\] ", "", str(error))
 
 
-def load_beside_a_good_file(server, statement, bad, beside):
+def in_turn(choices, turn):
+    """Each round starts one choice later, so that a choice does not always meet the same kind of damage."""
+    return choices[(turn + turn // len(choices)) % len(choices)]
+
+
+def load_beside_a_good_file(server, statement, bad, beside, turn):
     """Loads and previews a bad file; what it took of memory."""
     def count():
         return run(statement, "SELECT count(*) AS n FROM t")[0]["n"]
+
+    fields = "$1, $2" if bad.kind in ("csv", "tsv") else "*"
+    kind = bad.kind
+    # No decoder knows the name of its file: this condition is the engine's.
+    previews = [(fields, ""), (fields, "WHERE metadata$filename <> ''"), ("count(*)", "")]
+    looks = [f"infer_schema(location => '@bad/{bad.path.name}', file_format => '{kind}')"]
+    looks += [f"inspect_parquet('@bad/{bad.path.name}')"] if kind == "parquet" else []
+    with_abort = True
+    if not (EVERY_COMBINATION or EXPANDING.search(bad.name)):
+        chosen = in_turn(["abort", *previews, *looks], turn)
+        with_abort = chosen == "abort"
+        previews = [preview for preview in previews if preview == chosen]
+        looks = [look for look in looks if look == chosen]
 
     before = forget_peak(server)
     assert before < BUDGET + KEPT, f"{before // MIB} MiB of memory between files"
     files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format}"
     new_table = f"CREATE OR REPLACE TABLE t ({bad_files.COLUMNS})"
     run(statement, new_table)
-    _, aborted = outcome(statement, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
-    # After an aborted load, the next one uses the same table, and the final count shows any rows that were left.
-    if not aborted:
-        count_with_abort = count()
-        run(statement, new_table)
+    if with_abort:
+        _, aborted = outcome(statement, f"COPY INTO t FROM @bad {files} ON_ERROR = ABORT")
+        # After an aborted load, the next one uses the same table, and the final count shows any rows that were left.
+        if not aborted:
+            count_with_abort = count()
+            run(statement, new_table)
     rows, error = outcome(statement, f"COPY INTO t FROM @bad {files} ON_ERROR = CONTINUE")
     assert error is None, f"ON_ERROR = CONTINUE fails: {error:.600}"
     told = {row["File"]: row for row in rows}
@@ -136,28 +171,23 @@ def load_beside_a_good_file(server, statement, bad, beside):
         kept = seen[:-1] if bad.kind in bad_files.TEXT else seen
         assert all(row == bad_files.GOOD[row["id"]] for row in kept), "other rows than the file's"
 
-    if errors:
+    if with_abort and errors:
         assert aborted, "ON_ERROR = ABORT succeeds"
         readable(aborted)
         assert bad.path.name in aborted, f"the error does not name the file: {aborted:.300}"
-    else:
+    elif with_abort:
         assert aborted is None, f"ON_ERROR = ABORT fails: {aborted:.600}"
         assert count_with_abort == bad_files.ROWS + loaded
 
-    fields = "$1, $2" if bad.kind in ("csv", "tsv") else "*"
-    kind = bad.kind
-    # No decoder knows the name of its file: this condition is the engine's.
-    for what, condition in ((fields, ""), (fields, "WHERE metadata$filename <> ''"), ("count(*)", "")):
+    for what, condition in previews:
         preview = f"SELECT {what} FROM @bad/{bad.path.name} (FILE_FORMAT => '{kind}') {condition} LIMIT 500"
-        _, error = outcome(statement, preview)
+        _, error = outcome(statement, preview, run if LARGE else drain)
         if error:
             readable(error)
             # A value that is larger than an answer may be.
             # The driver takes messages of 16 MB unless it is told otherwise.
             told = bad.path.name in error or "received message larger than max" in error
             assert told, f"the preview's error does not name the file: {error:.300}"
-    looks = [f"infer_schema(location => '@bad/{bad.path.name}', file_format => '{kind}')"]
-    looks += [f"inspect_parquet('@bad/{bad.path.name}')"] if kind == "parquet" else []
     for look in looks:
         _, error = outcome(statement, f"SELECT * FROM {look}")
         if error:
@@ -178,7 +208,7 @@ def memory_taken(server, before, name):
 def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
     path = folder / f"bad_{kind}"
     path.mkdir()
-    failures, count, most, kept = [], 0, 0, 0
+    failures, count, most, kept, streams = [], 0, 0, 0, 0
     with open_statement(budgeted) as statement:
         run(statement, f"CREATE DATABASE bad_{kind}")
         run(statement, f"USE bad_{kind}")
@@ -189,11 +219,17 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
         for bad in bad_files.bad_files(path, kind, SEED, SCALE, VALUE_MIB * SCALE):
             if not bad.path.stem.startswith(ONLY):
                 continue
-            if FURTHER_SAMPLE.search(bad.name) and not (LARGE or ONLY):
+            if FURTHER_SAMPLE.search(bad.name) and not EVERY_COMBINATION:
                 continue
+            if DAMAGED_STREAM.fullmatch(bad.name) and not EVERY_COMBINATION:
+                streams += 1
+                if in_turn(bad_files.TEXT, streams - 1) != kind:
+                    continue
             count += 1
+            # The same damage meets another statement in the next format.
+            turn = count + list(bad_files.FORMATS).index(kind)
             try:
-                taken, before = load_beside_a_good_file(budgeted, statement, bad, beside)
+                taken, before = load_beside_a_good_file(budgeted, statement, bad, beside, turn)
                 most, kept = max(most, taken), max(kept, before)
             except (AssertionError, pytest.fail.Exception, *ERRORS) as error:
                 failures.append(f"{bad.path.name}: {str(error).partition(chr(10) + 'assert')[0]:.900}")
@@ -212,7 +248,7 @@ ROWS = {"ndjson": b"{}\n", "tsv": b"\n", "csv": b"1\n"}
 SHORT = {"json": "MISSING_FIELD_AS = FIELD_DEFAULT", "ndjson": "MISSING_FIELD_AS = FIELD_DEFAULT"}
 
 
-@pytest.mark.parametrize("name", ["rows.ndjson", "rows.ndjson.gz", "rows.json", "rows.tsv", "rows.csv", "rows.csv.gz"])
+@pytest.mark.parametrize("name", ["rows.ndjson.gz", "rows.json", "rows.tsv", "rows.csv", *if_full("rows.ndjson", "rows.csv.gz")])
 def test_short_rows_of_a_wide_table_take_no_more_memory_than_others(budgeted, folder, name):
     path = folder / f"short_{name}"
     path.mkdir()

@@ -24,6 +24,7 @@ from support import doc_output
 from support.programs.engine_process import embedded_engine
 import guide_files
 from stevedore_server import Server, binary, error_of, run
+from support.tiers import if_full
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 README = DOCS.parent / "README.md"
@@ -213,7 +214,7 @@ def bucket(tour):
         server.stop()
 
 
-@pytest.mark.parametrize("language", QUICKSTARTS)
+@pytest.mark.parametrize("language", ["zh", *if_full("en")])
 def test_the_quickstart_runs_on_local_files(language, tour, tmp_path):
     folder = (tmp_path / "files").resolve()
     shutil.copytree(tour[1], folder)
@@ -224,7 +225,7 @@ def test_the_quickstart_runs_on_local_files(language, tour, tmp_path):
         assert len(list((folder / "frame-events").iterdir())) == 5
 
 
-@pytest.mark.parametrize("language", QUICKSTARTS)
+@pytest.mark.parametrize("language", ["en", *if_full("zh")])
 def test_the_quickstart_runs_on_a_bucket(language, tour, bucket, tmp_path):
     files = shutil.copytree(tour[1], (tmp_path / "files").resolve())
     with (

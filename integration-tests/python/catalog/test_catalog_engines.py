@@ -24,6 +24,7 @@ from support.databend_clients import wait_until
 from support.programs.engine_process import embedded_engine
 from support.programs.spark_session import Spark
 from support.programs.trino_server import Trino
+from support.tiers import if_full
 from test_docs import DOCS
 
 moto = test_clouds.moto
@@ -205,6 +206,9 @@ def engines(*kinds):
 
 
 sql_engines = engines("duckdb", "spark", "trino")
+# Spark and Trino both use Iceberg's Java library.
+duckdb_and_spark = engines("duckdb", "spark", *if_full("trino"))
+duckdb_and_trino = engines("duckdb", *if_full("spark"), "trino")
 
 
 def create_table(db, *ids):
@@ -234,7 +238,7 @@ def test_a_sql_engine_signs_in(secured, kind, engine, sign_in):
         assert as_lists(run(connection, f"SELECT * FROM {table}")) == [[1], [2]]
 
 
-@sql_engines
+@duckdb_and_spark
 def test_compressed_metadata_through_the_catalog_and_by_path(db, kind, engine):
     create_table(db, 1)
     db.compress_metadata()
@@ -264,7 +268,7 @@ def test_python_libraries_read_compressed_metadata_and_the_option_turns_it_off(d
     assert ".gz." not in db.table().metadata_location
 
 
-@sql_engines
+@duckdb_and_spark
 def test_create_append_rename_and_drop(db, kind, engine):
     engine.rows(f"CREATE TABLE t (id BIGINT, city {STRING[kind]})")
     db.check([])
@@ -311,7 +315,7 @@ def test_row_changes_alternate_with_those_of_stevedore(db, kind, engine):
     assert sorted(engine.rows(f"SELECT * FROM t {version}")) == cities(1, 2, 3, 4)
 
 
-@sql_engines
+@duckdb_and_trino
 def test_both_write_position_deletes_for_one_data_file(db, engine):
     db.check(db.create_with_delete_files(), engine)
     engine.rows("DELETE FROM t WHERE id = 2")
@@ -319,7 +323,7 @@ def test_both_write_position_deletes_for_one_data_file(db, engine):
     db.check(cities(3, 6), engine)
 
 
-@sql_engines
+@duckdb_and_trino
 def test_delete_files_stop_only_the_standard_stream(db, kind, engine):
     create_table(db, 1, 2)
     if kind == "spark":
@@ -347,7 +351,7 @@ def test_a_copy_on_write_delete_stops_every_stream(db, engine):
         assert NO_LINEAGE in error_of(db.connection, f"SELECT * FROM {stream}")
 
 
-@sql_engines
+@duckdb_and_spark
 def test_schema_evolution(db, engine):
     run(db.connection, "CREATE TABLE t (id BIGINT, city VARCHAR, dropped INT)")
     db.copy(1)
@@ -429,7 +433,7 @@ def test_row_sources_are_invisible_and_lost_only_in_rewritten_rows(db, kind, eng
     assert db.rows("SELECT id, source$file FROM t WHERE source$foreign") == [[2, None]]
 
 
-@sql_engines
+@duckdb_and_spark
 def test_splits_skip_the_row_sources_between_row_groups(db, engine):
     create_table(db)
     ids = range(210_000)

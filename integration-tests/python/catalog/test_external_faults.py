@@ -23,6 +23,7 @@ from pyiceberg.types import LongType
 from support.coordinator_cluster import TIMEOUT_SECONDS, Cluster, fails, in_background, wait_for
 from support.mocks.catalog_proxy import DISCONNECT, CatalogProxy, Response, error_response, json_response
 from support.programs.java_catalog import JavaCatalog
+from support.tiers import FULL, if_full
 
 ROWS_PER_FILE = 3
 MARKER_PREFIX = "stevedore.commit."
@@ -331,10 +332,14 @@ RESPONSES = {str(status): error_response(status) for status in (400, 404, 409, 4
     "no_body": Response(204),
     "disconnect": DISCONNECT,
 }
+# Responses that agree with the outcome, or that are as inconclusive as a 500 with the same outcome.
+UNSURPRISING = [("garbage", True), ("no_body", True), *((status, False) for status in ("404", "502", "503", "504"))]
 
 
-@applied_or_not
-@pytest.mark.parametrize("response", RESPONSES)
+@pytest.mark.parametrize(
+    ("response", "is_applied"),
+    [case for case in itertools.product(RESPONSES, [True, False]) if FULL or case not in UNSURPRISING],
+)
 def test_the_table_decides_the_outcome_and_not_the_response(target, response, is_applied):
     rule = target.lose(is_attempt, is_applied, RESPONSES[response])
     target.start_load().assert_committed()
@@ -1140,8 +1145,15 @@ class TestFailover:
                 leader.process.send_signal(signal.SIGCONT)
             cluster.wait_until_ready()
 
-    @pytest.mark.parametrize("failure", ["killed", "frozen"])
-    @pytest.mark.parametrize("point", ["external-record", "external-send", "external-confirm"])
+    @pytest.mark.parametrize(
+        ("point", "failure"),
+        [
+            ("external-record", "frozen"),
+            ("external-send", "frozen"),
+            ("external-confirm", "killed"),
+            *if_full(("external-record", "killed"), ("external-send", "killed"), ("external-confirm", "frozen")),
+        ],
+    )
     def test_between_steps(self, cluster, target, point, failure):
         leader = cluster.leader()
         with contextlib.ExitStack() as pause:

@@ -16,6 +16,7 @@ from support.console_fixture import ADMIN, Console
 from support.console_sample import FILE, MARKUP, NAME, UPLOAD, VALUE, Sample, identifier, literal
 from support.coordinator_cluster import Cluster, wait_for
 from support.programs.engine_process import embedded_engine
+from support.tiers import if_full
 
 with_and_without_accounts = pytest.mark.parametrize("accounts", [False, True], ids=["open", "accounts"])
 with_accounts = pytest.mark.parametrize("accounts", [True], ids=["accounts"])
@@ -67,7 +68,7 @@ def displayed(text):
     return text.replace("\x1b", r"\u{1b}").replace("\u202e", r"\u{202e}")
 
 
-@with_and_without_accounts
+@pytest.mark.parametrize("accounts", [True, *if_full(False)])
 def test_from_an_empty_server_to_a_loaded_file(browser, tmp_path, accounts):
     file = tmp_path / "orders.csv"
     file.write_text("id;customer;day\n1;Ada;2026-01-02\n2;Grace;2026-01-03\n")
@@ -120,7 +121,7 @@ def test_a_new_stage_is_loaded_by_a_pipe_and_uploads_ask_before_replacing(tab, c
     assert wait_for(lambda: console.ids("inbox")) == [2]
 
 
-@with_and_without_accounts
+@pytest.mark.parametrize("accounts", [False, *if_full(True)])
 def test_find_a_rejected_row_and_revert_its_file(tab, console):
     name = console.table({"march.csv": "1,a\nseven,seven\n3,c\n", "april.csv": "4,d\n"})
     console.sql(f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE REJECTS = {name}_rejects")
@@ -440,7 +441,7 @@ def test_another_origin_can_link_but_not_post(tab, console, other_site, tmp_path
     assert console.sql("SELECT name FROM system.databases WHERE name = 'forged'") == []
 
 
-@with_and_without_accounts
+@pytest.mark.parametrize("accounts", [True, *if_full(False)])
 def test_the_copied_lines_work_in_duckdb_and_pyiceberg(tab, console, accounts, tmp_path):
     console.sql('CREATE TABLE "Shared Rows" AS SELECT 7 AS id')
     token = console.sql("CREATE TOKEN engines")[0]["token_secret"] if accounts else ""

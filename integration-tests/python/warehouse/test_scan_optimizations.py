@@ -2,6 +2,7 @@
 
 STEVEDORE_SCAN_CASES   random tables for each test (default 3)
 STEVEDORE_SEED         the seed (default 1)
+STEVEDORE_TEST_FULL    1: about three times as many statements for each table
 """
 
 import os
@@ -14,6 +15,7 @@ import pytest
 from stevedore_server import arrow, run
 from support.data.random_queries import COLUMNS, condition, in_our_dialect, join_condition, random_query, random_rows
 from support.random_sql.reference import connect, counted
+from support.tiers import FULL
 
 pytestmark = pytest.mark.usefixtures("database")
 cases = pytest.mark.parametrize("case", range(int(os.environ.get("STEVEDORE_SCAN_CASES", "3"))))
@@ -84,13 +86,13 @@ def tables(connection, files, random):
 
 @cases
 def test_select(tables, random, case):
-    for _ in range(60):
+    for _ in range(60 if FULL else 20):
         tables.check_query(random_query(random))
 
 
 @cases
 def test_copy_and_insert(tables, random, case):
-    for _ in range(6):
+    for _ in range(6 if FULL else 2):
         tables.check_loads(condition(random), "*")
 
 
@@ -98,7 +100,7 @@ def test_copy_and_insert(tables, random, case):
 def test_delete_update_and_merge(tables, random, case):
     for enabled in (0, 1):
         tables.load(f"changed_{enabled}", "t")
-    for step in range(1, 10):
+    for step in range(1, 10 if FULL else 5):
         on = join_condition(random, "t", "u")
         # Each row of the table matches one row of the source at most.
         source = f"(SELECT * FROM u WHERE id = {random.choice([0, 100, 200])}) u"
