@@ -18,14 +18,12 @@ mod statements;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use stevedore_integration_tests::settings::{is_full, number, seed};
+use stevedore_integration_tests::settings::{number, seed};
 
 use self::operations::Script;
 use self::oracle::Rule;
 
-/// The generator selects settings by the seed modulo 2 and 3.
-const FIXED_SEEDS: u64 = 3;
-const FULL_SEEDS: u64 = 7;
+const FIXED_SEEDS: u64 = 7;
 const FIXED_KEYED_SEEDS: u64 = 1;
 
 /// Shrinks the first failure of each rule, and returns all failed seeds.
@@ -61,7 +59,7 @@ async fn every_delivered_row_is_accounted_for() {
         let script = Script::parse(&std::fs::read_to_string(path).unwrap());
         return driver::run(&script, true).await.unwrap_or_else(|failure| panic!("{}", failure.violation));
     }
-    let failed = run_seeds(generator::script, if is_full() { FULL_SEEDS } else { FIXED_SEEDS }).await;
+    let failed = run_seeds(generator::script, FIXED_SEEDS).await;
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
