@@ -95,7 +95,7 @@ def measure_pages(console: Console, pipe: LocalPipe, load_id: str, file: str) ->
         *["/loads", f"/loads/{load_id}", "/stages", stage, f"{stage}?path=batch-00000/"],
         *[f"{stage}/{page}?path=batch-00000/" for page in ["preview", "load"]],
         *["/tables", table, *[f"{table}?tab={tab}" for tab in ["files", "loads", "snapshots", "health", "verify"]]],
-        *[f"{table}/revert?file={found['revert_name']}", f"{table}/revert?load={load_id}"],
+        *[f"{table}/revert?file={found['revert_name']}&wait=true", f"{table}/revert?load={load_id}&wait=true"],
         *["/pipes", f"/pipes/{pipe.name}", "/tasks", "/streams", "/cluster", "/sql"],
     ]
     print(" first ms median ms  max ms")
