@@ -51,6 +51,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--commits-per-second", type=float, default=20, help="at most")
     parser.add_argument("--report-commits", type=int, default=200)
     parser.add_argument("--compress-metadata", action="store_true")
+    parser.add_argument("--snapshots", type=int, help="keep only this many, and omit the stream, which holds more")
     return parser.parse_args()
 
 
@@ -69,7 +70,10 @@ def main() -> None:
         pipe = BucketPipe(sql, bucket)
         if arguments.compress_metadata:
             sql(f"ALTER TABLE {pipe.table} SET OPTIONS (COMPRESS_METADATA = TRUE)")
-        sql(f"CREATE STREAM unread ON TABLE {pipe.table}")
+        if arguments.snapshots:
+            sql(f"ALTER TABLE {pipe.table} SET OPTIONS (DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP = {arguments.snapshots})")
+        else:
+            sql(f"CREATE STREAM unread ON TABLE {pipe.table}")
         pipe.create("AUTO_INGEST = TRUE INTEGRATION = 'events' MAX_DELAY = 0")
         pipe.wait_for_listing()
         warehouse.take_requests()
