@@ -111,3 +111,46 @@ def test_unpaired_surrogates(loads: Loads) -> None:
     loads.create('s VARCHAR, "all" ARRAY(VARCHAR)')
     loads.follow_copy_hint("TYPE = NDJSON")
     assert loads.rows() == [("😀 \ufffd", ["\ufffd"])]
+
+
+@pytest.mark.parametrize(
+    ("value", "column", "expected"),
+    [
+        ("p:s", "VARCHAR", "a\ufffdb"),
+        ("$1:p.s::STRING", "VARCHAR", "a\ufffdb"),
+        ("p:list", "ARRAY(VARCHAR)", ["\ufffd"]),
+    ],
+)
+def test_unpaired_surrogates_in_paths(loads, value, column, expected):
+    loads.write({"a.ndjson": json.dumps({"p": {"s": "a\ud83db", "list": ["\ude00"]}})})
+    loads.create(f"s {column}")
+    copy = f"COPY INTO t FROM (SELECT {value} FROM {loads.location}) FILE_FORMAT = (TYPE = NDJSON"
+    assert "unpaired surrogate" in loads.error(f"{copy})")
+    loads.sql(f"{copy} ENCODING_ERROR_MODE = REPLACE)")
+    assert loads.rows() == [(expected,)]
+
+
+def test_unpaired_surrogates_in_a_stored_variant(loads):
+    loads.write({"a.ndjson": json.dumps({"p": {"s": "a\ud83db", "m": {"\ude00": 1}}})})
+    loads.create("p VARIANT")
+    loads.copied("TYPE = NDJSON")
+    texts = "as_string(p:s), json_extract_path_text(p, 's'), TRY_CAST(p:s AS STRING), f.key"
+    assert loads.sql(f"SELECT {texts} FROM t, LATERAL FLATTEN(INPUT => p:m) f") == [
+        ("a\ufffdb", "a\ufffdb", None, "\ufffd")
+    ]
+    assert "unpaired surrogate" in loads.error("SELECT p:m::MAP(STRING, INT) FROM t")
+
+
+@pytest.mark.parametrize(("last", "others"), [("b", 0), ("\\u0062", 0), ("b", 70)])
+def test_the_last_duplicate_key_wins_in_nested_objects(loads, last, others):
+    start = "".join(f'"k{n}": 0, ' for n in range(others))
+    text = f'{{{start}"b": {{"x": [1]}} , "b": 1, "a": 2, "{last}": 3}}'
+    loads.write({"a.ndjson": f'{{"p": {{"o": {text}, "n": {{"a": 1, "a": null}}}}}}'})
+    stage, expected = f"{loads.location} (FILE_FORMAT => 'NDJSON')", list(json.loads(text).items())
+    for arguments in ["p:o", "$1:p.o", "p, PATH => 'o', RECURSIVE => TRUE"]:
+        flattened = loads.sql(f"SELECT f.key, f.value::INT FROM {stage}, LATERAL FLATTEN(INPUT => {arguments}) f")
+        assert sorted(flattened) == sorted(expected)
+    [(entries, keys, stripped)] = loads.sql(
+        f"SELECT p:o::MAP(STRING, INT), object_keys(p:o), json_strip_nulls(p:n) FROM {stage}"
+    )
+    assert (sorted(entries), len(json.loads(keys)), stripped) == (sorted(expected), len(expected), "{}")

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use arrow::array::{Int64Builder, StringBuilder};
 use stevedore_decode::json::paths::PathColumns;
-use stevedore_decode::variant::scan::{skip_space, skip_string, skip_value, unescape};
+use stevedore_decode::variant::scan::{
+    replaced_members, skip_space, skip_string, skip_value, unescape_lossy,
+};
 use stevedore_decode::variant::{PathStep, path_of};
 use stevedore_types::Result;
 
@@ -32,6 +34,10 @@ struct Container {
     /// The index of the next element; `None` in an object.
     index: Option<i64>,
     path_length: usize,
+    /// The position of the next member of an object.
+    member: usize,
+    /// The positions of the members that are skipped, because the last of duplicate keys wins.
+    replaced: Vec<usize>,
 }
 
 impl JsonWalk {
@@ -65,7 +71,10 @@ impl JsonWalk {
             Some(b'{') if self.options.objects => None,
             _ => return,
         };
-        self.open.push(Container { next: text.start + 1, text, index, path_length: self.path.len() });
+        let replaced =
+            json.get(text.clone()).filter(|_| index.is_none()).map_or_else(Vec::new, replaced_members);
+        let path_length = self.path.len();
+        self.open.push(Container { next: text.start + 1, text, index, path_length, member: 0, replaced });
     }
 
     /// Appends the next element to the columns and returns its size, or `None` after the last. `buffer` starts with `json`.
@@ -77,7 +86,7 @@ impl JsonWalk {
             };
         };
         let container = self.open.last_mut()?;
-        let key = key.map(unescape);
+        let key = key.map(unescape_lossy);
         let mut bytes = self
             .options
             .value_paths
@@ -131,10 +140,14 @@ impl Container {
     ) -> Option<(Option<&'a str>, Range<usize>)> {
         let bytes = json.as_bytes().get(..self.text.end)?;
         let (mut start, mut key) = (skip_space(bytes, self.next), None);
-        if self.index.is_none() {
+        while self.index.is_none() && key.is_none() {
             let end = skip_string(bytes, start);
             key = Some(json.get(start + 1..end - 1)?);
             start = skip_space(bytes, skip_space(bytes, end) + 1);
+            if self.replaced.binary_search(&self.member).is_ok() {
+                (start, key) = (skip_space(bytes, skip_space(bytes, skip_value(bytes, start)) + 1), None);
+            }
+            self.member += 1;
         }
         let scanned = paths
             .as_mut()

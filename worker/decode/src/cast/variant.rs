@@ -16,6 +16,7 @@ use stevedore_types::sql_type::SqlType;
 use super::{Env, Reject, arrow_error, as_strings, nested, text};
 use crate::errors::cut;
 use crate::json::extended::{write_binary, write_day, write_scalar};
+use crate::json::unescape::{LONE_SURROGATE, replace_lone_surrogates};
 use crate::parse::binary::parse_binary;
 use crate::variant::scan::{self, Kind};
 use crate::variant::{MAX_NESTING, canonical_into};
@@ -31,7 +32,7 @@ pub(super) fn from_variant(
     let json = as_strings(array)?;
     match to {
         SqlType::Variant => Ok(array.clone()),
-        SqlType::String => Ok(Arc::new(unquoted(json, to, env))),
+        SqlType::String => Ok(Arc::new(unquoted(json, to, env, rejects))),
         SqlType::Binary => Ok(binary(json, env.options.notation.binary, rejects)),
         SqlType::Array(_) | SqlType::Vector(_) => {
             let lists = lists(json, rejects)?;
@@ -49,7 +50,7 @@ pub(super) fn from_variant(
             nested::convert_nested(&structs, &field, to, env, rejects)
         }
         scalar => {
-            let strings: ArrayRef = Arc::new(unquoted(json, scalar, env));
+            let strings: ArrayRef = Arc::new(unquoted(json, scalar, env, rejects));
             text::from_text(&strings, scalar, env, rejects)
         }
     }
@@ -57,7 +58,7 @@ pub(super) fn from_variant(
 
 /// Returns the content of strings, the JSON of other values, and NULL for `null`. Booleans, MongoDB's values and
 /// days since 1970 are rewritten for the types that need it.
-fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
+fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>, rejects: &mut Vec<Reject>) -> StringArray {
     let (booleans_as_digits, is_string) = (to.is_numeric(), *to == SqlType::String);
     let counts_days = *to == SqlType::Date && env.options.notation.date_format.is_none();
     let needs_commas = to.is_numeric() && env.options.notation.separator == DecimalSeparator::Comma;
@@ -69,11 +70,15 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
     let has_escapes = memchr::memchr(b'\\', text).is_some();
     let (mut plain, mut number) = (Vec::new(), String::new());
     let mut builder = StringBuilder::with_capacity(json.len(), text.len());
-    for value in json {
+    for (row, value) in json.iter().enumerate() {
         match value.map(|value| (value, scan::kind(value))) {
             None | Some((_, Some(Kind::Null))) => builder.append_null(),
             Some((value, _)) if !has_escapes && matches!(value.as_bytes(), [b'"', .., b'"']) => {
                 builder.append_value(&value[1..value.len() - 1])
+            }
+            Some((value, Some(Kind::String))) if is_string && has_lone_surrogate(value) => {
+                rejects.push(reject(row, value, LONE_SURROGATE));
+                builder.append_null();
             }
             Some((value, Some(Kind::String))) => match scan::string_of(value) {
                 Some(text) => builder.append_value(text),
@@ -102,6 +107,10 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>) -> StringArray {
     builder.finish()
 }
 
+fn has_lone_surrogate(json: &str) -> bool {
+    replace_lone_surrogates(json.as_bytes()).is_some()
+}
+
 fn has_only_numbers(json: &StringArray) -> bool {
     let is_number = |start: i32| matches!(json.value_data()[start as usize], b'-' | b'0'..=b'9');
     json.value_offsets().windows(2).all(|bounds| bounds[0] == bounds[1] || is_number(bounds[0]))
@@ -117,6 +126,7 @@ fn binary(json: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec<Re
         };
         bytes.clear();
         let decoded = match (scan::string_of(value), format) {
+            (Some(_), _) if has_lone_surrogate(value) => Err(LONE_SURROGATE),
             (Some(text), Some(format)) => parse_binary(text.as_bytes(), format, &mut bytes),
             (Some(text), None) => {
                 parse_binary(text.as_bytes(), BinaryFormat::Hex, &mut bytes).map_err(|_| NOT_HEXADECIMAL)
@@ -217,12 +227,16 @@ fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
         rejects,
         |row| {
             let before = keys.len();
-            for (key, value) in row.into_iter().flat_map(scan::members) {
+            let mut result = Ok(());
+            for (key, value) in row.into_iter().flat_map(scan::distinct_members) {
+                if has_lone_surrogate(key) {
+                    result = Err(LONE_SURROGATE);
+                }
                 keys.append_value(scan::unescape(key));
                 append_json(&mut values, value);
             }
             lengths.push(keys.len() - before);
-            Ok(())
+            result
         },
     );
     let fields = Fields::from(vec![

@@ -3,6 +3,8 @@
 use crate::parse::Reason;
 
 const LONE: Reason = "unpaired surrogate in a \\u escape";
+pub(crate) const LONE_SURROGATE: Reason =
+    "unpaired surrogate in a \\u escape; use ENCODING_ERROR_MODE = REPLACE to load it as U+FFFD";
 
 /// Appends the unescaped content of a string. `content` has no quotes and was validated by the scanner.
 ///

@@ -10,12 +10,9 @@ use crate::json::extended::{write_binary, write_day, write_scalar};
 use crate::json::floats::is_float_word;
 use crate::json::scan::validate;
 use crate::json::sorted::{write_record, write_sorted};
-use crate::json::unescape::unescape;
+use crate::json::unescape::{LONE_SURROGATE, unescape};
 use crate::parse::Reason;
 use crate::xml::coerce;
-
-const LONE_SURROGATE: Reason =
-    "unpaired surrogate in a \\u escape; use ENCODING_ERROR_MODE = REPLACE to load it as U+FFFD";
 
 /// The kind of values that a field had in the sampled records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

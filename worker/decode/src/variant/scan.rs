@@ -3,6 +3,12 @@
 //! All functions are bounds-checked and terminate on invalid JSON. Their result is then unspecified but harmless.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
+
+use crate::json::unescape::replace_lone_surrogates;
+
+/// Up to this many keys are compared in pairs, which needs no allocation.
+const FEW_KEYS: usize = 64;
 
 /// The kind of a JSON value, determined from its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,6 +107,37 @@ pub fn members(text: &str) -> Members<'_> {
     Members(Cursor::open(text, b'{'))
 }
 
+/// The positions among [`members`], in ascending order, of those whose key occurs again later.
+#[doc(hidden)]
+pub fn replaced_members(text: &str) -> Vec<usize> {
+    let mut seen = [""; FEW_KEYS];
+    let are_distinct = members(text).enumerate().all(|(position, (key, _))| {
+        let Some(slot) = seen.get_mut(position) else { return false };
+        *slot = key;
+        !key.contains('\\') && !seen[..position].contains(&key)
+    });
+    if are_distinct {
+        return Vec::new();
+    }
+    let mut last = HashMap::new();
+    let mut replaced: Vec<usize> = members(text)
+        .enumerate()
+        .filter_map(|(position, (key, _))| last.insert(unescape(key), position))
+        .collect();
+    replaced.sort_unstable();
+    replaced
+}
+
+/// Like [`members`], with only the last of duplicate keys.
+#[doc(hidden)]
+pub fn distinct_members(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let replaced = replaced_members(text);
+    members(text)
+        .enumerate()
+        .filter(move |(position, _)| replaced.binary_search(position).is_err())
+        .map(|(_, member)| member)
+}
+
 struct Cursor<'a> {
     text: &'a str,
     i: usize,
@@ -174,12 +211,30 @@ impl<'a> Iterator for Members<'a> {
 
 /// Returns the unquoted, unescaped content of a string value, or `None` for other values.
 pub fn string_of(value: &str) -> Option<Cow<'_, str>> {
-    let value = value.trim_matches([' ', '\t', '\n', '\r']);
-    let inner = value.strip_prefix('"')?.strip_suffix('"')?;
-    Some(unescape(inner))
+    content_of(value).map(unescape)
 }
 
-/// Resolves the escapes in the content of a JSON string. A `\u` escape that is not a valid character becomes U+FFFD.
+/// Like [`string_of`], with [`unescape_lossy`].
+#[doc(hidden)]
+pub fn lossy_string_of(value: &str) -> Option<Cow<'_, str>> {
+    content_of(value).map(unescape_lossy)
+}
+
+fn content_of(value: &str) -> Option<&str> {
+    value.trim_matches([' ', '\t', '\n', '\r']).strip_prefix('"')?.strip_suffix('"')
+}
+
+/// Like [`unescape`], for a result: an unpaired surrogate becomes U+FFFD alone.
+#[doc(hidden)]
+pub fn unescape_lossy(raw: &str) -> Cow<'_, str> {
+    match replace_lone_surrogates(raw.as_bytes()) {
+        Some(replaced) => Cow::Owned(unescape(&String::from_utf8_lossy(&replaced)).into_owned()),
+        None => unescape(raw),
+    }
+}
+
+/// Resolves the escapes in the content of a JSON string. Of an invalid escape, only the backslash becomes U+FFFD, so that
+/// different ones do not compare equal.
 pub fn unescape(raw: &str) -> Cow<'_, str> {
     if memchr::memchr(b'\\', raw.as_bytes()).is_none() {
         return Cow::Borrowed(raw);

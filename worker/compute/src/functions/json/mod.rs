@@ -41,7 +41,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                 let exact = path_of(value, &[PathStep::Field(name.to_owned())]);
                 let wanted = name.to_lowercase();
                 let close = || {
-                    let mut members = scan::members(value);
+                    let mut members = scan::distinct_members(value);
                     members.find(|(key, _)| scan::unescape(key).to_lowercase() == wanted).map(|(_, v)| v)
                 };
                 Ok(push(exact.or_else(close), out))
@@ -157,7 +157,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         Definition::new("as_string", &[Any], text, |call| {
             only_variant(call, || {
                 let source = call.text(0)?;
-                call.texts(|row, out| Ok(push(scan::string_of(source.at(row)).as_deref(), out)))
+                call.texts(|row, out| Ok(push(scan::lossy_string_of(source.at(row)).as_deref(), out)))
             })
         }),
     ];
@@ -225,7 +225,7 @@ fn push(value: Option<&str>, out: &mut String) -> bool {
 /// Appends the value as text: strings without quotes, and nothing for `null`.
 fn push_text(value: Option<&str>, out: &mut String) -> bool {
     let Some(value) = value.filter(|value| scan::kind(value) != Some(Json::Null)) else { return false };
-    match scan::string_of(value) {
+    match scan::lossy_string_of(value) {
         Some(text) => out.push_str(&text),
         None => out.push_str(value),
     }

@@ -15,7 +15,7 @@ pub(super) fn object_keys(call: &Call<'_>) -> Result<ArrayRef> {
             return Ok(false);
         }
         out.push('[');
-        for (n, (key, _)) in scan::members(value).enumerate() {
+        for (n, (key, _)) in scan::distinct_members(value).enumerate() {
             if n > 0 {
                 out.push(',');
             }
@@ -65,7 +65,8 @@ pub(super) fn strip_nulls(value: &str, out: &mut String) {
     match scan::kind(value) {
         Some(Json::Object) => {
             out.push('{');
-            let members = scan::members(value).filter(|(_, member)| scan::kind(member) != Some(Json::Null));
+            let members =
+                scan::distinct_members(value).filter(|(_, member)| scan::kind(member) != Some(Json::Null));
             for (n, (key, member)) in members.enumerate() {
                 if n > 0 {
                     out.push(',');

@@ -114,7 +114,7 @@ pub(crate) fn variant_text(json: &StringArray) -> StringArray {
     json.iter()
         .map(|value| {
             let value = value?.trim();
-            match variant::scan::string_of(value) {
+            match variant::scan::lossy_string_of(value) {
                 Some(text) => Some(text),
                 None if value == "null" => None,
                 None => Some(Cow::Borrowed(value)),
