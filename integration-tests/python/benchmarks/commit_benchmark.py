@@ -2,7 +2,7 @@
 
     export STEVEDORE_BIN=target/release/stevedore
     integration-tests/python/run module benchmarks.commit_benchmark --commits-per-second 1 [--compress-metadata]
-    integration-tests/python/run module benchmarks.commit_benchmark --commits 20000 --report-commits 1000
+    integration-tests/python/run module benchmarks.commit_benchmark --commits 20000 --report-commits 1000 --snapshots 20
 
 On `stevedore local`, a pipe with events commits one file at a time into a table with an unread stream.
 Each line has the averages per commit since the previous line, including compaction, snapshot expiry and checkpoints.
