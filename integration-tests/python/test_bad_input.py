@@ -98,19 +98,10 @@ def run(statement, sql):
     return pa.RecordBatchReader.from_stream(stream).read_all().to_pylist()
 
 
-def drain(statement, sql):
-    """Reads a result without keeping it. Hundreds of MiB would take seconds to become Python's values."""
-    statement.set_sql_query(sql)
-    stream, _ = statement.execute_query()
-    for batch in pa.RecordBatchReader.from_stream(stream):
-        if batch.get_total_buffer_size() < MIB:
-            batch.to_pylist()
-
-
-def outcome(statement, sql, read=run):
+def outcome(statement, sql):
     """Rows, or the text of the error."""
     try:
-        return read(statement, sql), None
+        return run(statement, sql), None
     except ERRORS as error:
         # The driver says INTERNAL where it has no word for the server's status.
         return None, re.sub(r"^[A-Z_]+: \[FlightSQL\] ", "", str(error))
@@ -181,7 +172,7 @@ def load_beside_a_good_file(server, statement, bad, beside, turn):
 
     for what, condition in previews:
         preview = f"SELECT {what} FROM @bad/{bad.path.name} (FILE_FORMAT => '{kind}') {condition} LIMIT 500"
-        _, error = outcome(statement, preview, run if LARGE else drain)
+        _, error = outcome(statement, preview)
         if error:
             readable(error)
             # A value that is larger than an answer may be.
