@@ -113,32 +113,63 @@ def test_unpaired_surrogates(loads: Loads) -> None:
     assert loads.rows() == [("😀 \ufffd", ["\ufffd"])]
 
 
+def write_surrogates(loads):
+    """Only the second of three records has unpaired surrogates."""
+    values = [{"s": s, "list": [s], "json": f'["{s}"]', "m": {s: {"k": 1}}} for s in ["é", "a\ud83db", "z"]]
+    loads.write({"a.ndjson": "\n".join(json.dumps({"id": n, "p": p}) for n, p in enumerate(values))})
+
+
 @pytest.mark.parametrize(
-    ("value", "column", "expected"),
+    "value",
     [
-        ("p:s", "VARCHAR", "a\ufffdb"),
-        ("$1:p.s::STRING", "VARCHAR", "a\ufffdb"),
-        ("p:list", "ARRAY(VARCHAR)", ["\ufffd"]),
+        "p:s",
+        "$1:p.s::STRING",
+        "(p:list::ARRAY(STRING))[1]",
+        "(p:json::ARRAY(STRING))[1]",
+        "map_keys(p:m::MAP(STRING, VARIANT))[1]",
+        "as_string(p:s)",
+        "get_string(p, 's')",
+        "json_extract_path_text(p, 's')",
+        "lower(p:s)",
+        "p:s || ''",
+        "coalesce(p:s, 'none')",
+        "array_to_string(p:list, ',')",
     ],
 )
-def test_unpaired_surrogates_in_paths(loads, value, column, expected):
-    loads.write({"a.ndjson": json.dumps({"p": {"s": "a\ud83db", "list": ["\ude00"]}})})
-    loads.create(f"s {column}")
-    copy = f"COPY INTO t FROM (SELECT {value} FROM {loads.location}) FILE_FORMAT = (TYPE = NDJSON"
-    assert "unpaired surrogate" in loads.error(f"{copy})")
-    loads.sql(f"{copy} ENCODING_ERROR_MODE = REPLACE)")
-    assert loads.rows() == [(expected,)]
+def test_an_unpaired_surrogate_that_becomes_text_rejects_only_its_row(loads, value):
+    write_surrogates(loads)
+    loads.create("id INT, s VARCHAR")
+    copy = f"COPY INTO t FROM (SELECT id, {value} FROM {loads.location}) FILE_FORMAT = (TYPE = NDJSON"
+    [(_, rows, errors, message, line)] = loads.sql(f"{copy}) ON_ERROR = CONTINUE")
+    assert (rows, errors, line) == (2, 1, 2) and "unpaired surrogate" in message
+    loads.sql(f"{copy} ENCODING_ERROR_MODE = REPLACE) FORCE = TRUE")
+    assert loads.sql("SELECT s FROM t WHERE id = 1") == [("a\ufffdb",)]
+
+
+@pytest.mark.parametrize(("column", "bad"), [("key", 1), ("path", 2), ("key || path", 2), ("value", 0)])
+def test_an_unpaired_surrogate_in_a_flattened_key(loads, column, bad):
+    write_surrogates(loads)
+    loads.create("s VARCHAR")
+    select = f"SELECT {column} FROM {loads.location}, FLATTEN(INPUT => p:m, RECURSIVE => TRUE)"
+    [result] = loads.sql(f"COPY INTO t FROM ({select}) FILE_FORMAT = (TYPE = NDJSON) ON_ERROR = CONTINUE")
+    assert result[1:3] == (6 - bad, bad)
+    assert not any("d83d" in text or "\ufffd" in text for (text,) in loads.rows())
 
 
 def test_unpaired_surrogates_in_a_stored_variant(loads):
-    loads.write({"a.ndjson": json.dumps({"p": {"s": "a\ud83db", "m": {"\ude00": 1}}})})
-    loads.create("p VARIANT")
+    write_surrogates(loads)
+    loads.create("id INT, p VARIANT")
     loads.copied("TYPE = NDJSON")
-    texts = "as_string(p:s), json_extract_path_text(p, 's'), TRY_CAST(p:s AS STRING), f.key"
-    assert loads.sql(f"SELECT {texts} FROM t, LATERAL FLATTEN(INPUT => p:m) f") == [
-        ("a\ufffdb", "a\ufffdb", None, "\ufffd")
-    ]
-    assert "unpaired surrogate" in loads.error("SELECT p:m::MAP(STRING, INT) FROM t")
+    tests = "p:s <> 'z' AND p:s NOT IN ('y', 'z') AND p:s LIKE 'a_b' AND starts_with(p:s, 'a')"
+    assert loads.sql(f"SELECT id, TRY_CAST(p:s AS STRING) FROM t WHERE {tests}") == [(1, None)]
+    assert loads.sql("SELECT array_agg(DISTINCT p:s) FROM t WHERE id = 1") == [([r'"a\ud83db"'],)]
+    queries = [f"SELECT {text} FROM t, FLATTEN(p:m) ORDER BY id" for text in ["p:s::STRING", "trim(p:s)", "key"]]
+    for query in queries:
+        assert "json_replace_surrogates" in loads.error(query)
+    loads.sql("UPDATE t SET p = json_replace_surrogates(p)")
+    for query in queries:
+        assert loads.sql(query)[1] == ("a\ufffdb",)
+    assert loads.sql(r"""SELECT as_string(json_replace_surrogates(' "\\ud83d"'))""") == [("\ufffd",)]
 
 
 @pytest.mark.parametrize(("last", "others"), [("b", 0), ("\\u0062", 0), ("b", 70)])
@@ -154,3 +185,5 @@ def test_the_last_duplicate_key_wins_in_nested_objects(loads, last, others):
         f"SELECT p:o::MAP(STRING, INT), object_keys(p:o), json_strip_nulls(p:n) FROM {stage}"
     )
     assert (sorted(entries), len(json.loads(keys)), stripped) == (sorted(expected), len(expected), "{}")
+    distinct = f"parse_json('{json.dumps(dict(expected))}')"
+    assert loads.sql(f"SELECT p:o = {distinct} FROM {stage}") == [(True,)]

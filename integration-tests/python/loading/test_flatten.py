@@ -47,6 +47,13 @@ def test_a_bad_element_rejects_only_its_row(orders, select):
     assert rejected == [("invalid_value", record), ("null_value", record)]
 
 
+def test_a_bad_item_gets_no_advice_on_the_format(loads):
+    loads.write({"a.json": '{"id": 1, "items": [{"n": "x"}]}'})
+    loads.create("n INT")
+    error = loads.error(copy(loads, "SELECT value:n::INT FROM @, FLATTEN(items)"))
+    assert "item 1: invalid value" in error and "RECORD_PATH" not in error
+
+
 def test_on_error_counts_rows(orders):
     assert "line 4: item 4: NULL" in orders.error(copy(orders, FLATTEN, "ON_ERROR = ABORT_2"))
     for mode, rows in {

@@ -66,8 +66,9 @@ impl FormatAdvisor {
         match event {
             Ready::Rows(mut rows) => {
                 // An error in the first record suggests wrong options, as does invalid UTF-8 in any record.
+                // A record that FLATTEN could expand was read as intended.
                 let is_telling = |error: &BadRow| {
-                    (error.row == 0 && task.range_start == 0)
+                    (error.row == 0 && task.range_start == 0 && !error.is_item)
                         || error.fault.is_invalid_utf8
                         || error.fault.has_line_advice
                         || is_column_name(&error.fault)

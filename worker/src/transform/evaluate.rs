@@ -68,7 +68,7 @@ impl Rows {
         let mut last_name = None;
         failures.add(faults.into_iter().map(|RowFault { line, row, fault }| {
             let column = table_column(transform, &fault).map(|name| shared_name(&mut last_name, name));
-            BadRow { line, row, position: String::new(), is_in_archive: false, column, fault }
+            BadRow { line, row, position: String::new(), is_in_archive: false, is_item: false, column, fault }
         }));
         let mut rejects = Rejects::new();
         let batch = input_batch(transform, &batch, &numbers, &mut defaulted, file, &mut rejects)?;
@@ -155,7 +155,7 @@ impl Rows {
     }
 
     /// Moves rows to the failures, and removes them from the `columns` that were computed for them.
-    fn reject(
+    pub(super) fn reject(
         &mut self,
         rejects: Rejects<'_>,
         columns: Vec<ArrayRef>,
@@ -174,7 +174,7 @@ impl Rows {
             let [line, row] =
                 [&self.lines, &self.numbers].map(|numbers| numbers.get(index).copied().unwrap_or(0));
             let column = column.map(|name| shared_name(&mut last_name, name));
-            BadRow { line, row, position, is_in_archive: false, column, fault }
+            BadRow { line, row, position, is_in_archive: false, is_item: !items.is_empty(), column, fault }
         }));
         self.retain(&keep)?;
         columns.iter().map(|column| Ok(filter(column, &keep)?)).collect()

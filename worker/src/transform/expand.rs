@@ -11,11 +11,12 @@ use arrow::datatypes::{Field, SchemaRef};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use stevedore_compute::expand::{Expanded, Expander, Expansion};
+use stevedore_decode::fault::Fault;
 use stevedore_decode::spec::DecodedBatch;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::Result;
 
-use super::evaluate::{Failures, Rows};
+use super::evaluate::{Failures, Reject, Rows};
 use super::input::InputColumns;
 use super::select::PlannedLevel;
 use super::{TableRows, Transform};
@@ -102,11 +103,14 @@ impl ExpandingRows {
     fn advance(&mut self) -> Result<Option<(RecordBatch, Vec<u64>)>> {
         let levels = self.open.iter_mut().zip(&self.transform.levels);
         let Some(((input, expander), level)) = levels.last() else { return Ok(None) };
-        let Expanded { batch, parents, positions } = expander.next_batch(self.transform.spec.batch_rows)?;
+        let Expanded { batch, parents, positions, errors } =
+            expander.next_batch(self.transform.spec.batch_rows)?;
         if expander.has_dropped_rows {
             self.transform.has_empty_expansions.store(true, Ordering::Relaxed);
         }
         let mut rows = input.expanded(batch, parents.values(), positions);
+        let reject = |(row, error)| (row, Reject { column: None, fault: Fault::of_expression(&error) });
+        rows.reject(errors.into_iter().map(reject).collect(), Vec::new(), &mut self.failures)?;
         rows.filter(level.filter.as_ref(), &mut self.failures)?;
         self.descend(rows)
     }

@@ -35,6 +35,8 @@ pub(crate) struct BadRow {
     /// Starts the message, as in `member 'a.json': element 2: `.
     pub(crate) position: String,
     pub(crate) is_in_archive: bool,
+    /// Whether FLATTEN or `unnest` produced the row.
+    pub(crate) is_item: bool,
     /// The table's column or, for a field that is not decoded for one table column, the field.
     pub(crate) column: Option<Arc<str>>,
     pub(crate) fault: Fault,

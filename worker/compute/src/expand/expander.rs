@@ -44,6 +44,8 @@ pub struct Expanded {
     pub parents: UInt32Array,
     /// The position of each row among those of its parent, from 1; 0 if the parent has no elements.
     pub positions: Vec<u32>,
+    /// The bad rows, in order.
+    pub errors: Vec<(usize, Error)>,
 }
 
 impl Expander {
@@ -127,7 +129,11 @@ impl Expander {
             typed.collect::<Result<_>>()?,
             &options,
         )?;
-        Ok(Expanded { batch, parents, positions })
+        let errors = match &mut self.elements {
+            Elements::Json(_, walk, _) => std::mem::take(&mut walk.errors),
+            Elements::Lists(_) => Vec::new(),
+        };
+        Ok(Expanded { batch, parents, positions, errors })
     }
 
     fn add_outputs(&mut self, columns: &mut Vec<ArrayRef>, parents: &[u32], positions: &[u32]) -> Result<()> {

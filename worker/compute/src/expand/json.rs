@@ -3,13 +3,11 @@
 use std::fmt::Write;
 use std::ops::Range;
 
-use arrow::array::{Int64Builder, StringBuilder};
+use arrow::array::{ArrayBuilder, Int64Builder, StringBuilder};
 use stevedore_decode::json::paths::PathColumns;
-use stevedore_decode::variant::scan::{
-    replaced_members, skip_space, skip_string, skip_value, unescape_lossy,
-};
-use stevedore_decode::variant::{PathStep, path_of};
-use stevedore_types::Result;
+use stevedore_decode::variant::scan::{skip_space, skip_string, skip_value, try_unescape};
+use stevedore_decode::variant::{Duplicates, PathStep, path_of};
+use stevedore_types::{Error, Result};
 
 use super::{ElementColumn, JsonOptions};
 use crate::functions::parse_path;
@@ -21,6 +19,11 @@ pub(super) struct JsonWalk {
     open: Vec<Container>,
     /// The path of the last element, if that column is produced.
     path: String,
+    /// Holds a key that has escapes.
+    key: String,
+    duplicates: Duplicates,
+    /// The rows of the columns whose key or path has no text, in order.
+    pub(super) errors: Vec<(usize, Error)>,
     /// The text columns that are produced, in order.
     pub(super) texts: Vec<(ElementColumn, StringBuilder)>,
     pub(super) indexes: Option<Int64Builder>,
@@ -34,6 +37,8 @@ struct Container {
     /// The index of the next element; `None` in an object.
     index: Option<i64>,
     path_length: usize,
+    /// Why a key in its path has no text.
+    path_error: Option<Error>,
     /// The position of the next member of an object.
     member: usize,
     /// The positions of the members that are skipped, because the last of duplicate keys wins.
@@ -50,6 +55,9 @@ impl JsonWalk {
             start: parse_path("FLATTEN", &options.path)?,
             open: Vec::new(),
             path: options.path.clone(),
+            key: String::new(),
+            duplicates: Duplicates::default(),
+            errors: Vec::new(),
             texts: texts.map(|output| (*output, StringBuilder::new())).collect(),
             indexes: outputs.contains(&ElementColumn::Index).then(Int64Builder::new),
             paths: options.value_paths.as_ref().map(|paths| PathColumns::new(paths, 0)),
@@ -61,20 +69,28 @@ impl JsonWalk {
         self.path.truncate(self.options.path.len());
         if let Some(value) = path_of(json, &self.start) {
             let start = value.as_ptr().addr() - json.as_ptr().addr();
-            self.enter(json, start..start + value.len());
+            self.enter(json, start..start + value.len(), None);
         }
     }
 
-    fn enter(&mut self, json: &str, text: Range<usize>) {
+    fn enter(&mut self, json: &str, text: Range<usize>, path_error: Option<Error>) {
         let index = match json.as_bytes().get(text.start) {
             Some(b'[') if self.options.arrays => Some(0),
             Some(b'{') if self.options.objects => None,
             _ => return,
         };
-        let replaced =
-            json.get(text.clone()).filter(|_| index.is_none()).map_or_else(Vec::new, replaced_members);
+        let object = json.get(text.clone()).filter(|_| index.is_none());
+        let replaced = object.map_or_else(Vec::new, |object| self.duplicates.replaced(object));
         let path_length = self.path.len();
-        self.open.push(Container { next: text.start + 1, text, index, path_length, member: 0, replaced });
+        self.open.push(Container {
+            next: text.start + 1,
+            text,
+            index,
+            path_length,
+            path_error,
+            member: 0,
+            replaced,
+        });
     }
 
     /// Appends the next element to the columns and returns its size, or `None` after the last. `buffer` starts with `json`.
@@ -86,23 +102,33 @@ impl JsonWalk {
             };
         };
         let container = self.open.last_mut()?;
-        let key = key.map(unescape_lossy);
+        let mut key_error = None;
+        let key = key.map(|raw| {
+            try_unescape(raw, &mut self.key).unwrap_or_else(|reason| {
+                key_error = Some(Error::invalid(format!("invalid key '{raw:.100}' in FLATTEN: {reason}")));
+                raw
+            })
+        });
+        let path_error = key_error.as_ref().or(container.path_error.as_ref()).cloned();
         let mut bytes = self
             .options
             .value_paths
             .as_ref()
             .map_or(0, |paths| value.len() + paths.count() * size_of::<i32>());
         for (column, builder) in &mut self.texts {
-            let text = match column {
-                ElementColumn::Key => key.as_deref(),
+            let (text, error) = match column {
+                ElementColumn::Key => (key, &key_error),
                 ElementColumn::Path => {
                     self.path.truncate(container.path_length);
-                    push_step(&mut self.path, key.as_deref(), container.index.unwrap_or(0));
-                    Some(self.path.as_str())
+                    push_step(&mut self.path, key, container.index.unwrap_or(0));
+                    (Some(self.path.as_str()), &path_error)
                 }
-                ElementColumn::This => json.get(container.text.clone()),
-                _ => json.get(value.clone()),
+                ElementColumn::This => (json.get(container.text.clone()), &None),
+                _ => (json.get(value.clone()), &None),
             };
+            if let Some(error) = error {
+                self.errors.push((builder.len(), error.clone()));
+            }
             bytes += text.map_or(0, str::len);
             builder.append_option(text);
         }
@@ -111,7 +137,7 @@ impl JsonWalk {
         }
         container.index = container.index.map(|index| index + 1);
         if self.options.recursive {
-            self.enter(json, value);
+            self.enter(json, value, path_error);
         }
         Some(bytes)
     }

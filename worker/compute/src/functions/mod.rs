@@ -82,7 +82,7 @@ use stevedore_types::{Error, Result};
 #[doc(hidden)]
 pub use variant::VARIANT_GET;
 #[doc(hidden)]
-pub use variant::VARIANT_TEXT;
+pub use variant::{VARIANT_COMPARED_TEXT, VARIANT_TEXT};
 
 /// Reads the cast settings `timezone` and `numeric_cast_option`.
 ///

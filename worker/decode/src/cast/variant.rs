@@ -16,10 +16,9 @@ use stevedore_types::sql_type::SqlType;
 use super::{Env, Reject, arrow_error, as_strings, nested, text};
 use crate::errors::cut;
 use crate::json::extended::{write_binary, write_day, write_scalar};
-use crate::json::unescape::{LONE_SURROGATE, replace_lone_surrogates};
 use crate::parse::binary::parse_binary;
 use crate::variant::scan::{self, Kind};
-use crate::variant::{MAX_NESTING, canonical_into};
+use crate::variant::{Duplicates, MAX_NESTING, canonical_into};
 
 const NOT_HEXADECIMAL: &str = "expected a string of hexadecimal digits";
 
@@ -68,7 +67,7 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>, rejects: &mut Vec<R
     let offsets = json.value_offsets();
     let text = &json.value_data()[offsets[0] as usize..offsets[json.len()] as usize];
     let has_escapes = memchr::memchr(b'\\', text).is_some();
-    let (mut plain, mut number) = (Vec::new(), String::new());
+    let (mut plain, mut number, mut unescaped) = (Vec::new(), String::new(), String::new());
     let mut builder = StringBuilder::with_capacity(json.len(), text.len());
     for (row, value) in json.iter().enumerate() {
         match value.map(|value| (value, scan::kind(value))) {
@@ -76,14 +75,16 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>, rejects: &mut Vec<R
             Some((value, _)) if !has_escapes && matches!(value.as_bytes(), [b'"', .., b'"']) => {
                 builder.append_value(&value[1..value.len() - 1])
             }
-            Some((value, Some(Kind::String))) if is_string && has_lone_surrogate(value) => {
-                rejects.push(reject(row, value, LONE_SURROGATE));
-                builder.append_null();
+            Some((value, Some(Kind::String))) => {
+                match scan::text_of(value, &mut unescaped) {
+                    Err(reason) if is_string => {
+                        rejects.push(reject(row, value, reason));
+                        builder.append_null();
+                    }
+                    // The parser of any other type rejects the quoted value.
+                    text => builder.append_value(text.unwrap_or(value)),
+                }
             }
-            Some((value, Some(Kind::String))) => match scan::string_of(value) {
-                Some(text) => builder.append_value(text),
-                None => builder.append_value(value),
-            },
             Some((value, Some(Kind::Bool))) if booleans_as_digits => {
                 builder.append_value(if value.trim() == "true" { "1" } else { "0" });
             }
@@ -107,10 +108,6 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>, rejects: &mut Vec<R
     builder.finish()
 }
 
-fn has_lone_surrogate(json: &str) -> bool {
-    replace_lone_surrogates(json.as_bytes()).is_some()
-}
-
 fn has_only_numbers(json: &StringArray) -> bool {
     let is_number = |start: i32| matches!(json.value_data()[start as usize], b'-' | b'0'..=b'9');
     json.value_offsets().windows(2).all(|bounds| bounds[0] == bounds[1] || is_number(bounds[0]))
@@ -119,16 +116,18 @@ fn has_only_numbers(json: &StringArray) -> bool {
 /// JSON represents BINARY as hexadecimal digits, unless it comes from a file with another `format`.
 fn binary(json: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec<Reject>) -> ArrayRef {
     let (mut builder, mut bytes, mut unwrapped) = (BinaryBuilder::new(), Vec::new(), Vec::new());
+    let mut unescaped = String::new();
     for (row, value) in json.iter().enumerate() {
         let Some(value) = value.filter(|value| scan::kind(value) != Some(Kind::Null)) else {
             builder.append_null();
             continue;
         };
         bytes.clear();
-        let decoded = match (scan::string_of(value), format) {
-            (Some(_), _) if has_lone_surrogate(value) => Err(LONE_SURROGATE),
-            (Some(text), Some(format)) => parse_binary(text.as_bytes(), format, &mut bytes),
-            (Some(text), None) => {
+        let text = scan::content_of(value).map(|raw| scan::try_unescape(raw, &mut unescaped));
+        let decoded = match (text, format) {
+            (Some(Err(reason)), _) => Err(reason),
+            (Some(Ok(text)), Some(format)) => parse_binary(text.as_bytes(), format, &mut bytes),
+            (Some(Ok(text)), None) => {
                 parse_binary(text.as_bytes(), BinaryFormat::Hex, &mut bytes).map_err(|_| NOT_HEXADECIMAL)
             }
             (None, Some(format)) => {
@@ -157,7 +156,7 @@ fn rows_of(
     mut take: impl FnMut(Option<&str>) -> std::result::Result<(), &'static str>,
 ) -> NullBuffer {
     let mut valid = Vec::with_capacity(json.len());
-    let mut buffer = String::new();
+    let (mut buffer, mut unescaped) = (String::new(), String::new());
     for (row, value) in json.iter().enumerate() {
         let mut found = None;
         if let Some(value) = value {
@@ -166,13 +165,13 @@ fn rows_of(
                 Some(kind) if accepts(kind) => found = Some(value),
                 Some(Kind::String) => {
                     buffer.clear();
-                    let inner = scan::string_of(value).unwrap_or_default();
-                    if canonical_into(&inner, MAX_NESTING, &mut buffer).is_ok()
-                        && scan::kind(&buffer).is_some_and(&accepts)
+                    match scan::text_of(value, &mut unescaped)
+                        .map(|inner| canonical_into(inner, MAX_NESTING, &mut buffer))
                     {
-                        found = Some(buffer.as_str());
-                    } else {
-                        rejects.push(reject(row, value, reason));
+                        Ok(Ok(())) if scan::kind(&buffer).is_some_and(&accepts) => {
+                            found = Some(buffer.as_str())
+                        }
+                        other => rejects.push(reject(row, value, other.err().unwrap_or(reason))),
                     }
                 }
                 _ => rejects.push(reject(row, value, reason)),
@@ -219,6 +218,7 @@ fn append_json(builder: &mut StringBuilder, value: &str) {
 fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let mut keys = StringBuilder::new();
     let mut values = StringBuilder::new();
+    let (mut duplicates, mut unescaped) = (Duplicates::default(), String::new());
     let mut lengths = Vec::with_capacity(json.len());
     let nulls = rows_of(
         json,
@@ -228,11 +228,10 @@ fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
         |row| {
             let before = keys.len();
             let mut result = Ok(());
-            for (key, value) in row.into_iter().flat_map(scan::distinct_members) {
-                if has_lone_surrogate(key) {
-                    result = Err(LONE_SURROGATE);
-                }
-                keys.append_value(scan::unescape(key));
+            for (key, value) in duplicates.distinct(row.unwrap_or_default()) {
+                let text = scan::try_unescape(key, &mut unescaped);
+                result = result.and(text.map(drop));
+                keys.append_value(text.unwrap_or(key));
                 append_json(&mut values, value);
             }
             lengths.push(keys.len() - before);

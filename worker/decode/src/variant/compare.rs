@@ -35,15 +35,9 @@ pub fn compare(left: &str, right: &str) -> Ordering {
             }
         }
         Some(Kind::Object) => {
-            let sorted = |text| {
-                let mut members: Vec<_> =
-                    scan::members(text).map(|(key, value)| (scan::unescape(key), value)).collect();
-                members.sort_by(|a, b| a.0.cmp(&b.0));
-                members
-            };
-            let (a, b) = (sorted(left), sorted(right));
+            let (a, b) = (scan::sorted_members(left), scan::sorted_members(right));
             for ((ka, va), (kb, vb)) in a.iter().zip(&b) {
-                match ka.cmp(kb).then_with(|| compare(va, vb)) {
+                match scan::unescape(ka).cmp(&scan::unescape(kb)).then_with(|| compare(va, vb)) {
                     Ordering::Equal => {}
                     unequal => return unequal,
                 }
@@ -96,6 +90,7 @@ mod tests {
             }
         }
         assert_eq!(compare("1", "1.0"), Ordering::Equal);
+        assert_eq!(compare(r#"{"a":1,"a":3,"\u0061":2}"#, r#"{"a":2}"#), Ordering::Equal);
         assert_eq!(compare(r#"{"b":1,"a":2}"#, r#"{"a":2, "b":1}"#), Ordering::Equal);
         assert_eq!(compare(r#""\u0041""#, r#""A""#), Ordering::Equal);
     }

@@ -6,6 +6,7 @@
 
 mod canonical;
 mod compare;
+mod duplicates;
 pub(crate) mod literal;
 mod path;
 pub mod scan;
@@ -13,5 +14,7 @@ mod write;
 
 pub use canonical::{JsonError, MAX_NESTING, canonical_into, parse_json, push_escaped};
 pub use compare::compare;
+#[doc(hidden)]
+pub use duplicates::Duplicates;
 pub use path::{PathStep, get_path, path_of};
 pub use write::{JsonWriter, rows_to_json, to_json};

@@ -3,12 +3,11 @@
 //! All functions are bounds-checked and terminate on invalid JSON. Their result is then unspecified but harmless.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 
 use crate::json::unescape::replace_lone_surrogates;
 
-/// Up to this many keys are compared in pairs, which needs no allocation.
-const FEW_KEYS: usize = 64;
+const LONE_SURROGATE: &str = "unpaired surrogate in a \\u escape; to read it as U+FFFD, use json_replace_surrogates(v), or \
+    ENCODING_ERROR_MODE = REPLACE for a JSON file";
 
 /// The kind of a JSON value, determined from its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,35 +106,14 @@ pub fn members(text: &str) -> Members<'_> {
     Members(Cursor::open(text, b'{'))
 }
 
-/// The positions among [`members`], in ascending order, of those whose key occurs again later.
+/// The members of an object, ordered by their unescaped keys, with only the last of duplicate keys.
 #[doc(hidden)]
-pub fn replaced_members(text: &str) -> Vec<usize> {
-    let mut seen = [""; FEW_KEYS];
-    let are_distinct = members(text).enumerate().all(|(position, (key, _))| {
-        let Some(slot) = seen.get_mut(position) else { return false };
-        *slot = key;
-        !key.contains('\\') && !seen[..position].contains(&key)
-    });
-    if are_distinct {
-        return Vec::new();
-    }
-    let mut last = HashMap::new();
-    let mut replaced: Vec<usize> = members(text)
-        .enumerate()
-        .filter_map(|(position, (key, _))| last.insert(unescape(key), position))
-        .collect();
-    replaced.sort_unstable();
-    replaced
-}
-
-/// Like [`members`], with only the last of duplicate keys.
-#[doc(hidden)]
-pub fn distinct_members(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let replaced = replaced_members(text);
-    members(text)
-        .enumerate()
-        .filter(move |(position, _)| replaced.binary_search(position).is_err())
-        .map(|(_, member)| member)
+pub fn sorted_members(text: &str) -> Vec<(&str, &str)> {
+    let mut sorted = Vec::from_iter(members(text));
+    sorted.reverse();
+    sorted.sort_by_cached_key(|(key, _)| unescape(key));
+    sorted.dedup_by_key(|(key, _)| unescape(key));
+    sorted
 }
 
 struct Cursor<'a> {
@@ -214,41 +192,63 @@ pub fn string_of(value: &str) -> Option<Cow<'_, str>> {
     content_of(value).map(unescape)
 }
 
-/// Like [`string_of`], with [`unescape_lossy`].
+/// Returns the unquoted but still escaped content of a string value, or `None` for other values.
 #[doc(hidden)]
-pub fn lossy_string_of(value: &str) -> Option<Cow<'_, str>> {
-    content_of(value).map(unescape_lossy)
-}
-
-fn content_of(value: &str) -> Option<&str> {
+pub fn content_of(value: &str) -> Option<&str> {
     value.trim_matches([' ', '\t', '\n', '\r']).strip_prefix('"')?.strip_suffix('"')
 }
 
-/// Like [`unescape`], for a result: an unpaired surrogate becomes U+FFFD alone.
+/// Like [`unescape`], for text that becomes a result.
+///
+/// # Errors
+/// The content has an unpaired surrogate, which has no UTF-8 form.
 #[doc(hidden)]
-pub fn unescape_lossy(raw: &str) -> Cow<'_, str> {
-    match replace_lone_surrogates(raw.as_bytes()) {
-        Some(replaced) => Cow::Owned(unescape(&String::from_utf8_lossy(&replaced)).into_owned()),
-        None => unescape(raw),
+pub fn try_unescape<'a>(raw: &'a str, buffer: &'a mut String) -> Result<&'a str, &'static str> {
+    match resolve(raw, buffer) {
+        (_, false) if replace_lone_surrogates(raw.as_bytes()).is_some() => Err(LONE_SURROGATE),
+        (text, _) => Ok(text),
     }
+}
+
+/// Applies [`try_unescape`] to a string value, and returns other values unchanged.
+#[doc(hidden)]
+pub fn text_of<'a>(value: &'a str, buffer: &'a mut String) -> Result<&'a str, &'static str> {
+    content_of(value).map_or(Ok(value), |raw| try_unescape(raw, buffer))
+}
+
+/// Returns JSON text with `\ufffd` for each unpaired surrogate.
+#[doc(hidden)]
+pub fn replace_surrogates(json: &str) -> Cow<'_, str> {
+    let replaced = replace_lone_surrogates(json.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
+    replaced.map_or(Cow::Borrowed(json), Cow::Owned)
 }
 
 /// Resolves the escapes in the content of a JSON string. Of an invalid escape, only the backslash becomes U+FFFD, so that
 /// different ones do not compare equal.
 pub fn unescape(raw: &str) -> Cow<'_, str> {
+    let mut buffer = String::new();
+    resolve(raw, &mut buffer);
+    if buffer.is_empty() { Cow::Borrowed(raw) } else { Cow::Owned(buffer) }
+}
+
+/// Like [`unescape`], and also returns whether all escapes are valid. Uses `buffer` only if there are any.
+pub(super) fn resolve<'a>(raw: &'a str, buffer: &'a mut String) -> (&'a str, bool) {
     if memchr::memchr(b'\\', raw.as_bytes()).is_none() {
-        return Cow::Borrowed(raw);
+        return (raw, true);
     }
-    let mut out = String::with_capacity(raw.len());
-    let mut rest = raw;
+    buffer.clear();
+    buffer.reserve(raw.len());
+    let (mut rest, mut is_valid) = (raw, true);
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
-        out.push_str(&rest[..at]);
-        let (c, used) = escape_at(&rest[at..]).unwrap_or(('\u{fffd}', 1));
-        out.push(c);
+        buffer.push_str(&rest[..at]);
+        let escape = escape_at(&rest[at..]);
+        is_valid &= escape.is_some();
+        let (c, used) = escape.unwrap_or(('\u{fffd}', 1));
+        buffer.push(c);
         rest = rest.get(at + used..).unwrap_or("");
     }
-    out.push_str(rest);
-    Cow::Owned(out)
+    buffer.push_str(rest);
+    (buffer, is_valid)
 }
 
 /// Returns the character and length of the escape at the start of `text`, or `None` if it is invalid. A surrogate pair counts

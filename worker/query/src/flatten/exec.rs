@@ -20,7 +20,7 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::execution::wrapped_exec::Plan;
-use stevedore_compute::expand::{Expander, Expansion};
+use stevedore_compute::expand::{Expanded, Expander, Expansion};
 
 use super::FlattenNode;
 use crate::planning::batch_rows::DEFAULT_ROWS;
@@ -62,7 +62,10 @@ impl FlattenExec {
             Expander::new(&self.expansion, repeated, arguments, numbers, schema).map_err(to_datafusion)?;
         let batches =
             std::iter::from_fn(move || expander.next_number().map(|_| expander.next_batch(DEFAULT_ROWS)));
-        Ok(batches.map(|expanded| Ok(expanded.map_err(to_datafusion)?.batch)))
+        Ok(batches.map(|expanded| {
+            let Expanded { batch, errors, .. } = expanded.map_err(to_datafusion)?;
+            errors.into_iter().next().map_or(Ok(batch), |(_, error)| Err(to_datafusion(error)))
+        }))
     }
 }
 

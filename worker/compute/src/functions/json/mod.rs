@@ -11,7 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use arrow::datatypes::Float64Type;
 use path::Paths;
 use stevedore_decode::variant::scan::{self, Kind as Json};
-use stevedore_decode::variant::{self, MAX_NESTING, PathStep, canonical_into, path_of};
+use stevedore_decode::variant::{self, Duplicates, MAX_NESTING, PathStep, canonical_into, path_of};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -28,28 +28,31 @@ pub(super) fn definitions() -> Vec<Definition> {
     let json = |_: &Inputs<'_>| Ok(SqlType::Variant);
     let text = |_: &Inputs<'_>| Ok(SqlType::String);
     let mut all = vec![
-        Definition::new("get", &[Variant, Key], json, |call| get(call, push)),
-        Definition::new("get_string", &[Variant, Key], text, |call| get(call, push_text)),
+        Definition::new("get", &[Variant, Key], json, |call| get(call, push_json)),
+        Definition::new("get_string", &[Variant, Key], text, |call| get(call, text_pusher(call))),
         Definition::new("json_exists_key", &[Variant, Text], |_| Ok(SqlType::Boolean), exists_key),
         Definition::new(TEXT_TO_VARIANT, &[Text], json, text_to_variant),
         Definition::new(MINUEND, &[Variant], json, minuend).implicit(),
         Definition::new("get_ignore_case", &[Variant, Text], json, |call| {
             let (source, names) = (call.text(0)?, call.text(1)?);
+            let mut duplicates = Duplicates::default();
             call.texts(|row, out| {
                 let (value, name) = (source.at(row), names.at(row));
                 // An exact match takes precedence.
                 let exact = path_of(value, &[PathStep::Field(name.to_owned())]);
                 let wanted = name.to_lowercase();
                 let close = || {
-                    let mut members = scan::distinct_members(value);
+                    let mut members = duplicates.distinct(value);
                     members.find(|(key, _)| scan::unescape(key).to_lowercase() == wanted).map(|(_, v)| v)
                 };
                 Ok(push(exact.or_else(close), out))
             })
         }),
-        Definition::new("get_path", &[Variant, Text], json, |call| at_path(call, push))
+        Definition::new("get_path", &[Variant, Text], json, |call| at_path(call, push_json))
             .or(&["json_path_query_first"]),
-        Definition::new("json_extract_path_text", &[Variant, Text], text, |call| at_path(call, push_text)),
+        Definition::new("json_extract_path_text", &[Variant, Text], text, |call| {
+            at_path(call, text_pusher(call))
+        }),
         Definition::new(
             "json_path_exists",
             &[Variant, Text],
@@ -83,12 +86,13 @@ pub(super) fn definitions() -> Vec<Definition> {
             })
         }),
         Definition::new("json_strip_nulls", &[Variant], json, |call| {
-            let source = call.text(0)?;
+            let (source, mut duplicates) = (call.text(0)?, Duplicates::default());
             call.texts(|row, out| {
-                shape::strip_nulls(source.at(row), out);
+                shape::strip_nulls(source.at(row), &mut duplicates, out);
                 Ok(true)
             })
         }),
+        Definition::new("json_replace_surrogates", &[Any], json, replace_surrogates),
         Definition::new("to_array", &[Variant], json, |call| {
             let source = call.text(0)?;
             call.texts(|row, out| {
@@ -156,8 +160,10 @@ pub(super) fn definitions() -> Vec<Definition> {
         ),
         Definition::new("as_string", &[Any], text, |call| {
             only_variant(call, || {
-                let source = call.text(0)?;
-                call.texts(|row, out| Ok(push(scan::lossy_string_of(source.at(row)).as_deref(), out)))
+                let (source, mut push) = (call.text(0)?, text_pusher(call));
+                call.texts(|row, out| {
+                    push(Some(source.at(row)).filter(|v| scan::content_of(v).is_some()), out)
+                })
             })
         }),
     ];
@@ -222,14 +228,37 @@ fn push(value: Option<&str>, out: &mut String) -> bool {
     value.inspect(|value| out.push_str(value)).is_some()
 }
 
-/// Appends the value as text: strings without quotes, and nothing for `null`.
-fn push_text(value: Option<&str>, out: &mut String) -> bool {
-    let Some(value) = value.filter(|value| scan::kind(value) != Some(Json::Null)) else { return false };
-    match scan::lossy_string_of(value) {
-        Some(text) => out.push_str(&text),
-        None => out.push_str(value),
+fn push_json(value: Option<&str>, out: &mut String) -> Result<bool> {
+    Ok(push(value, out))
+}
+
+/// Appends values as text: strings without quotes, and nothing for `null`.
+fn text_pusher(call: &Call<'_>) -> impl FnMut(Option<&str>, &mut String) -> Result<bool> {
+    let mut buffer = String::new();
+    move |value, out| {
+        let Some(value) = value.filter(|value| scan::kind(value) != Some(Json::Null)) else {
+            return Ok(false);
+        };
+        out.push_str(scan::text_of(value, &mut buffer).map_err(|reason| call.wrong(value, reason))?);
+        Ok(true)
     }
-    true
+}
+
+/// A string is parsed after the replacement, because the parser rejects unpaired surrogates.
+fn replace_surrogates(call: &Call<'_>) -> Result<ArrayRef> {
+    let call =
+        &call.read_as(0, |from| if *from == SqlType::String { SqlType::String } else { SqlType::Variant })?;
+    let (source, is_variant) = (call.text(0)?, is_variant(call)?);
+    call.texts(|row, out| {
+        let json = scan::replace_surrogates(source.at(row));
+        match is_variant {
+            true => out.push_str(&json),
+            false => {
+                canonical_into(&json, MAX_NESTING, out).map_err(|error| call.wrong(source.at(row), error))?
+            }
+        }
+        Ok(true)
+    })
 }
 
 /// Whether an object has the key, or an array has it as a string element.
@@ -266,12 +295,12 @@ fn minuend(call: &Call<'_>) -> Result<ArrayRef> {
     Ok(values)
 }
 
-fn get(call: &Call<'_>, push: fn(Option<&str>, &mut String) -> bool) -> Result<ArrayRef> {
+fn get(call: &Call<'_>, mut push: impl FnMut(Option<&str>, &mut String) -> Result<bool>) -> Result<ArrayRef> {
     let source = call.text(0)?;
     if let Ok(indexes) = call.int(1) {
         return call.texts(|row, out| {
             let index = usize::try_from(indexes.at(row)).ok();
-            Ok(push(index.and_then(|index| scan::elements(source.at(row)).nth(index)), out))
+            push(index.and_then(|index| scan::elements(source.at(row)).nth(index)), out)
         });
     }
     let names = call.text(1)?;
@@ -281,13 +310,16 @@ fn get(call: &Call<'_>, push: fn(Option<&str>, &mut String) -> bool) -> Result<A
         if !matches!(&step[0], PathStep::Field(name) if name == wanted) {
             step = [PathStep::Field(wanted.to_owned())];
         }
-        Ok(push(path_of(source.at(row), &step), out))
+        push(path_of(source.at(row), &step), out)
     })
 }
 
-fn at_path(call: &Call<'_>, push: fn(Option<&str>, &mut String) -> bool) -> Result<ArrayRef> {
+fn at_path(
+    call: &Call<'_>,
+    mut push: impl FnMut(Option<&str>, &mut String) -> Result<bool>,
+) -> Result<ArrayRef> {
     let (source, mut paths) = (call.text(0)?, Paths::new(call, 1)?);
-    call.texts(|row, out| Ok(push(variant::path_of(source.at(row), paths.at(row)?), out)))
+    call.texts(|row, out| push(variant::path_of(source.at(row), paths.at(row)?), out))
 }
 
 /// The number of elements in an ARRAY or a VARIANT array.

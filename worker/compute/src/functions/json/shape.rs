@@ -1,6 +1,7 @@
 //! Rewrites JSON text: pretty-printing, stripping nulls and listing keys.
 
 use arrow::array::ArrayRef;
+use stevedore_decode::variant::Duplicates;
 use stevedore_decode::variant::scan::{self, Kind as Json};
 use stevedore_types::Result;
 
@@ -8,14 +9,14 @@ use crate::functions::call::Call;
 
 /// Returns the keys of an object as an array, or NULL for other values.
 pub(super) fn object_keys(call: &Call<'_>) -> Result<ArrayRef> {
-    let source = call.text(0)?;
+    let (source, mut duplicates) = (call.text(0)?, Duplicates::default());
     call.texts(|row, out| {
         let value = source.at(row);
         if scan::kind(value) != Some(Json::Object) {
             return Ok(false);
         }
         out.push('[');
-        for (n, (key, _)) in scan::distinct_members(value).enumerate() {
+        for (n, (key, _)) in duplicates.distinct(value).enumerate() {
             if n > 0 {
                 out.push(',');
             }
@@ -61,12 +62,12 @@ pub(super) fn pretty(value: &str, depth: usize, out: &mut String) {
 }
 
 /// Removes null object members at every depth. Array elements keep their positions.
-pub(super) fn strip_nulls(value: &str, out: &mut String) {
+pub(super) fn strip_nulls(value: &str, duplicates: &mut Duplicates, out: &mut String) {
     match scan::kind(value) {
         Some(Json::Object) => {
             out.push('{');
             let members =
-                scan::distinct_members(value).filter(|(_, member)| scan::kind(member) != Some(Json::Null));
+                duplicates.distinct(value).filter(|(_, member)| scan::kind(member) != Some(Json::Null));
             for (n, (key, member)) in members.enumerate() {
                 if n > 0 {
                     out.push(',');
@@ -74,7 +75,7 @@ pub(super) fn strip_nulls(value: &str, out: &mut String) {
                 out.push('"');
                 out.push_str(key);
                 out.push_str("\":");
-                strip_nulls(member, out);
+                strip_nulls(member, duplicates, out);
             }
             out.push('}');
         }
@@ -84,7 +85,7 @@ pub(super) fn strip_nulls(value: &str, out: &mut String) {
                 if n > 0 {
                     out.push(',');
                 }
-                strip_nulls(element, out);
+                strip_nulls(element, duplicates, out);
             }
             out.push(']');
         }

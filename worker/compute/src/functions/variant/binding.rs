@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
 use stevedore_types::sql_type::SqlType;
 
 use super::encoding::Conversion;
-use super::{VARIANT_GET, VARIANT_TEXT};
+use super::{VARIANT_COMPARED_TEXT, VARIANT_GET, VARIANT_TEXT};
 use crate::functions::is_variant;
 
 /// Binds the calls in a typed expression. Names and types do not change, but the functions can no longer be downcast.
@@ -41,7 +41,7 @@ fn may_read_metadata(function: &ScalarUDF) -> bool {
     let inner = function.inner().as_any();
     !(inner.is::<Bound>()
         || inner.is::<Conversion>()
-        || matches!(function.name(), VARIANT_GET | VARIANT_TEXT))
+        || matches!(function.name(), VARIANT_GET | VARIANT_TEXT | VARIANT_COMPARED_TEXT))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

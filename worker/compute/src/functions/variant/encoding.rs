@@ -3,13 +3,15 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, make_array};
+use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, UInt32Array, make_array};
+use arrow::compute::take;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
 use super::fields::{children, contains, is_variant, replaced};
@@ -17,6 +19,7 @@ use super::key::{END, push_key, push_normal};
 use super::variant_text;
 use crate::error::to_datafusion;
 use crate::functions::kernel::scalar_of;
+use crate::row_errors::report;
 use crate::storage_types::convert;
 
 /// The name of the function that applies [`Encoding::Key`].
@@ -84,7 +87,7 @@ impl Conversion {
             return Ok(array);
         }
         if let Some(strings) = array.as_string_opt() {
-            return Ok(Arc::new(self.strings(strings)));
+            return Ok(Arc::new(self.strings(strings).map_err(to_datafusion)?));
         }
         let data = array.to_data();
         let parts = data.child_data().iter().zip(children(pattern));
@@ -94,12 +97,15 @@ impl Conversion {
         Ok(make_array(data.into_builder().child_data(parts).build()?))
     }
 
-    fn strings(&self, strings: &StringArray) -> StringArray {
+    fn strings(&self, strings: &StringArray) -> Result<StringArray> {
         if self.decodes {
-            return strings.iter().map(|encoded| encoded?.rsplit(END).next()).collect();
+            return Ok(strings.iter().map(|encoded| encoded?.rsplit(END).next()).collect());
         }
         if self.encoding == Encoding::Text {
-            return variant_text(strings);
+            let are_rows = is_variant(&self.pattern);
+            return variant_text(strings, |row, error| {
+                if are_rows { report(row, strings.len(), || error) } else { Err(error) }
+            });
         }
         let mut encoded = StringBuilder::with_capacity(strings.len(), strings.len() * 16);
         let mut buffer = String::new();
@@ -107,7 +113,7 @@ impl Conversion {
             buffer.clear();
             encoded.append_option(json.map(|json| self.with_key(json, &mut buffer)));
         }
-        encoded.finish()
+        Ok(encoded.finish())
     }
 
     fn with_key<'a>(&self, json: &str, out: &'a mut String) -> &'a str {
@@ -164,8 +170,14 @@ impl ScalarUDFImpl for Conversion {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let converted =
-            |array| self.nested(convert(&array, args.return_type()).map_err(to_datafusion)?, &self.pattern);
+        let converted = |array| {
+            let array = convert(&array, args.return_type()).map_err(to_datafusion)?;
+            self.nested(Arc::clone(&array), &self.pattern).or_else(|_| {
+                // A slice of a list still holds the elements of other rows, and the error may be theirs.
+                let rows = UInt32Array::from_iter_values(0..array.len() as u32);
+                self.nested(take(&array, &rows, None)?, &self.pattern)
+            })
+        };
         match args.args.as_slice() {
             [ColumnarValue::Array(array)] => converted(Arc::clone(array)).map(ColumnarValue::Array),
             [ColumnarValue::Scalar(value)] => {

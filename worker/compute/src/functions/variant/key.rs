@@ -53,7 +53,7 @@ pub(super) fn push_key(json: &str, depth: usize, out: &mut String) {
         Some(Kind::Object) => {
             Tag::Object.push(out);
             for_sorted_members(json, |name, value| {
-                push_string(Tag::String, name, out);
+                push_string(Tag::String, &scan::unescape(name), out);
                 push_key(value, depth + 1, out);
             });
             out.push(END);
@@ -68,7 +68,7 @@ pub(super) fn push_normal(json: &str, depth: usize, out: &mut String) {
     match scan::kind(json).filter(|_| depth <= MAX_NESTING) {
         None | Some(Kind::Null | Kind::Bool) => out.push_str(json),
         Some(Kind::Number) => Number::parse(json).push_normal(out),
-        Some(Kind::String) => push_escaped(&scan::string_of(json).unwrap_or_default(), out),
+        Some(Kind::String) => push_normal_string(scan::content_of(json).unwrap_or_default(), out),
         Some(Kind::Array) => {
             out.push('[');
             for element in scan::elements(json) {
@@ -81,7 +81,7 @@ pub(super) fn push_normal(json: &str, depth: usize, out: &mut String) {
             out.push('{');
             for_sorted_members(json, |name, value| {
                 separate(out);
-                push_escaped(name, out);
+                push_normal_string(name, out);
                 out.push(':');
                 push_normal(value, depth + 1, out);
             });
@@ -90,14 +90,20 @@ pub(super) fn push_normal(json: &str, depth: usize, out: &mut String) {
     }
 }
 
-fn for_sorted_members(object: &str, mut visit: impl FnMut(&str, &str)) {
-    let members = || scan::members(object).map(|(name, value)| (scan::unescape(name), value));
-    if members().is_sorted() {
-        return members().for_each(|(name, value)| visit(&name, value));
+/// A string with an unpaired surrogate stays as it is written.
+fn push_normal_string(raw: &str, out: &mut String) {
+    match scan::try_unescape(raw, &mut String::new()) {
+        Ok(text) => push_escaped(text, out),
+        Err(_) => out.extend(["\"", raw, "\""]),
     }
-    let mut sorted = Vec::from_iter(members());
-    sorted.sort();
-    sorted.iter().for_each(|(name, value)| visit(name, value));
+}
+
+/// Visits [`scan::sorted_members`], without collecting members that are already in order.
+fn for_sorted_members(object: &str, mut visit: impl FnMut(&str, &str)) {
+    if scan::members(object).map(|(name, _)| scan::unescape(name)).is_sorted_by(|a, b| a < b) {
+        return scan::members(object).for_each(|(name, value)| visit(name, value));
+    }
+    scan::sorted_members(object).into_iter().for_each(|(name, value)| visit(name, value));
 }
 
 fn push_string(tag: Tag, mut text: &str, out: &mut String) {
@@ -177,7 +183,8 @@ mod tests {
     fn keys_and_normal_forms_agree_with_the_order_of_values() {
         let values = r#"null false true -1e50 -10 -9.5 -9 -0.051 -0.05 -0 0 0.00 1e-50 0.05 5E-2 0.5 1 1.0 1.01 9 10 1e1 100.5
             9007199254740993 9007199254740994 1.5e+50 "" "\u0000" "\u0001" "a" "\u0061" "a\u0000" "a!" "é" [] [[]] [1] [1.0]
-            [1,2] [10] [-1,2] [-1.5] ["a","b"] {} {"":1} {"a":1} {"a":1,"b":2} {"b":2.0,"a":1} {"b":0}"#;
+            [1,2] [10] [-1,2] [-1.5] ["a","b"] {} {"":1} {"a":1} {"a":1,"b":2} {"b":2.0,"a":1} {"b":0}
+            {"a":0,"a":1} {"b":5,"a":1,"b":2} "\ud83d" "\ud83e" {"\ud83d":1}"#;
         let written = |push: fn(&str, usize, &mut String), json| {
             let mut out = String::new();
             push(json, 0, &mut out);

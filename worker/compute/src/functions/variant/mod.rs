@@ -8,46 +8,56 @@ mod key;
 pub mod paths;
 
 use std::any::Any;
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, StringArray};
+use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_decode::variant::{self, PathStep};
+use stevedore_decode::variant::{self, PathStep, scan};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::nested;
 use crate::error::to_datafusion;
 use crate::normalize::natural_array;
+use crate::row_errors::report;
 
 /// The name of the function that returns an element.
 pub const VARIANT_GET: &str = "__variant_get";
 /// The name of the function that converts a VARIANT to a string.
 pub const VARIANT_TEXT: &str = "__variant_text";
+/// Like [`VARIANT_TEXT`], for a string that is only compared. It never fails.
+pub const VARIANT_COMPARED_TEXT: &str = "__variant_compared_text";
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    [Operation::Get, Operation::Text, Operation::Parse, Operation::TryParse].map(Operation::function).into()
+    [Operation::Get, Operation::Text, Operation::ComparedText, Operation::Parse, Operation::TryParse]
+        .map(Operation::function)
+        .into()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Operation {
     Get,
     Text,
+    ComparedText,
     Parse,
     TryParse,
 }
 
 impl Operation {
+    fn returns_text(self) -> bool {
+        matches!(self, Self::Text | Self::ComparedText)
+    }
+
     fn function(self) -> ScalarUDF {
         let (name, arguments) = match self {
             Self::Get => (VARIANT_GET, 2),
             Self::Text => (VARIANT_TEXT, 1),
+            Self::ComparedText => (VARIANT_COMPARED_TEXT, 1),
             Self::Parse => ("parse_json", 1),
             Self::TryParse => ("try_parse_json", 1),
         };
@@ -110,17 +120,23 @@ fn parse_path(text: &str) -> Result<Vec<Step>> {
 }
 
 /// Unquotes and unescapes JSON strings, converts JSON null to NULL, and leaves other values unchanged.
-pub(crate) fn variant_text(json: &StringArray) -> StringArray {
-    json.iter()
-        .map(|value| {
-            let value = value?.trim();
-            match variant::scan::lossy_string_of(value) {
-                Some(text) => Some(text),
-                None if value == "null" => None,
-                None => Some(Cow::Borrowed(value)),
+/// An unpaired surrogate is passed to `on_error`, and becomes U+FFFD if that succeeds.
+fn variant_text(json: &StringArray, on_error: impl Fn(usize, Error) -> Result<()>) -> Result<StringArray> {
+    let (mut texts, mut buffer) = (StringBuilder::with_capacity(json.len(), json.len() * 16), String::new());
+    for (row, value) in json.iter().enumerate() {
+        let Some(value) = value.map(str::trim).filter(|value| *value != "null") else {
+            texts.append_null();
+            continue;
+        };
+        match scan::text_of(value, &mut buffer) {
+            Ok(text) => texts.append_value(text),
+            Err(reason) => {
+                on_error(row, Error::invalid(format!("invalid value '{value:.100}' for VARCHAR: {reason}")))?;
+                texts.append_option(scan::string_of(&scan::replace_surrogates(value)));
             }
-        })
-        .collect()
+        }
+    }
+    Ok(texts.finish())
 }
 
 impl VariantFunction {
@@ -135,7 +151,8 @@ impl VariantFunction {
         let text = array.as_string::<i32>();
         Ok(match self.operation {
             Operation::Get => Arc::new(get_path(text, &parse_path(path.unwrap_or("[]"))?)),
-            Operation::Text => Arc::new(variant_text(text)),
+            Operation::Text => Arc::new(variant_text(text, |row, error| report(row, text.len(), || error))?),
+            Operation::ComparedText => Arc::new(variant_text(text, |_, _| Ok(()))?),
             Operation::Parse | Operation::TryParse if is_variant => Arc::clone(&array),
             Operation::TryParse => Arc::new(variant::parse_json(text).0),
             Operation::Parse => {
@@ -143,7 +160,7 @@ impl VariantFunction {
                 for (row, reason) in rejects {
                     let error =
                         || Error::invalid(format!("parse_json of '{:.100}': {reason}", text.value(row)));
-                    crate::row_errors::report(row, text.len(), error)?;
+                    report(row, text.len(), error)?;
                 }
                 Arc::new(values)
             }
@@ -167,7 +184,7 @@ impl ScalarUDFImpl for VariantFunction {
     /// Column names do not show the implicit cast to a string.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let args = args.iter().map(|arg| arg.schema_name().to_string()).collect::<Vec<_>>().join(",");
-        Ok(if self.operation == Operation::Text { args } else { format!("{}({args})", self.name) })
+        Ok(if self.operation.returns_text() { args } else { format!("{}({args})", self.name) })
     }
 
     fn signature(&self) -> &Signature {
@@ -195,7 +212,7 @@ impl ScalarUDFImpl for VariantFunction {
             let field = nested::field_at(value, &path).map_err(to_datafusion)?;
             return Ok(Arc::new(field.with_name(self.name)));
         }
-        let ty = if self.operation == Operation::Text { SqlType::String } else { SqlType::Variant };
+        let ty = if self.operation.returns_text() { SqlType::String } else { SqlType::Variant };
         Ok(Arc::new(ty.to_field(self.name, true)))
     }
 
@@ -234,8 +251,8 @@ mod tests {
         let json =
             StringArray::from(vec![Some("\"a\\nb\""), Some("1"), Some("null"), None, Some("{\"a\":1}")]);
         assert_eq!(
-            variant_text(&json),
-            StringArray::from(vec![Some("a\nb"), Some("1"), None, None, Some("{\"a\":1}")])
+            variant_text(&json, |_, error| Err(error)),
+            Ok(StringArray::from(vec![Some("a\nb"), Some("1"), None, None, Some("{\"a\":1}")]))
         );
     }
 

@@ -4,7 +4,7 @@ use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator, cast, lit};
-use stevedore_compute::functions::VARIANT_TEXT;
+use stevedore_compute::functions::{VARIANT_COMPARED_TEXT, VARIANT_TEXT};
 
 use super::Context;
 
@@ -47,7 +47,20 @@ const OF_TEXT: &[&str] = &[
     "translate",
 ];
 
+/// The function that converts the VARIANT operands of `expr` to strings.
+pub(super) fn text_conversion(expr: &Expr) -> &'static str {
+    let only_compares = match expr {
+        Expr::BinaryExpr(binary) => binary.op != Operator::StringConcat,
+        Expr::ScalarFunction(call) => {
+            matches!(call.name(), "starts_with" | "ends_with" | "contains" | "regexp_like")
+        }
+        other => matches!(other, Expr::Like(_) | Expr::SimilarTo(_)),
+    };
+    if only_compares { VARIANT_COMPARED_TEXT } else { VARIANT_TEXT }
+}
+
 pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
+    let conversion = text_conversion(&expr);
     let operands = match &mut expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_text_operator(*op) => {
             vec![left.as_mut(), right.as_mut()]
@@ -61,7 +74,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
         _ => Vec::new(),
     };
     for operand in operands.into_iter().filter(|operand| cx.is_variant(operand)) {
-        cx.wrap(VARIANT_TEXT, operand)?;
+        cx.wrap(conversion, operand)?;
     }
     match expr {
         Expr::SimilarTo(Like { negated, expr, pattern, escape_char, .. }) => {

@@ -6,7 +6,7 @@ use stevedore_compute::functions::cast::{Edit, PLAIN_NUMBER};
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
 use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
 use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN};
-use stevedore_compute::functions::{MAP, NUMBER, VARIANT_GET, VARIANT_TEXT};
+use stevedore_compute::functions::{MAP, NUMBER, VARIANT_COMPARED_TEXT, VARIANT_GET, VARIANT_TEXT};
 
 use crate::planning::opaque::OPAQUE;
 
@@ -52,6 +52,7 @@ pub(super) fn of_first_argument(name: &str) -> Option<Edit> {
         | "__variant_minuend"
         | "object_delete"
         | "object_pick"
+        | "json_replace_surrogates"
         | "get"
         | "get_path"
         | "get_ignore_case"
@@ -79,8 +80,18 @@ pub(super) fn of_first_argument(name: &str) -> Option<Edit> {
         | "__canonical_float"
         | "__of_single_row"
         | "__single_value" => Edit::Select,
-        VARIANT_TEXT | "__variant_texts" | "as_string" | "get_string" | "btrim" | "trim" | "ltrim"
-        | "rtrim" | "upper" | "lower" | "initcap" => Edit::Trim,
+        VARIANT_TEXT
+        | VARIANT_COMPARED_TEXT
+        | "__variant_texts"
+        | "as_string"
+        | "get_string"
+        | "btrim"
+        | "trim"
+        | "ltrim"
+        | "rtrim"
+        | "upper"
+        | "lower"
+        | "initcap" => Edit::Trim,
         "substr" | "substring" | "mid" | "left" | "right" | "lpad" | "rpad" | "split" | "split_part"
         | "substr_index" | "string_to_array" | "regexp_substr" | "regexp_extract" | "regexp_extract_all"
         | "regexp_match" => Edit::Cut,

@@ -18,7 +18,7 @@ use stevedore_compute::functions::{CAST, DIV, TRY_CAST, VARIANT_GET};
 use stevedore_types::sql_type::SqlType;
 
 use super::{cast, choices, encode_all, fit_to_target, to_variant, with_variants};
-use crate::planning::coercion::{Context, sites};
+use crate::planning::coercion::{Context, sites, strings};
 use crate::planning::float_order::COMPARING_FUNCTIONS;
 
 const PROBE: &str = "__variant_probe";
@@ -179,7 +179,10 @@ fn cast_arguments(cx: &Context<'_>, mut call: Expr) -> DfResult<Expr> {
         let mut candidate = call.clone();
         convert_arguments(&mut candidate, |args| {
             let variants = args.iter_mut().filter(|arg| cx.is_variant(arg));
-            variants.enumerate().try_for_each(|(index, arg)| cast(cx, arg, type_at(index)))
+            variants.enumerate().try_for_each(|(index, arg)| match type_at(index) {
+                SqlType::String => cx.wrap(strings::text_conversion(&call), arg),
+                ty => cast(cx, arg, ty),
+            })
         })?;
         if probed(cx, candidate.clone()).is_some() {
             return pass_arguments(cx, candidate);

@@ -5,10 +5,11 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Between, Expr, ExprSchemable};
+use stevedore_compute::functions::VARIANT_COMPARED_TEXT;
 use stevedore_compute::functions::variant::encoding::Encoding;
 use stevedore_types::sql_type::SqlType;
 
-use super::{cast, encode, to_variant, with_variants};
+use super::{encode, to_variant, with_variants};
 use crate::planning::coercion::{Context, typed};
 
 pub(super) fn unify(cx: &Context<'_>, operands: &mut [&mut Expr]) -> DfResult<()> {
@@ -30,7 +31,7 @@ pub(super) fn unify(cx: &Context<'_>, operands: &mut [&mut Expr]) -> DfResult<()
         match &other {
             _ if has_nested_variants => by_value(cx, operand)?,
             None => by_value(cx, operand)?,
-            Some(SqlType::String) => cast(cx, operand, &SqlType::String)?,
+            Some(SqlType::String) if cx.is_variant(operand) => cx.wrap(VARIANT_COMPARED_TEXT, operand)?,
             Some(ty) if cx.is_variant(operand) => cx.try_cast(operand, ty)?,
             Some(_) => {}
         }
