@@ -172,6 +172,31 @@ def test_unpaired_surrogates_in_a_stored_variant(loads):
     assert loads.sql(r"""SELECT as_string(json_replace_surrogates(' "\\ud83d"'))""") == [("\ufffd",)]
 
 
+def test_a_variant_with_unpaired_surrogates_survives_parquet_and_text(loads):
+    write_surrogates(loads)
+    loads.create("id INT, p VARIANT")
+    loads.copied("TYPE = NDJSON", "PURGE = TRUE")
+    loads.sql(f"COPY INTO {loads.location} FROM t FILE_FORMAT = (TYPE = PARQUET)")
+    loads.copied("TYPE = PARQUET")
+    loads.sql("INSERT INTO t SELECT id, try_parse_json(p::STRING) FROM t")
+    assert [json.loads(p)["s"] for n, p in loads.rows() if n == 1] == ["a\ud83db"] * 4
+
+
+def test_a_tuple_reports_an_unloaded_key_with_an_unpaired_surrogate(loads):
+    loads.write({"a.ndjson": json.dumps({"o": {"x": 1, "k\ud83d": 2}})})
+    loads.create("o TUPLE(x INT)")
+    assert r"o.k\ud83d" in loads.copy_error("TYPE = NDJSON", "ON_WARNING = ABORT")
+
+
+@pytest.mark.parametrize("record", [{"o": {"x": 1, "k\ud83d": 2, "y": 3}}, {"o": {"x": 1}, "k\ud83d": 2, "y": 3}])
+def test_schema_evolution_sees_the_fields_beside_an_unpaired_surrogate(loads, record):
+    loads.write({"a.ndjson": json.dumps(record)})
+    loads.sql("CREATE TABLE t (o TUPLE(x INT)) ENABLE_SCHEMA_EVOLUTION = TRUE")
+    assert "ENCODING_ERROR_MODE = REPLACE" in loads.copy_error("TYPE = NDJSON")
+    [row] = loads.copied("TYPE = NDJSON ENCODING_ERROR_MODE = REPLACE")
+    assert dict(zip(loads.types(), row, strict=True)) == json.loads(json.dumps(record).replace("d83d", "fffd"))
+
+
 @pytest.mark.parametrize(("last", "others"), [("b", 0), ("\\u0062", 0), ("b", 70)])
 def test_the_last_duplicate_key_wins_in_nested_objects(loads, last, others):
     start = "".join(f'"k{n}": 0, ' for n in range(others))

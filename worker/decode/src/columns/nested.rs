@@ -296,10 +296,12 @@ impl StructColumn {
         }
         let mut exact = vec![false; found.len()];
         let (mut name, mut drops_value) = (Vec::new(), false);
+        let mut reason = "it has a field that is not in the type that schema evolution inferred";
         for_each_entry(raw, |key, value| {
             name.clear();
-            if unescape(key, &mut name).is_err() {
-                return;
+            if let Err(invalid) = unescape(key, &mut name) {
+                key.clone_into(&mut name);
+                reason = invalid;
             }
             let mut is_taken = false;
             for (i, field) in self.fields.iter().enumerate() {
@@ -317,7 +319,7 @@ impl StructColumn {
         })
         .map_err(broken)?;
         if drops_value && self.rules.text.inferred && !self.rules.rescues {
-            return Err("it has a field that is not in the type that schema evolution inferred");
+            return Err(reason);
         }
         Ok(found)
     }

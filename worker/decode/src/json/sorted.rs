@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::floats::{FLOATS_ONLY, is_float_word};
 use super::scan::{skip_space, skip_string, skip_value_of};
-use super::unescape::unescape;
+use super::unescape::{LONE_SURROGATE_IN_FILE, unescape};
 use crate::parse::Reason;
 
 const BROKEN: Reason = "invalid JSON";
@@ -133,7 +133,8 @@ impl Sorter {
             let (name, colon) = (self.unescaped.len(), skip_space(raw, key_end));
             raw.get(colon).filter(|byte| **byte == b':').ok_or(BROKEN)?;
             if has_escapes {
-                unescape(&raw[at + 1..key_end - 1], &mut self.unescaped)?;
+                unescape(&raw[at + 1..key_end - 1], &mut self.unescaped)
+                    .map_err(|_| LONE_SURROGATE_IN_FILE)?;
             }
             let value = skip_space(raw, colon + 1);
             let end = end_of(raw, value)?;

@@ -2,8 +2,10 @@
 
 use crate::parse::Reason;
 
-const LONE: Reason = "unpaired surrogate in a \\u escape";
-pub(crate) const LONE_SURROGATE: Reason =
+pub(crate) const LONE_SURROGATE: Reason = "unpaired surrogate in a \\u escape; to read it as U+FFFD, use json_replace_surrogates(v), or \
+    ENCODING_ERROR_MODE = REPLACE for a JSON file";
+/// For text that is known to come from a JSON file.
+pub(crate) const LONE_SURROGATE_IN_FILE: Reason =
     "unpaired surrogate in a \\u escape; use ENCODING_ERROR_MODE = REPLACE to load it as U+FFFD";
 
 /// Appends the unescaped content of a string. `content` has no quotes and was validated by the scanner.
@@ -45,7 +47,7 @@ pub(crate) fn replace_lone_surrogates(text: &[u8]) -> Option<Vec<u8>> {
         }
         let escape = code_point(&text[at..]);
         next = at + escape.map_or(2, |(_, length)| length);
-        if escape == Err(LONE) {
+        if escape == Err(LONE_SURROGATE) {
             replaced.get_or_insert_with(|| text.to_vec())[at + 2..at + 6].copy_from_slice(b"fffd");
         }
     }
@@ -65,13 +67,15 @@ fn unit(text: &[u8]) -> Option<u32> {
 fn code_point(text: &[u8]) -> Result<(char, usize), Reason> {
     let first = unit(text).ok_or("invalid \\u escape")?;
     if !(0xd800..0xe000).contains(&first) {
-        return char::from_u32(first).map(|c| (c, 6)).ok_or(LONE);
+        return char::from_u32(first).map(|c| (c, 6)).ok_or(LONE_SURROGATE);
     }
-    let second = text.get(6..).and_then(unit).ok_or(LONE)?;
+    let second = text.get(6..).and_then(unit).ok_or(LONE_SURROGATE)?;
     if first >= 0xdc00 || !(0xdc00..0xe000).contains(&second) {
-        return Err(LONE);
+        return Err(LONE_SURROGATE);
     }
-    char::from_u32(0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00)).map(|c| (c, 12)).ok_or(LONE)
+    char::from_u32(0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00))
+        .map(|c| (c, 12))
+        .ok_or(LONE_SURROGATE)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::json::extended::{write_binary, write_day, write_scalar};
 use crate::json::floats::is_float_word;
 use crate::json::scan::validate;
 use crate::json::sorted::{write_record, write_sorted};
-use crate::json::unescape::{LONE_SURROGATE, unescape};
+use crate::json::unescape::{LONE_SURROGATE_IN_FILE, unescape};
 use crate::parse::Reason;
 use crate::xml::coerce;
 
@@ -185,7 +185,7 @@ impl JsonCells<'_> {
         scratch.clear();
         match unescape(content, scratch) {
             Ok(()) => Cell::Text(scratch),
-            Err(_) => Cell::Bad(content, LONE_SURROGATE),
+            Err(_) => Cell::Bad(content, LONE_SURROGATE_IN_FILE),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::blocks::TextBlock;
 use crate::json::floats::is_float_word;
 use crate::json::paths::Location;
 use crate::json::scan::{JsonError, skip_space, skip_string, skip_value_of};
-use crate::json::unescape::unescape;
+use crate::json::unescape::{LONE_SURROGATE_IN_FILE, unescape};
 use crate::names::UNNAMED_FIELD;
 use crate::parse::Reason;
 use crate::spec::DecodeSpec;
@@ -594,7 +594,8 @@ impl<'a> Records<'a> {
         }
         self.scratch.clear();
         if escapes {
-            unescape(content, &mut self.scratch).map_err(|reason| JsonError { at, reason })?;
+            unescape(content, &mut self.scratch)
+                .map_err(|_| JsonError { at, reason: LONE_SURROGATE_IN_FILE })?;
         } else {
             self.scratch.extend_from_slice(content);
         }

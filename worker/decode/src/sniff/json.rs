@@ -12,6 +12,7 @@ use crate::blocks::TextBlock;
 use crate::blocks::elements::ElementSplitter;
 use crate::json::scan::{skip_space, skip_value_of};
 use crate::limits::TextLimits;
+use crate::variant::scan::replace_surrogates;
 
 /// The number of objects whose keys are collected.
 const MAX_OBJECTS: usize = 100;
@@ -107,7 +108,8 @@ pub(super) fn kind(text: &str) -> Option<FormatKind> {
 
 /// The keys of the first objects, sorted.
 pub(super) fn keys(text: &str) -> Vec<String> {
-    let (mut rest, mut keys) = (text, BTreeSet::new());
+    let text = replace_surrogates(text);
+    let (mut rest, mut keys) = (&*text, BTreeSet::new());
     for _ in 0..MAX_OBJECTS {
         rest = after_nulls(
             rest.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '[' | ',')),
@@ -126,7 +128,8 @@ fn starts_with_document(text: &str) -> bool {
     if !text.starts_with(['{', '[']) {
         return false;
     }
-    let mut values = Deserializer::from_str(text).into_iter::<Value>();
+    let text = replace_surrogates(text);
+    let mut values = Deserializer::from_str(&text).into_iter::<Value>();
     match values.next() {
         Some(Ok(_)) => {
             let rest = text[values.byte_offset()..].lines().next();

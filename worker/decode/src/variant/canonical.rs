@@ -64,6 +64,11 @@ pub fn parse_json(array: &StringArray) -> (StringArray, Vec<(usize, JsonError)>)
 /// Appends `text` as a JSON string, quotes included.
 pub fn push_escaped(text: &str, out: &mut String) {
     out.push('"');
+    push_content(text, out);
+    out.push('"');
+}
+
+fn push_content(text: &str, out: &mut String) {
     let bytes = text.as_bytes();
     let mut done = 0;
     for (i, &b) in bytes.iter().enumerate() {
@@ -89,7 +94,6 @@ pub fn push_escaped(text: &str, out: &mut String) {
         }
     }
     out.push_str(&text[done..]);
-    out.push('"');
 }
 
 /// The output ranges of a member's key and of its whole `"key":value`.
@@ -234,11 +238,11 @@ impl Parser<'_> {
     }
 
     /// Resolves a string's escapes and rewrites it with the shortest ones, so that equal strings have equal text.
+    /// An unpaired surrogate stays an escape, as in a VARIANT from a JSON file.
     fn escaped_string(&mut self, out: &mut String) -> Result<(), JsonError> {
         let start = self.i;
-        let mut resolved = String::new();
-        let mut done = start + 1;
-        self.i = done;
+        let mut done = start;
+        self.i += 1;
         loop {
             match self.peek() {
                 None => {
@@ -246,18 +250,22 @@ impl Parser<'_> {
                     return self.error("unclosed string");
                 }
                 Some(b'"') => {
-                    resolved.push_str(&self.text[done..self.i]);
                     self.i += 1;
-                    push_escaped(&resolved, out);
+                    out.push_str(&self.text[done..self.i]);
                     return Ok(());
                 }
                 Some(b'\\') => {
-                    resolved.push_str(&self.text[done..self.i]);
-                    let Some((c, used)) = scan::escape_at(&self.text[self.i..]) else {
+                    out.push_str(&self.text[done..self.i]);
+                    let rest = &self.text[self.i..];
+                    if let Some((c, used)) = scan::escape_at(rest) {
+                        push_content(c.encode_utf8(&mut [0; 4]), out);
+                        self.i += used;
+                    } else if let Some(surrogate) = scan::surrogate_at(rest) {
+                        out.push_str(&surrogate.to_ascii_lowercase());
+                        self.i += surrogate.len();
+                    } else {
                         return self.error("invalid escape");
-                    };
-                    resolved.push(c);
-                    self.i += used;
+                    }
                     done = self.i;
                 }
                 Some(b) if b < 0x20 => {
@@ -393,6 +401,7 @@ mod tests {
                 r#"{"a":null,"b":{"c":[{"e":2,"f":1}],"d":1}}"#,
             ),
             (r#""\u0041\/\u00e9\u001f""#, r#""A/é\u001f""#),
+            (r#""\uDE00\ud83d\ude00\u0022\uD83D""#, r#""\ude00😀\"\ud83d""#),
             ("[ ]", "[]"),
             ("{\n}", "{}"),
             ("[true,false,null]", "[true,false,null]"),
@@ -419,7 +428,7 @@ mod tests {
             ("{\"a\" 1}", "expected ':'"),
             ("\"abc", "unclosed string at byte 1"),
             ("\"a\\x\"", "invalid escape"),
-            ("\"\\ud800\"", "invalid escape"),
+            ("\"\\ud80\"", "invalid escape"),
             ("\"a\nb\"", "control character"),
             ("1 2", "unexpected text after the value at byte 3"),
             ("[[[[[1]]]]]", "nested too deeply"),

@@ -4,10 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::json::unescape::replace_lone_surrogates;
-
-const LONE_SURROGATE: &str = "unpaired surrogate in a \\u escape; to read it as U+FFFD, use json_replace_surrogates(v), or \
-    ENCODING_ERROR_MODE = REPLACE for a JSON file";
+use crate::json::unescape::{LONE_SURROGATE, replace_lone_surrogates};
 
 /// The kind of a JSON value, determined from its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -205,7 +202,7 @@ pub fn content_of(value: &str) -> Option<&str> {
 #[doc(hidden)]
 pub fn try_unescape<'a>(raw: &'a str, buffer: &'a mut String) -> Result<&'a str, &'static str> {
     match resolve(raw, buffer) {
-        (_, false) if replace_lone_surrogates(raw.as_bytes()).is_some() => Err(LONE_SURROGATE),
+        (_, true) => Err(LONE_SURROGATE),
         (text, _) => Ok(text),
     }
 }
@@ -231,24 +228,36 @@ pub fn unescape(raw: &str) -> Cow<'_, str> {
     if buffer.is_empty() { Cow::Borrowed(raw) } else { Cow::Owned(buffer) }
 }
 
-/// Like [`unescape`], and also returns whether all escapes are valid. Uses `buffer` only if there are any.
+/// Like [`unescape`], and also returns whether there is an unpaired surrogate. Uses `buffer` only for escapes.
 pub(super) fn resolve<'a>(raw: &'a str, buffer: &'a mut String) -> (&'a str, bool) {
     if memchr::memchr(b'\\', raw.as_bytes()).is_none() {
-        return (raw, true);
+        return (raw, false);
     }
     buffer.clear();
     buffer.reserve(raw.len());
-    let (mut rest, mut is_valid) = (raw, true);
+    let (mut rest, mut has_surrogate) = (raw, false);
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
         buffer.push_str(&rest[..at]);
         let escape = escape_at(&rest[at..]);
-        is_valid &= escape.is_some();
-        let (c, used) = escape.unwrap_or(('\u{fffd}', 1));
+        let (c, mut used) = escape.unwrap_or(('\u{fffd}', 1));
         buffer.push(c);
+        if escape.is_none()
+            && let Some(surrogate) = surrogate_at(&rest[at..])
+        {
+            buffer.push_str(&surrogate[1..].to_ascii_lowercase());
+            (has_surrogate, used) = (true, surrogate.len());
+        }
         rest = rest.get(at + used..).unwrap_or("");
     }
     buffer.push_str(rest);
-    (buffer, is_valid)
+    (buffer, has_surrogate)
+}
+
+/// The escape at the start of `text`, if it is that of a surrogate.
+pub(super) fn surrogate_at(text: &str) -> Option<&str> {
+    let escape = text.get(..6)?;
+    let unit = u16::from_str_radix(escape.strip_prefix("\\u")?, 16).ok()?;
+    (0xd800..0xe000).contains(&unit).then_some(escape)
 }
 
 /// Returns the character and length of the escape at the start of `text`, or `None` if it is invalid. A surrogate pair counts

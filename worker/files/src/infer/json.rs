@@ -16,7 +16,7 @@ use stevedore_decode::json::floats::with_numbers_for_floats;
 use stevedore_decode::names::name_unnamed_field;
 use stevedore_decode::parse::inference::{Numbers, time_type};
 use stevedore_decode::parse::notation::Notation;
-use stevedore_decode::variant::scan::string_of;
+use stevedore_decode::variant::scan::{string_of, text_of};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result as AnyResult};
@@ -242,7 +242,7 @@ fn extended_type(object: &str) -> Option<ColumnType> {
     })
 }
 
-/// The members of an object, with unparsed values.
+/// The members of an object, with unparsed values. Keys with an unpaired surrogate cannot name a field, and are left out.
 pub(super) struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'a> Members<'a> {
@@ -261,36 +261,16 @@ impl<'de> Deserialize<'de> for Members<'de> {
                 f.write_str("an object")
             }
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Members<'de>, A::Error> {
-                let mut members = Vec::new();
-                while let Some((Name(name), value)) = map.next_entry()? {
-                    members.push((name, value));
+                let (mut members, mut buffer) = (Vec::new(), String::new());
+                while let Some((key, value)) = map.next_entry::<&RawValue, _>()? {
+                    if text_of(key.get(), &mut buffer).is_ok() {
+                        members.extend(string_of(key.get()).map(|name| (name, value)));
+                    }
                 }
                 Ok(Members(members))
             }
         }
         deserializer.deserialize_map(Object)
-    }
-}
-
-/// A key, borrowed if it has no escapes.
-struct Name<'a>(Cow<'a, str>);
-
-impl<'de> Deserialize<'de> for Name<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
-        impl<'de> Visitor<'de> for Text {
-            type Value = Name<'de>;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a name")
-            }
-            fn visit_borrowed_str<E>(self, name: &'de str) -> Result<Name<'de>, E> {
-                Ok(Name(Cow::Borrowed(name)))
-            }
-            fn visit_str<E>(self, name: &str) -> Result<Name<'de>, E> {
-                Ok(Name(Cow::Owned(name.to_owned())))
-            }
-        }
-        deserializer.deserialize_str(Text)
     }
 }
 

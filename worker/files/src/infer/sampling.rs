@@ -6,9 +6,10 @@ use arrow::array::{Array, AsArray};
 use futures::TryStreamExt;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, Member};
+use stevedore_decode::variant::scan::replace_surrogates;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::text::{self, FieldTypes, Matching};
@@ -77,6 +78,8 @@ impl<'a> Sampler<'a> {
             let texts = record.as_string::<i32>();
             if format.kind.is_json() {
                 let record = texts.iter().flatten().next().unwrap_or_default();
+                let replaces = format.encoding_error_mode == EncodingErrorMode::Replace;
+                let record = &*if replaces { replace_surrogates(record) } else { record.into() };
                 if let Some(wider) = &mut self.wider {
                     wider.add_record(record, &self.objects);
                 }

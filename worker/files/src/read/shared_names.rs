@@ -13,6 +13,7 @@ use arrow::array::{Array, AsArray};
 use futures::TryStreamExt;
 use serde::de::IgnoredAny;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch};
+use stevedore_decode::variant::scan::replace_surrogates;
 use stevedore_proto::v1::FileTask;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
@@ -108,7 +109,8 @@ impl NameScan {
         for record in batch.batch.column(0).as_list::<i32>().iter().flatten() {
             let text = record.as_string::<i32>().iter().flatten().next().unwrap_or_default();
             // A value that is not an object has no fields.
-            let fields: BTreeMap<String, IgnoredAny> = serde_json::from_str(text).unwrap_or_default();
+            let fields: BTreeMap<String, IgnoredAny> =
+                serde_json::from_str(&replace_surrogates(text)).unwrap_or_default();
             for name in fields.into_keys() {
                 if is_wanted(&name) {
                     return true;

@@ -92,7 +92,10 @@ pub(super) fn definitions() -> Vec<Definition> {
                 Ok(true)
             })
         }),
-        Definition::new("json_replace_surrogates", &[Any], json, replace_surrogates),
+        Definition::new("json_replace_surrogates", &[Variant], json, |call| {
+            let source = call.text(0)?;
+            call.texts(|row, out| push_json(Some(&scan::replace_surrogates(source.at(row))), out))
+        }),
         Definition::new("to_array", &[Variant], json, |call| {
             let source = call.text(0)?;
             call.texts(|row, out| {
@@ -242,23 +245,6 @@ fn text_pusher(call: &Call<'_>) -> impl FnMut(Option<&str>, &mut String) -> Resu
         out.push_str(scan::text_of(value, &mut buffer).map_err(|reason| call.wrong(value, reason))?);
         Ok(true)
     }
-}
-
-/// A string is parsed after the replacement, because the parser rejects unpaired surrogates.
-fn replace_surrogates(call: &Call<'_>) -> Result<ArrayRef> {
-    let call =
-        &call.read_as(0, |from| if *from == SqlType::String { SqlType::String } else { SqlType::Variant })?;
-    let (source, is_variant) = (call.text(0)?, is_variant(call)?);
-    call.texts(|row, out| {
-        let json = scan::replace_surrogates(source.at(row));
-        match is_variant {
-            true => out.push_str(&json),
-            false => {
-                canonical_into(&json, MAX_NESTING, out).map_err(|error| call.wrong(source.at(row), error))?
-            }
-        }
-        Ok(true)
-    })
 }
 
 /// Whether an object has the key, or an array has it as a string element.

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use stevedore_decode::variant::scan::{self, Kind};
-use stevedore_decode::variant::{MAX_NESTING, push_escaped};
+use stevedore_decode::variant::{MAX_NESTING, canonical_into, push_escaped};
 
 /// Ends a string, number, array or object, and sorts before any continuation.
 pub(super) const END: char = '\0';
@@ -90,10 +90,11 @@ pub(super) fn push_normal(json: &str, depth: usize, out: &mut String) {
     }
 }
 
-/// A string with an unpaired surrogate stays as it is written.
+/// An unpaired surrogate must stay an escape.
 fn push_normal_string(raw: &str, out: &mut String) {
     match scan::try_unescape(raw, &mut String::new()) {
         Ok(text) => push_escaped(text, out),
+        Err(_) if canonical_into(&format!("\"{raw}\""), 0, out).is_ok() => {}
         Err(_) => out.extend(["\"", raw, "\""]),
     }
 }
@@ -184,7 +185,7 @@ mod tests {
         let values = r#"null false true -1e50 -10 -9.5 -9 -0.051 -0.05 -0 0 0.00 1e-50 0.05 5E-2 0.5 1 1.0 1.01 9 10 1e1 100.5
             9007199254740993 9007199254740994 1.5e+50 "" "\u0000" "\u0001" "a" "\u0061" "a\u0000" "a!" "é" [] [[]] [1] [1.0]
             [1,2] [10] [-1,2] [-1.5] ["a","b"] {} {"":1} {"a":1} {"a":1,"b":2} {"b":2.0,"a":1} {"b":0}
-            {"a":0,"a":1} {"b":5,"a":1,"b":2} "\ud83d" "\ud83e" {"\ud83d":1}"#;
+            {"a":0,"a":1} {"b":5,"a":1,"b":2} "\ud83d" "\uD83D" "\ud83e" {"\ud83d":1}"#;
         let written = |push: fn(&str, usize, &mut String), json| {
             let mut out = String::new();
             push(json, 0, &mut out);
