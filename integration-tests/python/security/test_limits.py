@@ -9,6 +9,7 @@ import pytest
 
 from stevedore_server import Server, binary, error_of
 from support.databend_clients import Http, wait_until
+from support.tiers import FULL
 
 BUDGET_MIB = 256
 
@@ -126,7 +127,8 @@ def test_flight_sql_refuses_a_long_statement(server, client):
 
 def test_a_load_computes_a_deep_expression(client):
     client.data("COPY INTO @~/deep/ FROM (SELECT 1) FILE_FORMAT = (TYPE = CSV)")
-    total, product = joined(" + ", 200, lambda _: "$1::INT"), joined(" / ", 120, lambda _: "$1::INT")
+    total = joined(" + ", 200, lambda _: "$1::INT")
+    product = joined(" / ", 120 if FULL else 60, lambda _: "$1::INT")
     client.data(f"CREATE TABLE deep (a BIGINT, b DOUBLE, c DOUBLE DEFAULT {joined(' + ', 200, lambda _: '0.5')})")
     client.data(f"COPY INTO deep (a, b) FROM (SELECT {total}, {product} FROM @~/deep/) FILE_FORMAT = (TYPE = CSV)")
     assert client.data("SELECT a, b::INT, c::INT FROM deep") == [["200", "1", "100"]]
