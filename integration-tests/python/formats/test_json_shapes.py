@@ -212,3 +212,9 @@ def test_the_last_duplicate_key_wins_in_nested_objects(loads, last, others):
     assert (sorted(entries), len(json.loads(keys)), stripped) == (sorted(expected), len(expected), "{}")
     distinct = f"parse_json('{json.dumps(dict(expected))}')"
     assert loads.sql(f"SELECT p:o = {distinct} FROM {stage}") == [(True,)]
+
+
+def test_a_key_is_not_confused_with_its_unescaped_form(loads):
+    loads.write({"a.ndjson": '{"\\\\u0061":1,"id":1}\n{"\\u0061":2,"id":2}\n'})
+    loads.create("id INT, a INT")
+    assert loads.copied("TYPE = NDJSON MISSING_FIELD_AS = NULL") == [(1, None), (2, 2)]

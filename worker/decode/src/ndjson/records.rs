@@ -125,6 +125,8 @@ pub(crate) struct Span {
 #[derive(Debug)]
 struct Known {
     text: Vec<u8>,
+    /// Unquoted and unescaped.
+    name: Vec<u8>,
     target: FieldTarget,
     /// Whether its value matched no column in some record.
     is_unmatched: bool,
@@ -132,7 +134,7 @@ struct Known {
 
 impl Known {
     fn name(&self) -> Cow<'_, str> {
-        String::from_utf8_lossy(self.text.get(1..self.text.len().saturating_sub(2)).unwrap_or_default())
+        String::from_utf8_lossy(&self.name)
     }
 }
 
@@ -605,13 +607,10 @@ impl<'a> Records<'a> {
         if self.order.len() == REMEMBERED {
             return Ok((colon + 1, None));
         }
-        // A name with escapes is cached in unescaped form. The text comparison will miss it, but the lookup will find it.
-        let mut text = vec![b'"'];
-        text.extend_from_slice(&self.scratch);
-        text.extend_from_slice(b"\":");
+        let (text, name) = ([&bytes[at..end], b":"].concat(), self.scratch.clone());
         let target = self.names.target(&self.scratch);
         self.by_name.insert(self.scratch.clone(), self.order.len());
-        self.order.push(Known { text, is_unmatched: target == FieldTarget::Unknown, target });
+        self.order.push(Known { text, name, is_unmatched: target == FieldTarget::Unknown, target });
         Ok((colon + 1, Some(self.order.len() - 1)))
     }
 }
