@@ -242,7 +242,7 @@ fn extended_type(object: &str) -> Option<ColumnType> {
     })
 }
 
-/// The members of an object, with unparsed values. Keys with an unpaired surrogate cannot name a field, and are left out.
+/// The members of an object, with unparsed values. Keys with an unpaired surrogate cannot name a field, so they are skipped.
 pub(super) struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'a> Members<'a> {
