@@ -6,6 +6,7 @@ import sys
 import unittest
 from pathlib import Path
 
+from .additions import find_additions, report_additions
 from .artifacts import linked_libraries
 from .check import find_breaks, report
 from .entries import data_lines
@@ -14,7 +15,7 @@ from .recorder.record import record
 HOME = Path(__file__).resolve().parents[1]
 WORKSPACE = HOME.parents[1]
 RELEASES = HOME / "releases"
-BUILD = "cargo build --quiet --locked --workspace --all-targets --message-format=json-render-diagnostics"
+BUILD = "cargo build --quiet --locked --workspace --lib --bins --tests --message-format=json-render-diagnostics"
 TEST_CRATES = {"stevedore_fuzz", "stevedore_integration_tests"}
 
 
@@ -22,7 +23,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("test", help="test this tool on a small workspace")
-    checking = commands.add_parser("check", help="also compile a use of every released item")
+    checking = commands.add_parser("check", help="also compile a use of every released item, and look for new ones")
     recording = commands.add_parser("record", help="write the item lists of a new release")
     recording.add_argument("version")
     for command in (checking, recording):
@@ -61,6 +62,7 @@ def main() -> int:
         return 0
     results = run_tests()
     releases = sorted(RELEASES.iterdir())
+    results.append(report_additions(find_additions(releases, libraries), data_lines(HOME / "additions.txt")))
     breaks = find_breaks(releases, libraries)
     return summarize(results + [passed for release in releases for passed in report(release, breaks)])
 

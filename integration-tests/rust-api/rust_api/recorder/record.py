@@ -13,11 +13,15 @@ from .foreign import public_paths
 from .rustdoc import document
 
 
+def workspace_exports(libraries: list[Library]) -> Exports:
+    return Exports([document(library, libraries) for library in libraries if library.in_workspace])
+
+
 def record(release: Path, libraries: list[Library], may_grow: set[str]) -> None:
     if release.exists():
         raise SystemExit(f"{release} exists, and the lists of a release do not change")
     workspace = [library for library in libraries if library.in_workspace]
-    exports = Exports([document(library, libraries) for library in workspace])
+    exports = workspace_exports(libraries)
 
     # The first pass only finds out which items of dependencies need a path.
     survey = Collector(exports, {}, may_grow)

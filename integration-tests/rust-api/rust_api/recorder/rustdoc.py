@@ -1,5 +1,7 @@
 """Runs rustdoc against compiled libraries, and gives access to its JSON."""
 
+import contextlib
+import hashlib
 import json
 import re
 import subprocess
@@ -58,6 +60,17 @@ def run_rustdoc(source: Path, flags: list[str], environment: dict[str, str]) -> 
 
 
 def document(library: Library, libraries: list[Library]) -> Crate:
+    """rustdoc takes seconds for each crate, so its output is kept beside the library until that changes."""
+    cache = library.file.with_suffix(".rustdoc")
+    digest = hashlib.sha256(library.file.read_bytes()).hexdigest()
+    with contextlib.suppress(OSError, ValueError, KeyError):
+        return Crate(json.loads(cache.read_bytes())[digest])
+    crate = _document_again(library, libraries)
+    cache.write_text(json.dumps({digest: crate.document}))
+    return crate
+
+
+def _document_again(library: Library, libraries: list[Library]) -> Crate:
     """Unlike `cargo doc`, this reuses the dependencies of any build."""
     flags = [f"--crate-name={library.name}", f"--edition={library.edition}"]
     flags += [f'--cfg=feature="{feature}"' for feature in library.features]

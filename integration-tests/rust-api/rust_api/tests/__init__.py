@@ -1,5 +1,7 @@
 """Records a small workspace, applies all changes of `cases`, and checks it against the record."""
 
+import contextlib
+import io
 import os
 import re
 import subprocess
@@ -8,6 +10,7 @@ import unittest
 from functools import cache
 from pathlib import Path
 
+from ..additions import find_additions, report_additions
 from ..artifacts import Library, linked_libraries
 from ..check import find_breaks
 from ..entries import Entry, read_entries
@@ -32,12 +35,13 @@ def build(root: Path, command: str, released: bool) -> list[Library]:
 
 
 @cache
-def recorded_and_broken() -> tuple[list[Entry], dict[Entry, str]]:
+def recorded_broken_and_added() -> tuple[list[Entry], dict[Entry, str], set[str]]:
     with tempfile.TemporaryDirectory() as directory:
         release = Path(directory, "releases/1.0.0")
         may_grow = {f"facade::{name}::Growing" for name in CASES}
         record(release, build(Path(directory, "old"), "check", released=True), may_grow)
-        return read_entries(release), find_breaks([release], build(Path(directory, "new"), "build", released=False))
+        changed = build(Path(directory, "new"), "build", released=False)
+        return read_entries(release), find_breaks([release], changed), find_additions([release], changed)
 
 
 class ChangeTest(unittest.TestCase):
@@ -49,21 +53,40 @@ class ChangeTest(unittest.TestCase):
         return self.case
 
     def runTest(self) -> None:
-        _, broken = recorded_and_broken()
+        _, broken, _ = recorded_broken_and_added()
         errors = [error for entry, error in broken.items() if re.search(rf"facade::{self.case}\b", str(entry))]
         self.assertEqual(bool(errors), self.case in BREAKS, errors)
 
 
 class RecordTest(unittest.TestCase):
     def test_hidden_crate_is_not_recorded(self) -> None:
-        entries, _ = recorded_and_broken()
+        entries, _, _ = recorded_broken_and_added()
         self.assertEqual([entry for entry in entries if "internal" in str(entry)], [])
 
     def test_only_macro_rules_and_unnameable_types_are_reported_as_unchecked(self) -> None:
-        entries, _ = recorded_and_broken()
+        entries, _, _ = recorded_broken_and_added()
         skipped = {entry.owner.name for entry in entries if entry.skip_reason}
         unnameable = {"facade::unnameable_type::a::A", "facade::parameter_beside_unnameable_type::a::A"}
         self.assertEqual(skipped, {"facade", "facade::removed_macro", *unnameable})
+
+    def test_new_public_items_are_found(self) -> None:
+        _, _, added = recorded_broken_and_added()
+        compatible = {path.removeprefix("facade::") for path in added if path.split("::")[1] in COMPATIBLE}
+        expected = {
+            "new_items::f",
+            "new_items::A::f",
+            "non_exhaustive_enum_grows::A::C",
+            "listed_struct_grows::Growing::b",
+            "listed_enum_grows::Growing::B",
+            "new_provided_method::A::g",
+        }
+        self.assertEqual(compatible, expected)
+
+    def test_additions_must_be_listed_exactly(self) -> None:
+        with contextlib.redirect_stdout(io.StringIO()):
+            self.assertTrue(report_additions({"a::B", "a::B::c"}, ["a::B"]))
+            self.assertFalse(report_additions({"a::B", "a::Bc"}, ["a::B"]))
+            self.assertFalse(report_additions(set(), ["a::B"]))
 
     def test_failed_build_is_rejected(self) -> None:
         with self.assertRaisesRegex(SystemExit, "successful build"):
