@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::web::WebServer;
-use stevedore_integration_tests::{files, show};
+use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
 use stevedore_types::ErrorKind;
@@ -297,6 +297,39 @@ async fn small_released_cluster() -> Cluster {
     let config =
         ClusterConfig { binary: Some(released()), coordinators: 1, workers: 1, ..ClusterConfig::default() };
     Cluster::start(config).await
+}
+
+/// 0.4.0 moved the key of USING within `*`. In every mix of versions, a task writes what it did before, or fails.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
+async fn a_task_never_swaps_the_columns_of_a_join() {
+    const JOIN: &str = "SELECT * FROM orders JOIN customers USING (id) WHERE nvl(amount, 0) * 0.5 > 1";
+    async fn run_task(cluster: &Cluster) -> String {
+        cluster.ready().await;
+        let client = cluster.client(0).await;
+        let ended =
+            "SELECT state FROM task_history('k') WHERE completed_time IS NOT NULL ORDER BY completed_time";
+        let earlier = run(&client, ended).await.len();
+        run(&client, "EXECUTE TASK k").await;
+        wait::until("the run ends", || async { run(&client, ended).await.len() > earlier }).await;
+        assert_eq!(run(&client, "SELECT DISTINCT id, amount FROM t").await, [["1", "500"]]);
+        run(&client, ended).await[earlier][0].clone()
+    }
+    let mut cluster = small_released_cluster().await;
+    let client = cluster.client(0).await;
+    run(&client, "CREATE TABLE orders AS SELECT 1 AS id, 500 AS amount").await;
+    run(&client, "CREATE TABLE customers AS SELECT 1 AS id").await;
+    run(&client, &format!("CREATE TABLE t AS {JOIN}")).await;
+    run(&client, &format!("CREATE TASK k AS INSERT INTO t {JOIN}")).await;
+    let has_old_order = cluster.leader().await.1.feature_level < 3;
+    cluster.change_worker(0, None).await;
+    assert_eq!(run_task(&cluster).await, if has_old_order { "FAILED" } else { "SUCCEEDED" });
+    cluster.change_worker(0, Some(&released())).await;
+    cluster.change_coordinator(0, None).await;
+    cluster.raised().await;
+    assert_eq!(run_task(&cluster).await, "SUCCEEDED");
+    cluster.change_worker(0, None).await;
+    assert_eq!(run_task(&cluster).await, "SUCCEEDED");
 }
 
 /// The release records a file under its URL with the signature, which this version keeps out of the ledger.

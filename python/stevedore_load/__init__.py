@@ -46,7 +46,7 @@ def load(
     format_options: str | None = None,
     header: bool | None = None,
     types: dict[str, str] | None = None,
-    exclude: str | Sequence[str] | None = None,
+    exclude: Sources | None = None,
     on_error: str | None = None,
     rejects: str | os.PathLike[str] | None = None,
     on_change: str | None = None,

@@ -106,7 +106,7 @@ class Connection:
         format_options: str | None = None,
         header: bool | None = None,
         types: dict[str, str] | None = None,
-        exclude: str | Sequence[str] | None = None,
+        exclude: Sources | None = None,
         on_error: str | None = None,
         rejects: str | os.PathLike[str] | None = None,
         on_change: str | None = None,
@@ -149,7 +149,7 @@ class Connection:
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files}
         flags = [flag for flag, is_set in switches.items() if is_set]
-        flags += [f"--exclude={glob}" for glob in ([exclude] if isinstance(exclude, str) else exclude or ())]
+        flags += [f"--exclude={glob}" for glob in _paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
         if header is not None:
             options["--header"] = "yes" if header else "no"

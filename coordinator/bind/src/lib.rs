@@ -8,6 +8,7 @@ pub mod columns;
 pub mod execution;
 pub mod external;
 pub mod formats;
+pub mod legacy;
 pub mod names;
 pub mod results;
 pub mod rows;

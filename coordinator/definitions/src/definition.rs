@@ -3,8 +3,8 @@
 use std::fmt;
 
 use stevedore_parser::ast::duration_text;
-use stevedore_parser::mask_signatures;
 use stevedore_parser::stored_text::normalized;
+use stevedore_parser::{legacy, mask_signatures};
 use stevedore_types::quote::literal;
 use stevedore_types::worker_group::WorkerGroup;
 
@@ -81,6 +81,18 @@ impl Definition {
     /// SQL as the user wrote it. Its layout and comments are not compared.
     pub(crate) fn sql(&mut self, name: &str, keyword: &str, text: &str) {
         self.long_clause(name, format!("{keyword} {}", mask_signatures(text)), normalized(text));
+        self.legacy_rules(name, text);
+    }
+
+    /// Makes a list of changes show that SQL loses the meaning that it had in 0.3.0, or gets it.
+    pub(crate) fn legacy_rules(&mut self, name: &str, text: &str) {
+        if text.contains(legacy::MARKER) {
+            self.long_clause(
+                &format!("the SQL rules of version 0.3 for {name}"),
+                String::new(),
+                String::new(),
+            );
+        }
     }
 }
 

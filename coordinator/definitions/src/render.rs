@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_bind::formats::copy_options_of;
+use stevedore_bind::legacy;
 use stevedore_parser::connection::{display_value, masked_params};
 use stevedore_parser::stored_text::normalized;
 use stevedore_scripts::definition::{returns, typed_names};
@@ -56,7 +57,7 @@ impl Definition {
                     sql.option(name, Some(named.format.option_text(name)));
                 }
             }
-            Stored::Pipe(pipe) => sql.pipe(&pipe.definition),
+            Stored::Pipe(pipe) => sql.pipe(&legacy::pipe_definition(view, pipe)?),
             Stored::Procedure(procedure) => sql.procedure(&procedure.definition),
             Stored::Role(role) => sql.string("COMMENT", &role.comment),
             Stored::Stage(stage) => sql.stage(stage)?,
@@ -66,7 +67,7 @@ impl Definition {
                 sql.string("COMMENT", &stream.comment);
             }
             Stored::Table(_) => return Err(Error::internal("the definition of a table is in its metadata")),
-            Stored::Task(task) => sql.task(&task.definition),
+            Stored::Task(task) => sql.task(&legacy::task_definition(view, task.id, &task.definition)?),
             Stored::Token(token) => {
                 sql.clause("FOR", format!("FOR USER {}", quoted_name(&token.user)));
                 sql.string(
@@ -82,7 +83,7 @@ impl Definition {
                 sql.option("WITH DEFAULT_ROLE", user.default_role.as_deref().map(literal));
                 sql.option("WITH DISABLED", user.disabled.then_some("TRUE"));
             }
-            Stored::View(found) => sql.view(&found.definition),
+            Stored::View(found) => sql.view(&legacy::view_definition(view, found)?),
             Stored::Webhook(integration) => {
                 sql.option("TYPE", Some("WEBHOOK"));
                 sql.option("ENABLED", Some(boolean(integration.enabled)));
@@ -225,6 +226,7 @@ impl Definition {
         self.long_clause("the columns", list, format!("{columns:?}"));
         self.string("COMMENT", comment);
         self.long_clause("the query", format!("AS {query}"), normalized(query));
+        self.legacy_rules("the query", query);
     }
 
     fn webhook(&mut self, webhook: &Webhook, alerts: &AlertOptions) {

@@ -38,6 +38,8 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+#[doc(hidden)]
+pub use stevedore_bind::legacy;
 pub use stevedore_bind::results;
 use stevedore_bind::{audited, class, columns, execution, external, formats, names, rows, session};
 use stevedore_cluster::security::audit::Entry;
@@ -148,11 +150,13 @@ impl Engine {
         let of_tasks =
             statements::task_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
         let of_pipes = statements::pipe_notes::notes(self, handle, statement).boxed().await;
+        let of_power = statements::power_note::note(self, handle, statement).boxed().await;
         Ok(tuned
             .into_iter()
             .chain(own)
             .chain(of_tasks)
             .chain(of_pipes)
+            .chain(of_power)
             .chain(formats::option_warnings(statement))
             .collect())
     }

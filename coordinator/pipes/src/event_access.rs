@@ -35,7 +35,9 @@ fn may_read_scope(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<bool>
     let (view, allows_ambient) = (&**rights.view(), stores.allows_ambient_credentials());
     let session =
         Session { user: &pipe.user, database: &pipe.definition.database, catalog: "", version: None };
-    let statement = stevedore_parser::parse_in(&pipe.definition.statement, &Variables::new(), &session)?;
+    // Only the location matters here. Without the marker, some SQL of 0.3.0 no longer parses.
+    let sql = stevedore_parser::legacy::mark(&pipe.definition.statement);
+    let statement = stevedore_parser::parse_in(&sql, &Variables::new(), &session)?;
     let Statement::CopyIntoTable(copy) = statement else { return Ok(false) };
     if let LocationRef::Uri { connection, .. } = copy.location() {
         let wants_identity = match connection {

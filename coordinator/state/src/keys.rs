@@ -98,6 +98,10 @@ pub(crate) fn feature_level() -> Key {
     Key::new(b"Ml")
 }
 
+pub(crate) fn legacy(object: &Object) -> Key {
+    object.in_key(Key::new(b"Cl"))
+}
+
 pub(crate) fn worker_level() -> Key {
     Key::new(b"Mv")
 }

@@ -10,10 +10,10 @@ use stevedore_types::{Error, Result};
 
 use crate::accounts::sponsors;
 use crate::catalog::imports;
-use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, Stop, WriteSet};
+use crate::{keys, legacy};
 
 /// The stored level. Absent at level 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,9 @@ pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Out
     }
     if level >= imports::LEVEL && writes.level()? < imports::LEVEL {
         imports::mark_unrecorded(writes)?;
+    }
+    if writes.level()? < legacy::CHANGED_AT_LEVEL && legacy::CHANGED_AT_LEVEL < level {
+        legacy::record_all(writes)?;
     }
     if level > feature_level(writes.view())? {
         writes.put(keys::feature_level(), &Raised { level, version: version.to_owned() })?;

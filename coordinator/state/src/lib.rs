@@ -26,6 +26,8 @@ pub mod jobs;
 pub mod keyed;
 mod keys;
 pub mod ledger;
+#[doc(hidden)]
+pub mod legacy;
 pub mod level;
 pub mod members;
 pub mod memory;

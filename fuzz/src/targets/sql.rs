@@ -13,6 +13,8 @@ pub fn check(input: &[u8]) {
     let _ = stevedore_sql::mask_signatures(&text);
     let _ = split_script(&text);
     let _ = completeness(&text);
+    let _ = stevedore_sql::parse(&stevedore_sql::legacy::mark(&text));
+    let _ = stevedore_sql::legacy::integer_powers(&text);
     let _ = stevedore_sql::stored_text::mentions(&text);
     let _ = stevedore_sql::stored_default::is_same(&text, "");
     let _ = stevedore_sql::mask_secrets(&text);

@@ -74,6 +74,13 @@ def test_codes_in_directories_keep_their_zeros(loads):
     assert "account=0123" in loads.failed()
 
 
+def test_a_padded_day_of_the_year_loads_into_an_integer_column(loads):
+    loads.write({"doy=002/a.csv": "id,v\n1,2\n"})
+    loads.create("id INT, v INT, doy INT")
+    loads.loaded()
+    assert loads.rows() == [(1, 2, 2)]
+
+
 def test_directories_in_an_archive_are_named(loads):
     loads.write({"a.zip": zip_of({"v=2/country=SE/a.csv": "id,v\n1,2\n"})})
     assert "unpack it to load: country" in loads.loaded()

@@ -87,6 +87,9 @@ pub struct CastOptions {
     /// Whether every rejected string gets a suggested format option, and not only the first ones of an array.
     #[doc(hidden)]
     pub hints_all: bool,
+    /// Whether leading zeros in a partition directory are padding, however long the value is.
+    #[doc(hidden)]
+    pub has_padded_directories: bool,
 }
 
 impl Default for CastOptions {
@@ -101,6 +104,7 @@ impl Default for CastOptions {
             inferred: false,
             nan_display: None,
             hints_all: false,
+            has_padded_directories: false,
         }
     }
 }

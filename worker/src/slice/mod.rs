@@ -53,6 +53,7 @@ use stevedore_files::write::Encoders;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
 use stevedore_query::QueryEngine;
+use stevedore_query::planning::MIXED_VERSIONS_SETTING;
 pub use stevedore_query::scans::stage_files::StageFiles;
 use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_status::Dialer;
@@ -218,6 +219,10 @@ impl SliceRunner {
                         let mut query = query.clone();
                         for (name, value) in &spec.settings {
                             query.settings.entry(name.clone()).or_insert_with(|| value.clone());
+                        }
+                        // Level 3 is that of 0.4.0.
+                        if spec.feature_level < 3 {
+                            query.settings.insert(MIXED_VERSIONS_SETTING.to_owned(), String::new());
                         }
                         self.insert(&query, target, &parsed.table, sink, counters).await?;
                         Vec::new()

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use stevedore_bind::legacy;
 use stevedore_parser::ast::{ObjectRef, RelationTarget};
 use stevedore_parser::view::{ViewQuery, not_in_a_view};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal, Rights};
@@ -23,10 +24,11 @@ impl Authorizer {
         let Some(view) = view_of_name(&**state, handle, name)? else { return Ok(None) };
         let (database, name) = qualified(handle, name);
         let owner = accounts::owner(&**state, &Object::View(view.id))?;
+        let definition = legacy::view_definition(&**state, &view)?;
         let query = self
-            .query_of_owner(state, handle, owner, &database, &view.definition.query)
+            .query_of_owner(state, handle, owner, &database, &definition.query)
             .map_err(|error| error.context(format!("view '{database}.{name}'")))?;
-        let columns = view.definition.columns.iter();
+        let columns = definition.columns.iter();
         Ok(Some(query.with_columns(
             columns.map(|column| (column.source.as_deref().unwrap_or(&column.name), &*column.name)),
         )))

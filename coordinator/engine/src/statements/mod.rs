@@ -23,6 +23,7 @@ pub(crate) mod notifications;
 mod optimize;
 pub(crate) mod pipe_notes;
 mod pipes;
+pub(crate) mod power_note;
 mod processes;
 mod remove;
 mod revert;

@@ -200,7 +200,8 @@ impl Engine {
         };
         if options.iter().any(|option| matches!(option, PipeOption::Integration(Some(_)))) {
             // Only some locations have events.
-            pipe_scope(self, handle, &pipe.definition).await?;
+            let definition = stevedore_bind::legacy::pipe_definition(&*self.replica.local(), &pipe)?;
+            pipe_scope(self, handle, &definition).await?;
         }
         self.expect_workers(warehouse).await?;
         let command = |Pipe { id, name, version, definition, .. }| {

@@ -13,6 +13,8 @@ pub mod catalog_options;
 mod compat;
 pub mod completion;
 pub mod connection;
+#[doc(hidden)]
+pub mod legacy;
 mod lexer;
 mod mask;
 mod parser;

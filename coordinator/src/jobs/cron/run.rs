@@ -8,6 +8,7 @@ use arrow::array::{Array, BooleanArray};
 use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_engine::legacy;
 use stevedore_engine::{Engine, StatementHandle, WAREHOUSE, scripts};
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
 use stevedore_state::accounts::{self, Grantee, Identity, Object};
@@ -154,7 +155,8 @@ impl<'a> Attempt<'a> {
         let without_query = |error: Error| (error, None);
         let view = self.engine.replica().read().await.map_err(without_query)?;
         let run = tasks::task_run(&*view, self.number).map_err(without_query)?;
-        let Some(run) = run.filter(|run| !run.state.is_ended()) else { return Ok(()) };
+        let Some(mut run) = run.filter(|run| !run.state.is_ended()) else { return Ok(()) };
+        run.definition = legacy::task_definition(&*view, run.task, &run.definition).map_err(without_query)?;
         let owner = accounts::owner(&*view, &Object::Task(run.task)).map_err(without_query)?;
         let mut session = session_of(&run, owner);
         if let Some(submitted) = submission(&*view, run.id).map_err(without_query)? {

@@ -81,7 +81,7 @@ pub fn has_uuid(view: &dyn ReadView, uuid: uuid::Uuid) -> Result<bool> {
 }
 
 /// All tables, including those that UNDROP can restore.
-pub(super) fn all_tables(view: &dyn ReadView) -> Result<Vec<Table>> {
+pub(crate) fn all_tables(view: &dyn ReadView) -> Result<Vec<Table>> {
     let mut ids: Vec<TableId> = keys::read_all(view, &keys::all_table_names())?;
     ids.extend(keys::read_all::<TableId>(view, &keys::all_dropped_tables())?);
     ids.into_iter().filter_map(|id| catalog::table_by_id(view, id).transpose()).collect()

@@ -60,6 +60,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::flatten::{self, FlattenExec};
 use crate::planning::names::Relations;
 pub use crate::planning::parsing::parse;
+#[doc(hidden)]
+pub use crate::planning::relational::using::key_position::MIXED_VERSIONS_SETTING;
 use crate::planning::spelling::Spelling;
 use crate::scans::extremes;
 use crate::scans::origins::Origins;
@@ -121,7 +123,8 @@ pub(crate) async fn analyze(
     if !mentions.source_columns.is_empty() {
         hidden_columns::bind(&mut statement, &relations, &hidden)?;
     }
-    relational::prepare(&mut statement, &mut state, &relations)?;
+    let has_mixed_versions = spec.settings.contains_key(MIXED_VERSIONS_SETTING);
+    relational::prepare(&mut statement, &mut state, &relations, has_mixed_versions)?;
     flatten::syntax::lower(&mut statement, false);
     coercion::prepare(&mut statement);
     let options = functions::cast_options(&spec.settings)?;

@@ -125,7 +125,9 @@ impl HivePartitionColumn {
         let is_text = matches!(self.ty, SqlType::String | SqlType::Binary);
         let texts: StringArray = texts
             .into_iter()
-            .map(|text| text.map(|text| if is_text { Cow::Borrowed(text) } else { plain(text) }))
+            .map(|text| {
+                text.map(|text| if is_text { Cow::Borrowed(text) } else { without_padding(text, options) })
+            })
             .collect();
         let texts: ArrayRef = Arc::new(texts);
         let from = SqlType::String.to_field(&self.folder, true);
@@ -135,12 +137,14 @@ impl HivePartitionColumn {
     }
 }
 
-/// Strips the padding of an integer, so that `01` is 1 even under LOSSLESS. Other strings, such as `0123`, are unchanged.
-fn plain(text: &str) -> Cow<'_, str> {
+/// Strips the padding of an integer, so that `month=01` and `doy=002` load even under LOSSLESS. A longer value, such as `0123`, is
+/// taken for a code and stays unchanged.
+fn without_padding<'t>(text: &'t str, options: &CastOptions) -> Cow<'t, str> {
+    const MAX_PADDED_DIGITS: usize = 3;
+    let is_padding =
+        options.has_padded_directories || text.trim_start_matches('-').len() <= MAX_PADDED_DIGITS;
     match text.parse::<i64>() {
-        Ok(number) if HivePartitionType::Integer.with(Some(text)) == HivePartitionType::Integer => {
-            number.to_string().into()
-        }
+        Ok(number) if is_padding && !text.starts_with('+') => number.to_string().into(),
         _ => text.into(),
     }
 }

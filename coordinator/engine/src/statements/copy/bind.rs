@@ -1,6 +1,7 @@
 //! Binds a COPY statement to the objects that it names.
 
 use futures::{StreamExt, stream};
+use stevedore_bind::legacy;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
@@ -11,6 +12,7 @@ use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::location::hive_partitions::PADDED_INTEGERS_SETTING;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::Column;
@@ -119,6 +121,9 @@ impl Engine {
         let evolution = evolution_plan(&table, copy, &format, &options)?;
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        if plan.lossless && legacy::is_legacy_table(&*view, table.id)? {
+            plan.settings.insert(PADDED_INTEGERS_SETTING.to_owned(), String::new());
+        }
         bind_rescued_column(&mut plan, copy, &schema)?;
         if plan.evolution.is_some() {
             // Its files may add columns.

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use stevedore_bind::legacy;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::screening::selection_digest;
@@ -165,7 +166,7 @@ fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementHandle> {
     let is_replaced =
         accounts::user(view, &pipe.user)?.is_some_and(|user| user.took_name_after(pipe.created_on_ms));
     let user = if is_replaced { format!("{} (dropped)", pipe.user) } else { pipe.user.clone() };
-    Ok(handle_for(&pipe.definition, user, Identity::of_owner(owner)))
+    Ok(handle_for(&legacy::pipe_definition(view, pipe)?, user, Identity::of_owner(owner)))
 }
 
 fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {

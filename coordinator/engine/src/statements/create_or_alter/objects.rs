@@ -1,6 +1,7 @@
 //! CREATE OR ALTER of the objects whose whole definition is in the replicated state.
 
 use futures::FutureExt;
+use stevedore_bind::legacy;
 use stevedore_definitions::guards::{Change, check_database};
 use stevedore_definitions::in_place::InPlace;
 use stevedore_definitions::{Definition, Stored};
@@ -13,7 +14,7 @@ use stevedore_types::{Error, Result};
 
 use super::{Action, CreateOrAlter};
 use crate::access::integrations::check_redirection;
-use crate::names::qualified;
+use crate::names::{qualified, view_of_name};
 use crate::session::handle::StatementHandle;
 use crate::statements::copy::for_pipe::start_pipe;
 use crate::statements::tasks::{TRIES, alter_command};
@@ -115,7 +116,12 @@ impl CreateOrAlter<'_> {
             }
             Statement::CreateStage(create) => engine.bind_stage(handle, create).await,
             Statement::CreateView(create) => {
-                let change = engine.bind_view(handle, create).boxed().await?;
+                let state = engine.replica.local();
+                let mut create = create.clone();
+                if let Some(old) = view_of_name(&*state, handle, &create.view)? {
+                    create.text = legacy::view_query(&*state, old.id, &create.text)?;
+                }
+                let change = engine.bind_view(handle, &create).boxed().await?;
                 Ok(Command::View(ViewCommand { database: qualified(handle, &create.view).0, name, change }))
             }
             Statement::CreateStream(create) => {

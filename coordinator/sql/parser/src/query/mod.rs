@@ -244,7 +244,8 @@ fn parse_with<T>(
     prepared: &Prepared,
     parse: impl FnOnce(&mut LibParser<'_>) -> std::result::Result<T, ParserError>,
 ) -> Result<T> {
-    let dialect = QueryDialect::new(tokens.len());
+    let mut dialect = QueryDialect::new(tokens.len());
+    dialect.is_legacy = prepared.is_legacy;
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let mut parser = LibParser::new(&dialect)
             .with_recursion_limit(MAX_NESTING)

@@ -8,6 +8,7 @@
 
 mod conditionals;
 mod context;
+mod legacy;
 mod numbers;
 mod planner;
 mod plans;

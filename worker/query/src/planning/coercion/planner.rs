@@ -26,10 +26,12 @@ use stevedore_compute::functions::MAP;
 use stevedore_walk::walk_mut;
 
 use super::numbers::literals::keep_exponents_approximate;
-use super::{Coercion, Context, Role, plans, sites, typed, variant};
+use super::{Coercion, Context, Role, legacy, plans, sites, typed, variant};
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
 const TYPED: &str = "typed";
+/// The same, for a call that the coordinator wrote in ODBC's notation because 0.3.0 stored it.
+const TYPED_AS_LEGACY: &str = "typed_as_legacy";
 
 /// Marks the nodes of a statement or expression for typing. This must be the last change before DataFusion plans it.
 pub fn prepare(tree: &mut impl VisitMut) {
@@ -49,7 +51,7 @@ struct Marking {
 }
 
 fn is_marker(op: &BinaryOperator) -> bool {
-    matches!(op, BinaryOperator::Custom(name) if name == TYPED)
+    matches!(op, BinaryOperator::Custom(name) if name == TYPED || name == TYPED_AS_LEGACY)
 }
 
 fn needs_marker(expr: &ast::Expr) -> bool {
@@ -90,9 +92,11 @@ impl VisitorMut for Marking {
         keep_exponents_approximate(expr);
         super::time::lower_at_time_zone(expr);
         if needs_marker(expr) {
+            let is_legacy = matches!(expr, ast::Expr::Function(call) if call.uses_odbc_syntax);
+            let marker = if is_legacy { TYPED_AS_LEGACY } else { TYPED };
             let left = Box::new(std::mem::replace(expr, ast::Expr::value(Value::Null)));
             let right = Box::new(ast::Expr::value(Value::Boolean(false)));
-            *expr = ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(TYPED.to_owned()), right };
+            *expr = ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(marker.to_owned()), right };
         }
         ControlFlow::Continue(())
     }
@@ -167,10 +171,13 @@ fn plan_marked(cx: &Context<'_>, mut expr: Expr, keeps_name: bool) -> DfResult<E
 impl ExprPlanner for Coercion {
     fn plan_binary_op(
         &self,
-        expr: RawBinaryExpr,
+        mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> DfResult<PlannerResult<RawBinaryExpr>> {
         let cx = &self.context(schema);
+        if matches!(&expr.op, BinaryOperator::Custom(name) if name == TYPED_AS_LEGACY) {
+            legacy::cast_arguments(cx, &mut expr.left);
+        }
         if is_marker(&expr.op) {
             return plan_marked(cx, expr.left, expr.right == lit(true)).map(PlannerResult::Planned);
         }

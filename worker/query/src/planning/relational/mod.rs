@@ -27,8 +27,9 @@ pub(crate) fn prepare(
     statement: &mut Statement,
     state: &mut SessionState,
     relations: &Relations,
+    has_mixed_versions: bool,
 ) -> Result<()> {
-    using::rewrite(statement, relations)?;
+    using::rewrite(statement, relations, has_mixed_versions)?;
     recursive_cte::name_columns(statement)?;
     repeated_items::name(statement);
     volatile_ctes::mark(statement, state)?;

@@ -14,8 +14,9 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::relations::STREAM_STATUS;
-use super::{Rewriter, functions, operators};
+use super::{Rewriter, functions, legacy, operators};
 use crate::ast::{RelationRef, RelationTarget, TableFunction};
+use crate::legacy::RETYPED_FUNCTIONS;
 use crate::query::names::{fold, is_rendered, line_and_column_of, quoted};
 use crate::query::prepare::{PATH, TYPE};
 use crate::query::{numbers, table_functions};
@@ -53,6 +54,9 @@ impl Rewriter {
 
     /// Applies the changes that must happen before an expression's operands are rewritten.
     pub(super) fn before_operands(&mut self, expr: &mut Expr) -> Result<()> {
+        if self.is_legacy {
+            legacy::rewrite_operator(expr);
+        }
         operators::check(expr)?;
         if let Some(decimal) = numbers::exact(expr) {
             *expr = decimal;
@@ -107,6 +111,9 @@ impl Rewriter {
             Expr::Function(function) => {
                 if let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() {
                     *ident = Ident::new(ident.value.to_lowercase());
+                    // `crate::render` explains this notation.
+                    function.uses_odbc_syntax =
+                        self.is_legacy && RETYPED_FUNCTIONS.contains(&ident.value.as_str());
                 }
                 match &mut function.over {
                     Some(WindowType::NamedWindow(name)) => fold(name),

@@ -5,6 +5,7 @@
 
 mod expressions;
 mod functions;
+mod legacy;
 mod operators;
 mod parentheses;
 pub(super) mod relations;
@@ -59,6 +60,7 @@ pub(super) struct Rewriter {
     /// If set, receives the lower-case name of each column reference, by its position in the text.
     pub(super) references: Option<HashMap<(u32, u32), String>>,
     is_view: bool,
+    is_legacy: bool,
     /// How much text the function rewrites have duplicated.
     copied_bytes: usize,
     error: Option<Error>,
@@ -92,6 +94,7 @@ impl Rewriter {
             seen_columns: HashSet::new(),
             references: None,
             is_view: prepared.is_view,
+            is_legacy: prepared.is_legacy,
             copied_bytes: 0,
             error: None,
         }
@@ -238,7 +241,7 @@ impl Rewriter {
                 return Err(Error::not_supported(what));
             }
         }
-        select.optimizer_hint = None;
+        select.optimizer_hint = if self.is_legacy { legacy::join_hint(select) } else { None };
         flatten::name_elements(select);
         for item in &mut select.projection {
             match item {

@@ -34,6 +34,9 @@ const OF_TEXT: &[&str] = &[
     "translate",
 ];
 
+/// The `array_` functions whose arguments need not share an element type.
+const UNRELATED_ARGUMENTS: &[&str] = &["array_construct", "array_to_string"];
+
 pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
     match (call.func.name(), call.args.as_mut_slice()) {
         ("date_part", [Expr::Literal(part, _), time]) => {
@@ -72,7 +75,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Ex
         {
             return series::of_array(cx, call);
         }
-        (name, args @ [_, _, ..]) if name.starts_with("array_") => {
+        (name, args @ [_, _, ..]) if name.starts_with("array_") && !UNRELATED_ARGUMENTS.contains(&name) => {
             nested::unify(cx, &mut Vec::from_iter(args))?
         }
         (AT_TIME_ZONE, _) => return zones::at_time_zone(cx, call),

@@ -3,6 +3,7 @@
 //! DataFusion keeps the key of whichever table sorts first by name, even where it is NULL. Here the two keys become one column at
 //! the position of the left one. Its value is the left key, the right key in a right join, and either in a full join.
 
+pub(crate) mod key_position;
 mod scope;
 mod wildcards;
 
@@ -18,6 +19,7 @@ use stevedore_compute::error::ambiguous_column;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
+use self::key_position::KeyPosition;
 use self::scope::{Column, Name, Role, constraint_of, merge_keys, table_columns};
 use super::syntax::{self, item_name};
 use crate::flatten::syntax::Call;
@@ -27,11 +29,23 @@ use crate::planning::names::{Relations, last_part};
 const OUTPUT: &str = "";
 
 /// Rewrites a statement whose names are resolved.
-pub(super) fn rewrite(statement: &mut Statement, relations: &Relations) -> Result<()> {
+pub(super) fn rewrite(
+    statement: &mut Statement,
+    relations: &Relations,
+    has_mixed_versions: bool,
+) -> Result<()> {
     if walk_mut(statement, &mut Search { finds_subqueries: true }).is_continue() {
         return Ok(());
     }
-    Binder { relations, ctes: Vec::new(), scopes: Vec::new(), generated_tables: 0 }.bind(statement, &[])
+    let mut binder = Binder {
+        relations,
+        ctes: Vec::new(),
+        scopes: Vec::new(),
+        generated_tables: 0,
+        has_mixed_versions,
+        key_position: KeyPosition::Left,
+    };
+    binder.bind(statement, &[])
 }
 
 /// Whether a statement has a join with USING or NATURAL.
@@ -91,6 +105,9 @@ struct Binder<'a> {
     /// The columns of the enclosing FROM clauses, innermost last.
     scopes: Vec<Vec<Column>>,
     generated_tables: usize,
+    has_mixed_versions: bool,
+    /// That of the SELECT whose FROM is being rewritten.
+    key_position: KeyPosition,
 }
 
 impl Binder<'_> {
@@ -170,9 +187,12 @@ impl Binder<'_> {
     fn select(&mut self, select: &mut Select, order: &mut Option<OrderBy>) -> Result<Vec<Name>> {
         let (mut from, mut scope) = (take(&mut select.from), Vec::new());
         let merges = from.iter_mut().any(merges_keys);
+        let outer_position = self.key_position;
+        self.key_position = KeyPosition::for_select(select, self.has_mixed_versions);
         for tables in &mut from {
             scope.extend(self.joins(tables, &scope, merges)?);
         }
+        self.key_position = outer_position;
         let mut conditions = vec![select.having.take(), select.qualify.take()];
         self.bind(select, &scope)?;
         let columns =
@@ -221,7 +241,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         self.bind(constraint, &[left.as_slice(), &right].concat())?;
-        let keys = merge_keys(kind, constraint, left, &mut right, &self.new_table_name())?;
+        let keys = merge_keys(kind, constraint, left, &mut right, &self.new_table_name(), self.key_position)?;
         match kind {
             JoinType::LeftSemi | JoinType::LeftAnti => {}
             JoinType::RightSemi | JoinType::RightAnti => *left = right,

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 use stevedore_compute::error::ambiguous_column;
 use stevedore_types::{Error, Result};
 
+use super::key_position::KeyPosition;
 use crate::planning::names::last_part;
 use crate::planning::relational::syntax::{self, escaped, quoted};
 
@@ -37,6 +38,8 @@ pub(super) enum Role {
     Key(String),
     /// The right key of a join, which only a qualified name refers to.
     Merged,
+    /// A merged key that `*` still includes, as 0.3.0 did in some joins of three tables.
+    Repeated,
 }
 
 #[derive(Clone)]
@@ -57,7 +60,7 @@ impl Column {
     }
 
     pub(super) fn is_called(&self, name: &str) -> bool {
-        self.role != Role::Merged && self.name.known() == Some(name)
+        !matches!(self.role, Role::Merged | Role::Repeated) && self.name.known() == Some(name)
     }
 }
 
@@ -92,6 +95,7 @@ pub(super) fn merge_keys(
     left: &mut [Column],
     right: &mut [Column],
     merged: &str,
+    position: KeyPosition,
 ) -> Result<Option<Join>> {
     let mut names = match constraint {
         JoinConstraint::Using(names) => names.iter().map(key_name).collect::<Result<_>>()?,
@@ -102,6 +106,8 @@ pub(super) fn merge_keys(
     names.retain(|name| seen.insert(name.clone()));
     let (mut conditions, mut items) = (Vec::new(), Vec::new());
     for name in &names {
+        let first = left.iter().find(|column| column.name.known() == Some(name));
+        let first_table = first.map(|column| column.table.clone()).unwrap_or_default();
         let (left, right) = (key(left, name, "left")?, key(right, name, "right")?);
         conditions.push(binary(left.value(), BinaryOperator::Eq, right.value()));
         let source = match kind {
@@ -114,7 +120,8 @@ pub(super) fn merge_keys(
             }
             _ => continue,
         };
-        (left.role, right.role) = (Role::Key(source.to_owned()), Role::Merged);
+        let source = source.to_owned();
+        position.merge(left, right, &first_table, source)?;
     }
     *constraint = JoinConstraint::On(all_of(&conditions));
     (!items.is_empty()).then(|| lateral(&items, merged)).transpose()

@@ -1,0 +1,75 @@
+//! The definitions of pipes, tasks and views as they run: SQL that 0.3.0 or an earlier version stored keeps its meaning until it is
+//! changed or replaced.
+
+use serde::de::DeserializeOwned;
+use stevedore_parser::legacy::mark;
+use stevedore_parser::stored_text::normalized;
+use stevedore_state::accounts::Object;
+use stevedore_state::catalog::views::{View, ViewDefinition, ViewId};
+use stevedore_state::legacy::{CHANGED_AT_LEVEL, recorded};
+use stevedore_state::level::feature_level;
+use stevedore_state::pipes::{Pipe, PipeDefinition};
+use stevedore_state::tasks::TaskDefinition;
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::ids::{TableId, TaskId};
+
+fn is_legacy<T: DeserializeOwned>(
+    state: &dyn ReadView,
+    object: Object,
+    is_unchanged: impl FnOnce(T) -> bool,
+) -> Result<bool> {
+    Ok(feature_level(state)? < CHANGED_AT_LEVEL || recorded(state, &object)?.is_some_and(is_unchanged))
+}
+
+fn is_same_sql(old: &str, new: &str) -> bool {
+    old == new || normalized(old) == normalized(new)
+}
+
+pub fn pipe_definition(state: &dyn ReadView, pipe: &Pipe) -> Result<PipeDefinition> {
+    let mut definition = pipe.definition.clone();
+    // OR REPLACE keeps a pipe's id.
+    let is_unchanged = |old: Pipe| {
+        old.created_on_ms == pipe.created_on_ms
+            && is_same_sql(&old.definition.statement, &definition.statement)
+    };
+    if is_legacy(state, Object::Pipe(pipe.id), is_unchanged)? {
+        definition.statement = mark(&definition.statement);
+    }
+    Ok(definition)
+}
+
+/// `stored` is the definition of the task, or of one of its runs.
+pub fn task_definition(
+    state: &dyn ReadView,
+    task: TaskId,
+    stored: &TaskDefinition,
+) -> Result<TaskDefinition> {
+    let mut definition = stored.clone();
+    if is_legacy(state, Object::Task(task), |old: TaskDefinition| is_same_sql(&old.body, &stored.body))? {
+        definition.body = mark(&stored.body);
+    }
+    if let Some(condition) = &stored.condition {
+        let is_unchanged =
+            |old: TaskDefinition| old.condition.is_some_and(|old| is_same_sql(&old, condition));
+        if is_legacy(state, Object::Task(task), is_unchanged)? {
+            definition.condition = Some(mark(condition));
+        }
+    }
+    Ok(definition)
+}
+
+/// `query` is the text of the view, or the one that CREATE OR ALTER gives it.
+pub fn view_query(state: &dyn ReadView, view: ViewId, query: &str) -> Result<String> {
+    let is_unchanged = |old: ViewDefinition| is_same_sql(&old.query, query);
+    Ok(if is_legacy(state, Object::View(view), is_unchanged)? { mark(query) } else { query.to_owned() })
+}
+
+pub fn view_definition(state: &dyn ReadView, view: &View) -> Result<ViewDefinition> {
+    let query = view_query(state, view.id, &view.definition.query)?;
+    Ok(ViewDefinition { query, ..view.definition.clone() })
+}
+
+pub fn is_legacy_table(state: &dyn ReadView, table: TableId) -> Result<bool> {
+    is_legacy(state, Object::Table(table), |()| true)
+}
