@@ -8,6 +8,11 @@ on:
     - cron: "17 2 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      extended:
+        description: Also run all extended suites
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -28,6 +33,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The checks read the history.
+          fetch-depth: 0
       # A fixed version, so that a new Clippy lint cannot fail an unchanged commit.
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0
       - uses: Swatinem/rust-cache@v2
@@ -38,11 +45,10 @@ jobs:
         with:
           node-version: "20"
       - uses: mamba-org/setup-micromamba@v2
-      - if: github.event_name != 'schedule' && github.event_name != 'workflow_dispatch'
-        run: .ci/run
+      - run: .ci/run
       # The Kubernetes test needs root.
-      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --full
+      - if: inputs.extended || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --extended
 
   minimum-rust-version:
     runs-on: ubuntu-24.04

@@ -14,6 +14,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+    with:
+      extended: true
 
   build:
     strategy:

@@ -97,13 +97,15 @@ fn check(name: &str, target: fn(&[u8])) {
 }
 
 macro_rules! tests {
-    ($($target:ident),*) => {$(
-        #[test]
-        #[ignore = "slow"]
-        fn $target() {
-            check(stringify!($target), targets::$target);
-        }
-    )*};
+    ($($target:ident),*) => {
+        mod mutations {$(
+            #[test]
+            #[ignore = "slow"]
+            fn $target() {
+                super::check(stringify!($target), super::targets::$target);
+            }
+        )*}
+    };
 }
 
 tests!(

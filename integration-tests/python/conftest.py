@@ -3,17 +3,26 @@ import itertools
 import pytest
 
 from support.load_fixture import Loads
+from support.releases.binaries import LATEST, unpack_binary
+from support.suites import Suites
 from stevedore_server import Server, run
 
 numbers = itertools.count(1)
 
 
+def pytest_addoption(parser):
+    parser.addoption("--suite", help="run only the tests that .ci/suites assigns to this suite")
+
+
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
     """With `--dist loadgroup`, keeps a file's tests on one worker, where they share its servers.
 
     Tests that any worker may run come last, so that the workers finish together.
     """
+    if suite := config.getoption("suite"):
+        suites = Suites.read()
+        items[:] = [item for item in items if suites.owner("python", item.nodeid) == suite]
     items.sort(key=lambda item: bool(item.get_closest_marker("own_server")))
     for item in items:
         if not item.get_closest_marker("own_server"):
@@ -30,6 +39,14 @@ def folder(tmp_path_factory):
 def server(tmp_path_factory, folder):
     data_dir = tmp_path_factory.mktemp("server") / "data"
     with Server(data_dir, allow_fs=[folder], allow_private_network=True) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def released_server(tmp_path_factory, folder):
+    """Like `server`, with the binary of the latest release."""
+    directory = tmp_path_factory.mktemp("release")
+    with Server(directory / "data", allow_fs=[folder], program=str(unpack_binary(LATEST, directory))) as server:
         yield server
 
 

@@ -61,13 +61,14 @@ def binary():
 class Server:
     """Runs from entering a `with` block until leaving it."""
 
-    def __init__(self, data_dir, allow_fs=(), allow_private_network=False, arguments=(), environment=None):
+    def __init__(self, data_dir, allow_fs=(), allow_private_network=False, arguments=(), environment=None, program=None):
+        self.program = program or binary()
         self.environment = {**os.environ, **(environment or {})}
         self.data_dir = Path(data_dir)
         self.port, self.http_port = free_port(), free_port()
         self.log = self.data_dir.with_name(self.data_dir.name + ".log")
         self.command = [
-            binary(), "local", "--data-dir", str(self.data_dir),
+            self.program, "local", "--data-dir", str(self.data_dir),
             "--listen", f"127.0.0.1:{self.port}", "--http", f"127.0.0.1:{self.http_port}",
         ]
         for folder in allow_fs:
@@ -139,12 +140,12 @@ class Server:
 
     def sql_shell(self, *arguments):
         """Runs `stevedore sql` against this server."""
-        command = [binary(), "sql", "--addr", self.address, *arguments]
+        command = [self.program, "sql", "--addr", self.address, *arguments]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
     def load(self, *arguments):
         """Runs `stevedore load` against this server."""
-        command = [binary(), "load", "--addr", self.address, *map(str, arguments)]
+        command = [self.program, "load", "--addr", self.address, *map(str, arguments)]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
     def newest_metadata(self, database, table):

@@ -177,11 +177,11 @@ def test_the_scripts_of_the_dialect_run_over_a_container(store):
         STEVEDORE_AZURE_KEY=KEY, STEVEDORE_AZURE_CONTAINER=CONTAINER,
     )
     # As the workspace's tests are built: another choice of packages would build them anew.
-    command = ["cargo", "test", "--workspace", "--test", "integration", "--", "--ignored", "over_azure"]
+    command = ["cargo", "test", "--workspace", "--test", "sql", "--", "--ignored", "sql::azure::"]
     root = Path(__file__).parents[2]
     result = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout[-20_000:] + result.stderr[-5_000:]
-    assert "1 passed" in result.stdout, result.stdout
+    assert "test sql::azure::copy::" in result.stdout, result.stdout
 
 
 def test_the_console_lists_one_level_by_page(server, store, prefix, stage):

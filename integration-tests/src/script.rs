@@ -27,16 +27,13 @@
 //! <statement>` returns the notes that the server sends with them. `let x = <query>` stores the query's first value, which
 //! later statements use as `${x}`. `notes after <COPY>` runs the statement and returns the notes of its job.
 //!
-//! Scripts whose stages have `URL = 'fs://${FILES}/…'` can also run on S3 or Azure Blob Storage ([`run_folder_over_s3`],
-//! [`run_folder_over_azure`]). Those stages then point to the same files in that store, and the rest of the script is
+//! Scripts whose stages have `URL = 'fs://${FILES}/…'` can also run on S3 or Azure Blob Storage ([`Store`]).
+//! Those stages then point to the same files in that store, and the rest of the script is
 //! unchanged. `#fs only` marks a script that is specific to local files. `#shared files` marks one that also accesses a stage's
 //! files in another way. An Azure container does not reflect such changes, so these scripts do not run on Azure, and neither do
 //! those with `system` commands.
-//!
-//! `#every store` marks a script that depends on how a store lists, identifies, reads, writes or deletes files. The others run
-//! on S3 and Azure only with `STEVEDORE_TEST_FULL=1`, or if `SLT` selects them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +53,7 @@ use crate::instance::TestInstance;
 use crate::ipfs::IpfsGateway;
 use crate::objectstore::{ACCESS_KEY, S3Server, SECRET_KEY};
 use crate::web::WebServer;
-use crate::{files, settings, show};
+use crate::{files, show};
 
 /// A statement that takes longer has hung.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -202,19 +199,23 @@ fn write_files(script: &str, folder: &Path) {
 }
 
 /// The kind of storage that a script's stages point to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Medium {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Store {
     Fs,
     S3,
-    Azure(Container),
+    /// The container that the environment names.
+    Azure,
 }
 
-impl Medium {
-    fn display_name(&self) -> &'static str {
+impl Store {
+    /// Whether a script has stages that can point to this store.
+    pub fn can_run(self, script: &str) -> bool {
+        let can_move = script.contains(FS_STAGE) && !script.contains("\n#fs only\n");
+        let shares_files = script.contains("\nsystem ") || script.contains("\n#shared files\n");
         match self {
-            Self::Fs => "",
-            Self::S3 => " over S3",
-            Self::Azure(_) => " over Azure",
+            Self::Fs => true,
+            Self::S3 => can_move,
+            Self::Azure => can_move && !shares_files,
         }
     }
 }
@@ -321,18 +322,19 @@ async fn start_servers(mut text: String, files: &Path) -> (String, Servers) {
 }
 
 /// Runs one script to the end and returns its failures.
-async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
+pub async fn run_file(path: &Path, store: Store) -> Vec<String> {
     let instance = TestInstance::start().await;
-    let text = std::fs::read_to_string(&path).unwrap();
+    let text = std::fs::read_to_string(path).unwrap();
     write_files(&text, instance.files());
-    let text = match &medium {
-        Medium::Fs => text,
-        Medium::S3 => over(
+    let text = match store {
+        Store::Fs => text,
+        Store::S3 => over(
             &text,
             "s3://bucket",
             "ENDPOINT_URL = '${S3}' ACCESS_KEY_ID = '${KEY}' SECRET_ACCESS_KEY = '${SECRET}' REGION = 'us-east-1'",
         ),
-        Medium::Azure(container) => {
+        Store::Azure => {
+            let container = Container::of_environment();
             let prefix = uuid::Uuid::new_v4().to_string();
             container.upload(instance.files(), &prefix).await;
             let Container { endpoint, account, key, name } = container;
@@ -342,8 +344,7 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
         }
     };
     let (text, _servers) = start_servers(text, instance.files()).await;
-    let name: Arc<str> =
-        format!("{}{}", path.file_name().unwrap().to_string_lossy(), medium.display_name()).into();
+    let name: Arc<str> = path.file_name().unwrap().to_string_lossy().into();
     let records: Vec<Record<DefaultColumnType>> = sqllogictest::parse_with_name(&text, name.clone()).unwrap();
     let mut runner =
         Runner::new(|| async { Ok(Session { client: instance.client().await, kept: Vec::new() }) });
@@ -358,61 +359,4 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
     drop(runner);
     instance.stop().await;
     failures
-}
-
-/// Runs every script in a directory under `slt/`, two at a time, and reports all failures together. `SLT=part-of-a-name`
-/// selects a subset.
-pub async fn run_folder(folder: &str) {
-    run_scripts(folder, Medium::Fs, |_| true).await;
-}
-
-/// Whether a script has local stages that this run moves to other stores.
-fn may_move(text: &str) -> bool {
-    let is_selected = settings::is_full()
-        || std::env::var_os("SLT").is_some()
-        || text.lines().any(|line| line == "#every store");
-    is_selected && text.contains(FS_STAGE) && !text.contains("\n#fs only\n")
-}
-
-/// Like [`run_folder`], on S3, for the scripts that have local stages.
-pub async fn run_folder_over_s3(folder: &str) {
-    run_scripts(folder, Medium::S3, may_move).await;
-}
-
-/// Like [`run_folder_over_s3`], on Azure Blob Storage, in the container named by the environment.
-pub async fn run_folder_over_azure(folder: &str) {
-    let medium = Medium::Azure(Container::of_environment());
-    let shared = |text: &str| text.contains("\nsystem ") || text.contains("\n#shared files\n");
-    run_scripts(folder, medium, |text| may_move(text) && !shared(text)).await;
-}
-
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = std::fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
-    entries.map(|entry| entry.unwrap().path())
-}
-
-async fn run_scripts(folder: &str, medium: Medium, is_meant: impl Fn(&str) -> bool) {
-    use futures::StreamExt;
-    let wanted = std::env::var("SLT").unwrap_or_default();
-    let is_wanted = |path: &PathBuf| {
-        path.extension().is_some_and(|extension| extension == "slt")
-            && path.to_string_lossy().contains(&wanted)
-    };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt");
-    let mut all = entries(&root).filter(|path| path.is_dir()).flat_map(|folder| entries(&folder));
-    assert!(all.any(|path| is_wanted(&path)), "SLT={wanted} matches no script");
-    let folder = root.join(folder);
-    let mut scripts: Vec<PathBuf> = entries(&folder)
-        .filter(is_wanted)
-        .filter(|path| is_meant(&std::fs::read_to_string(path).unwrap()))
-        .collect();
-    scripts.sort();
-    assert!(!scripts.is_empty() || !wanted.is_empty(), "no scripts in {}", folder.display());
-    let failures: Vec<String> = futures::stream::iter(scripts)
-        .map(|script| run_file(script, medium.clone()))
-        .buffer_unordered(2)
-        .flat_map(futures::stream::iter)
-        .collect()
-        .await;
-    assert!(failures.is_empty(), "{} records did not hold:\n\n{}", failures.len(), failures.join("\n\n"));
 }

@@ -7,7 +7,7 @@ pub fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, parse)
 }
 
-/// Whether `STEVEDORE_TEST_FULL=1` asks for all scripts and the larger sizes.
+/// Whether `STEVEDORE_TEST_FULL=1` asks for the larger sizes.
 pub fn is_full() -> bool {
     number("STEVEDORE_TEST_FULL", 0) == 1
 }

@@ -29,6 +29,7 @@ async fn run(cluster: &Cluster, coordinator: usize, query_id: &str, sql: &str, s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_request_that_is_sent_to_each_coordinator_runs_once() {
     let cluster =
         Cluster::start(ClusterConfig { coordinators: 3, workers: 1, http: true, ..ClusterConfig::default() })

@@ -4,7 +4,7 @@
 //! The timing is deterministic: the files are on the test's S3 server, which serves some requests and holds the following ones
 //! of that kind until the test has injected its fault.
 //!
-//! The fast tier kills the leader once in each phase of a job, and a worker once. The others are slow tests.
+//! `cargo test` kills the leader once. `.ci/run` kills it in each phase of a job, and a worker once.
 
 mod panics;
 
@@ -206,6 +206,7 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_is_killed_during_a_slice() {
     let (mut cluster, s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
@@ -313,6 +314,7 @@ async fn queries_go_to_workers_that_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_it_lists_and_claims_files() {
     const MANY: usize = 1_100;
     let s3 = S3Server::start(&["bucket"]).await;
@@ -437,6 +439,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     const PURGE: &str = "COPY INTO t FROM @s/in/ PATTERN = '[0-9]+[.]csv' PURGE = TRUE";
     // Deletions are recorded in batches of 100, so after 130 there are 30 that are done but not recorded.
@@ -524,6 +527,7 @@ async fn the_leader_is_killed_before_its_commit_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_when_its_commit_is_written_and_not_agreed() {
     let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(20 << 10).await;
     let (leader, _) = cluster.leader().await;

@@ -658,6 +658,7 @@ async fn a_client_that_goes_away_while_it_sends_rows_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rows_are_fetched_from_another_coordinator_where_the_first_is_gone() {
     let config = ClusterConfig { coordinator_options: "flight_locations = true", ..ClusterConfig::default() };
     let mut cluster = Cluster::start(config).await;

@@ -321,6 +321,7 @@ async fn exported() -> (S3Server, PathBuf, TestInstance, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_guide_runs_word_for_word() {
     let (s3, raw, instance, client) = exported().await;
     rows(&client, &connection(&s3)).await;
@@ -427,6 +428,7 @@ async fn assert_started(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_guide_runs_as_a_script_of_the_command_line() {
     let (s3, raw, instance, client) = exported().await;
     let connection = connection(&s3);

@@ -35,6 +35,27 @@ fn members() -> BTreeSet<String> {
     list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
+/// Crates without unit tests have `test = false`, which saves linking an empty program.
+#[test]
+fn no_manifest_disables_existing_unit_tests() {
+    for member in members() {
+        let manifest = std::fs::read_to_string(root().join(&member).join("Cargo.toml")).unwrap();
+        if !manifest.contains("[lib]\ntest = false") {
+            continue;
+        }
+        let mut paths = vec![root().join(&member).join("src")];
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else {
+                let has_tests =
+                    std::fs::read_to_string(&path).is_ok_and(|text| text.contains("#[cfg(test)]"));
+                assert!(!has_tests, "{} has tests: remove `test = false` from {member}", path.display());
+            }
+        }
+    }
+}
+
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
     let crates = table_in_document("## Crates");
@@ -58,6 +79,7 @@ fn crates_import_only_what_the_architecture_allows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_and_iceberg() {
     for name in ["types", "state", "raft", "sql", "decode", "encode"] {
         let all = dependencies(&format!("stevedore-{name}"));
@@ -69,6 +91,7 @@ fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_an
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_worker_links_datafusion() {
     assert!(dependencies("stevedore-worker").contains("datafusion"));
     assert!(!dependencies("stevedore-files").contains("datafusion"));

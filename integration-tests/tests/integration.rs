@@ -33,7 +33,6 @@ mod repeated_loads;
 mod shell;
 mod shutdown;
 mod soak;
-mod sql;
 mod storage_faults;
 mod tasks;
 mod tracing;

@@ -186,6 +186,7 @@ async fn what_is_no_job_and_what_is_not_known_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cancelled_job_leaves_nothing_and_its_files_can_be_loaded_again() {
     let instance = instance_with_files(200, 20).await;
     let client = instance.client().await;
@@ -208,6 +209,7 @@ async fn a_cancelled_job_leaves_nothing_and_its_files_can_be_loaded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn two_copies_at_once_load_each_file_once_and_say_what_the_other_had() {
     let instance = instance_with_files(60, 20).await;
     let client = instance.client().await;
@@ -323,6 +325,7 @@ fn files_in(warehouse: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
     const FILES: usize = 20;
     let instance = TestInstance::start_with(|config| {
@@ -426,6 +429,7 @@ async fn a_file_that_is_left_out_is_held_until_the_commit_and_free_afterwards() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_doubled() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -461,6 +465,7 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_that_disappears_does_not_harm_its_job() {
     let instance = instance_with_files(40, 20).await;
     let watcher = instance.client().await;
@@ -555,6 +560,7 @@ async fn a_column_that_another_client_adds_during_a_copy_is_null_in_its_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_nothing() {
     let instance = instance_with_files(0, 0).await;
     let client = instance.client().await;
@@ -653,6 +659,7 @@ async fn explain_and_validation_leave_a_running_job_its_files_and_claim_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn changes_of_rows_are_jobs_that_count_them_and_run_once() {
     let instance = instance_with_files(1, 10).await;
     let client = instance.client().await;
@@ -685,6 +692,7 @@ async fn changes_of_rows_are_jobs_that_count_them_and_run_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn of_readers_of_a_stream_at_the_same_time_each_row_reaches_one() {
     const READERS: usize = 6;
     const ROUNDS: usize = 5;
@@ -754,6 +762,7 @@ async fn an_unload_is_a_job_that_runs_once_however_often_it_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_get_that_broke_off_is_gone_on_with_and_never_ends_in_a_damaged_file() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -806,6 +815,7 @@ async fn a_get_that_broke_off_is_gone_on_with_and_never_ends_in_a_damaged_file()
 
 /// Concurrent statements change rows of one table while others add rows. Each takes effect exactly once.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn concurrent_changes_of_rows_each_happen_once() {
     const WRITERS: i32 = 4;
     const ROUNDS: i32 = 5;
@@ -889,6 +899,7 @@ async fn a_change_of_rows_is_a_job_that_runs_once_under_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn queries_unloads_and_inserts_say_how_much_they_have_read() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

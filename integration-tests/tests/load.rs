@@ -72,6 +72,7 @@ async fn files_become_a_table_that_fits_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_format_is_told_by_its_extension() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -171,6 +172,7 @@ async fn urls_are_loaded_as_local_files_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_fails_is_told_and_leaves_nothing() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

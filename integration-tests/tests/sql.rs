@@ -1,96 +1,72 @@
-//! Tests the SQL dialect by running the scripts in `slt/`.
+//! Runs each script in `slt/` as a test: `slt/copy/on_error.slt` is `sql::copy::on_error`.
+//!
+//! The ignored tests `sql::s3::…` and `sql::azure::…` repeat scripts on those stores. The latter need Azurite, so
+//! `python/test_azblob.py` runs them.
 
-use stevedore_integration_tests::script::{run_folder, run_folder_over_azure, run_folder_over_s3};
+#![allow(clippy::unwrap_used)]
 
-#[tokio::test(flavor = "multi_thread")]
-async fn databases_tables_connections_and_formats() {
-    run_folder("catalog").await;
+use std::path::{Path, PathBuf};
+
+use sqllogictest::harness::{Arguments, Trial, run};
+use stevedore_integration_tests::script::{Store, run_file};
+
+/// The directories whose scripts also run on object stores.
+const ABOUT_FILES: [&str; 4] = ["copy", "errors", "stages", "unload"];
+
+fn sorted_entries(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn stages_and_their_files() {
-    run_folder("stages").await;
+fn trial(name: String, script: &Path, store: Store) -> Trial {
+    let script = script.to_owned();
+    let test = Trial::test(name, move || {
+        let failures = tokio::runtime::Runtime::new()?.block_on(run_file(&script, store));
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
+    });
+    test.with_ignored_flag(store != Store::Fs)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn copy_into_tables() {
-    run_folder("copy").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn copy_into_locations() {
-    run_folder("unload").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn insert_select_and_settings() {
-    run_folder("query").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn scheduled_tasks() {
-    run_folder("tasks").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn pipes_and_their_status() {
-    run_folder("pipes").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn streams_and_their_consumption() {
-    run_folder("streams").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn delete_update_and_merge() {
-    run_folder("dml").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn keyed_tables() {
-    run_folder("keyed").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn transactions() {
-    run_folder("transactions").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn bad_input_and_what_is_not_built() {
-    run_folder("errors").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn copy_into_tables_over_s3() {
-    run_folder_over_s3("copy").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn stages_and_their_files_over_s3() {
-    run_folder_over_s3("stages").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn copy_into_locations_over_s3() {
-    run_folder_over_s3("unload").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn bad_input_over_s3() {
-    run_folder_over_s3("errors").await;
-}
-
-/// Needs Azurite from npm. `integration-tests/python/run` starts it and runs this test.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Azurite"]
-async fn statements_on_files_over_azure() {
-    for folder in ["copy", "stages", "unload", "errors"] {
-        run_folder_over_azure(folder).await;
+/// Takes the name filters out of the command line, because the harness accepts only one.
+fn arguments_and_filters() -> (Arguments, Vec<String>) {
+    const TAKE_A_VALUE: [&str; 6] = ["--color", "--format", "--logfile", "--skip", "--test-threads", "-Z"];
+    let mut options: Vec<String> = Vec::new();
+    let mut filters = Vec::new();
+    for argument in std::env::args() {
+        if argument.starts_with('-')
+            || options.last().is_none_or(|last| TAKE_A_VALUE.contains(&last.as_str()))
+        {
+            options.push(argument);
+        } else {
+            filters.push(argument);
+        }
     }
+    (Arguments::from_iter(options), filters)
+}
+
+fn main() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt");
+    let mut trials = Vec::new();
+    for directory in sorted_entries(&root).iter().filter(|path| path.is_dir()) {
+        let subject = directory.file_name().unwrap().to_str().unwrap();
+        for script in sorted_entries(directory).iter().filter(|path| path.extension() == Some("slt".as_ref()))
+        {
+            let name = format!("{subject}::{}", script.file_stem().unwrap().display());
+            trials.push(trial(format!("sql::{name}"), script, Store::Fs));
+            let text = std::fs::read_to_string(script).unwrap();
+            for (prefix, store) in [("s3", Store::S3), ("azure", Store::Azure)] {
+                if ABOUT_FILES.contains(&subject) && store.can_run(&text) {
+                    trials.push(trial(format!("sql::{prefix}::{name}"), script, store));
+                }
+            }
+        }
+    }
+    let (mut arguments, filters) = arguments_and_filters();
+    let matches =
+        |name: &str, filter: &str| if arguments.exact { name == filter } else { name.contains(filter) };
+    trials.retain(|trial| filters.is_empty() || filters.iter().any(|filter| matches(trial.name(), filter)));
+    // Scripts often wait for a task or a pipe.
+    arguments.test_threads.get_or_insert(std::thread::available_parallelism().map_or(1, usize::from) + 1);
+    run(&arguments, trials).exit();
 }

@@ -118,6 +118,7 @@ async fn receive(State(received): State<Received>, headers: HeaderMap, body: Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
     let received = Received::default();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

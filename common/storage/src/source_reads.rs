@@ -272,6 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "slow"]
     async fn stalled_files_are_given_up_together_and_slow_ones_are_read() {
         let inner: Arc<dyn Backend> = Arc::new(Stalling { is_served: false });
         let version = FileVersion { size: 2, etag: None, version: None, last_modified_ms: 0 };

@@ -169,6 +169,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_sealed_file_is_read_by_its_key_and_in_no_other_way() {
         let key = key();
         for length in [0, 1, PIECE, PIECE + 1, 2 * PIECE + 77] {

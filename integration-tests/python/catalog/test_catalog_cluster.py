@@ -5,14 +5,11 @@ The leader is killed in the middle. Every row must appear once, in the table and
 
 import contextlib
 import itertools
-import os
 import re
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
-import adbc_driver_flightsql.dbapi
 import adbc_driver_manager
 import pyarrow as pa
 import pytest
@@ -22,8 +19,7 @@ from pyiceberg.catalog import load_catalog
 from pyiceberg.transforms import BucketTransform
 from pyiceberg.types import LongType
 
-from operations.test_clouds import SEALING_KEY
-from stevedore_server import CLIENT_OPTIONS, binary, free_port, run
+from support.coordinator_cluster import Cluster, Coordinator, wait_for
 from support.databend_clients import wait_until
 from support.programs.engine_process import embedded_engine
 from support.programs.spark_session import Spark
@@ -44,62 +40,19 @@ OUTAGES = (
 CONFLICT_MESSAGE = re.compile("CommitFailedException|ValidationException|was consumed by another statement")
 
 
-class Coordinator:
-    def __init__(self, name):
-        self.name = name
-        self.port, self.cluster_port, self.http_port = free_port(), free_port(), free_port()
-        self.catalog_url = f"http://127.0.0.1:{self.http_port}/iceberg"
-        self.process = None
+def catalog_url(coordinator):
+    return f"http://127.0.0.1:{coordinator.http_port}/iceberg"
 
-    def is_leader(self):
-        metrics = requests.get(f"http://127.0.0.1:{self.http_port}/metrics", timeout=60).text
-        return "\nstevedore_raft_leader 1\n" in metrics
 
-    def table(self):
-        return load_catalog("stevedore", uri=self.catalog_url).load_table("default.t")
-
-    def sql(self, text):
-        address = f"grpc://127.0.0.1:{self.port}"
-        with adbc_driver_flightsql.dbapi.connect(address, db_kwargs=CLIENT_OPTIONS, autocommit=True) as connection:
-            return run(connection, text)
+def load_table(coordinator):
+    return load_catalog("stevedore", uri=catalog_url(coordinator)).load_table("default.t")
 
 
 @pytest.fixture
 def coordinators(tmp_path):
-    """Three voters and a worker."""
-    coordinators = [Coordinator(f"coordinator-{number}") for number in range(3)]
-    urls = [f"http://127.0.0.1:{coordinator.cluster_port}" for coordinator in coordinators]
     (tmp_path / "files").mkdir()
-    with contextlib.ExitStack() as stack:
-
-        def start(name, *arguments):
-            command = [binary(), *arguments, f"--data-dir={tmp_path / name}"]
-            environment = os.environ | {"STEVEDORE_SEALING_KEY": SEALING_KEY}
-            with open(tmp_path / f"{name}.log", "wb") as log:
-                process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-            stack.callback(lambda: (process.kill(), process.wait()))
-            return process
-
-        for coordinator in coordinators:
-            coordinator.process = start(
-                coordinator.name,
-                "coordinator",
-                f"--name={coordinator.name}",
-                f"--listen=127.0.0.1:{coordinator.port}",
-                f"--cluster-listen=127.0.0.1:{coordinator.cluster_port}",
-                f"--http=127.0.0.1:{coordinator.http_port}",
-                f"--warehouse={tmp_path}/warehouse",
-                f"--allow-fs={tmp_path}/files",
-                *(f"--join={url}" for url in urls),
-            )
-        start("worker", "worker", "--id=w", "--flight-listen=127.0.0.1:0", *(f"--coordinator={url}" for url in urls))
-
-        def has_three_voters(coordinator):
-            with contextlib.suppress(adbc_driver_manager.Error):
-                return len(coordinator.sql("SELECT id FROM system.members WHERE role <> 'learner'")) == 3
-
-        wait_until(lambda: all(map(has_three_voters, coordinators)))
-        yield coordinators
+    with Cluster(tmp_path, 3, tmp_path / "files", config="") as cluster:
+        yield cluster.coordinators
 
 
 def is_conflict(error):
@@ -138,12 +91,10 @@ class Workload:
         pytest.fail(f"{activity.__name__} keeps failing")
 
     def kill_leader(self):
-        wait_until(lambda: any(coordinator.is_leader() for coordinator in self.alive))
-        leader = next(filter(Coordinator.is_leader, self.alive))
+        leader = wait_for(lambda: next(filter(Coordinator.is_leader, self.alive), None))
         with self.duckdb_lock:
             self.is_leader_killed = True
-            leader.process.kill()
-            leader.process.wait()
+            leader.kill()
         self.alive = [coordinator for coordinator in self.alive if coordinator is not leader]
 
     def new_ids(self):
@@ -186,22 +137,22 @@ class Workload:
 
     def append_with_pyiceberg(self, coordinator):
         with self.spec_lock:
-            table = coordinator.table()
+            table = load_table(coordinator)
             with self.appending() as ids:
                 table.append(pa.table({"id": ids}))
 
     def append_with_duckdb(self, coordinator):
-        options = f"TYPE iceberg, ENDPOINT '{coordinator.catalog_url}', AUTHORIZATION_TYPE 'none'"
+        options = f"TYPE iceberg, ENDPOINT '{catalog_url(coordinator)}', AUTHORIZATION_TYPE 'none'"
         self.duckdb.rows(f"DETACH DATABASE IF EXISTS stevedore; ATTACH 'stevedore' ({options})")
         with self.duckdb_lock, self.appending() as ids:
             self.duckdb.rows(f"INSERT INTO stevedore.default.t (id) SELECT unnest({ids})")
 
     def add_column(self, coordinator):
-        with coordinator.table().update_schema() as schema:
+        with load_table(coordinator).update_schema() as schema:
             schema.add_column(f"c{next(self.numbers)}", LongType())
 
     def partition(self, coordinator):
-        table = coordinator.table()
+        table = load_table(coordinator)
         if table.spec().is_unpartitioned():
             with self.spec_lock, table.update_spec() as spec:
                 spec.add_field("id", BucketTransform(2))
@@ -209,14 +160,14 @@ class Workload:
     def expire(self, coordinator):
         """Expires the older half of the snapshots, which is refused while the stream needs one of them."""
         self.consume(coordinator)
-        table = coordinator.table()
+        table = load_table(coordinator)
         snapshots = sorted(table.snapshots(), key=lambda snapshot: snapshot.sequence_number)
         older = [snapshot.snapshot_id for snapshot in snapshots[: len(snapshots) // 2]]
         table.maintenance.expire_snapshots().by_ids(older).commit()
 
     def compact_with_spark(self, coordinator):
-        catalog = coordinator.name.replace("-", "_")
-        settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "rest", ".uri": coordinator.catalog_url}
+        catalog = coordinator.folder.name.replace("-", "_")
+        settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "rest", ".uri": catalog_url(coordinator)}
         for suffix, value in (settings | {".cache-enabled": "false"}).items():
             self.spark.set(f"spark.sql.catalog.{catalog}{suffix}", value)
         options = "options => map('rewrite-all', 'true')"
@@ -250,7 +201,7 @@ def test_every_row_appears_once_when_the_leader_is_killed(coordinators, tmp_path
     ):
         work = Workload(coordinators, files, duckdb, spark)
         work.repeat(work.copy, 2)
-        first_snapshot = coordinators[0].table().current_snapshot().snapshot_id
+        first_snapshot = load_table(coordinators[0]).current_snapshot().snapshot_id
         writers = [work.copy, work.feed_task, work.consume, work.append_with_pyiceberg, work.append_with_duckdb]
         maintenance = [work.add_column, work.expire, work.compact_with_spark]
 
@@ -274,7 +225,7 @@ def test_every_row_appears_once_when_the_leader_is_killed(coordinators, tmp_path
     assert found == sorted(work.committed + applied)
     assert [row["id"] for row in survivor.sql("SELECT id FROM target ORDER BY id")] == found
     for coordinator in work.alive:
-        table = coordinator.table()
+        table = load_table(coordinator)
         assert sorted(table.scan().to_arrow()["id"].to_pylist()) == found
         assert table.snapshot_by_id(first_snapshot) is None
         assert len(table.schema().fields) >= 4 and len(table.spec().fields) == 1

@@ -81,6 +81,9 @@ def test_a_month_of_deliveries(tmp_path, folder):
             ON_ERROR = CONTINUE REJECTS = rejects ON_WARNING = SKIP_FILE""",
         )
         for day in month:
+            if day.alert == "SCHEMA_CHANGED":
+                # If an automatic retry saw the new column, the RETRY below would not read the file again.
+                feed.wait(lambda: feed.files()["orders-05.csv"]["state"] == "failed")
             feed.deliver(day.name, day.content)
         feed.wait_for_status(state="RUNNING", pending_files=0)
         # Its error now lists the new column, and is still counted once.

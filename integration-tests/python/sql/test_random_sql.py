@@ -1,10 +1,12 @@
-"""Random expressions, filters and queries give DuckDB's rows on every route.
+"""Random expressions, filters and queries give DuckDB's rows on every route, and the latest release's results.
 
 STEVEDORE_SEED          the first seed, an integer (default 1)
 STEVEDORE_SQL_SEEDS     how many seeds to run (default 3)
 STEVEDORE_SQL_SECONDS   runs seeds for this long
+STEVEDORE_RELEASES      the directory of the released binaries; without it, only DuckDB is compared
 """
 
+import contextlib
 import os
 import time
 from dataclasses import replace
@@ -28,10 +30,12 @@ BATCH_SIZE = 45
 
 
 @pytest.fixture(scope="module")
-def comparison(server, folder):
+def comparison(server, folder, request):
     (folder / "random_sql").mkdir()
-    with server.connect() as connection:
-        yield Comparison(connection, folder / "random_sql" / "t.ndjson")
+    has_release = "STEVEDORE_RELEASES" in os.environ
+    to_release = request.getfixturevalue("released_server").connect() if has_release else contextlib.nullcontext()
+    with server.connect() as connection, to_release as released:
+        yield Comparison(connection, folder / "random_sql" / "t.ndjson", released)
 
 
 def failures(comparison, case, routes):
@@ -66,6 +70,7 @@ def test_results_equal_those_of_duckdb(comparison, seed):
     if time.monotonic() > DEADLINE:
         pytest.skip("STEVEDORE_SQL_SECONDS have passed")
     comparison.outcomes.clear()
+    comparison.released_trees = 0
     count = 0
     for case, routes in cases(comparison, seed):
         for failure in failures(comparison, case, routes):
@@ -73,6 +78,8 @@ def test_results_equal_those_of_duckdb(comparison, seed):
             count += 1
     assert count == 0, "the output has the failing statements"
     assert comparison.outcomes["equal"] > 0.8 * comparison.outcomes.total(), "too few results were compared"
+    if comparison.released:
+        assert comparison.released_trees > 0.5 * comparison.outcomes["equal"], "the release rejects too many statements"
 
 
 @pytest.mark.parametrize(

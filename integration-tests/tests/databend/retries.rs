@@ -83,6 +83,7 @@ const CASES: &[[&str; 4]] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_retry_under_a_query_id_returns_the_first_result_on_another_coordinator_after_a_restart() {
     let mut cluster =
         Cluster::start(ClusterConfig { workers: 1, http: true, ..ClusterConfig::default() }).await;

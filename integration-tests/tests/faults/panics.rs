@@ -34,6 +34,7 @@ async fn a_panic_in_any_loop_of_the_leader_ends_the_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_job_whose_step_panics_is_aborted_and_other_jobs_continue_after_a_restart() {
     let (mut cluster, pauses) = start_pausable().await;
     run(&cluster.client(0).await, "CREATE TABLE t (n INT)").await;

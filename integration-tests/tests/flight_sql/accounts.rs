@@ -123,6 +123,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_does_and_sees_what_was_granted() {
     let (instance, ada) = with_ada().await;
     for sql in [
@@ -349,6 +350,7 @@ async fn a_task_may_do_what_its_owner_may() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_with_a_first_password_is_never_open_and_all_coordinators_know_its_sessions() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("password");
@@ -374,6 +376,7 @@ async fn a_cluster_with_a_first_password_is_never_open_and_all_coordinators_know
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn users_of_an_issuer_sign_in_with_its_tokens() {
     let issuer = TestIssuer::start().await;
     let folder = tempfile::tempdir().unwrap();

@@ -54,6 +54,7 @@ async fn a_view_reads_with_the_rights_that_its_owner_has_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn views_rest_on_each_other_up_to_a_limit_and_are_listed() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

@@ -16,6 +16,7 @@ async fn six_files(client: &Client, name: &str) {
 
 /// If each slice evaluated a non-deterministic source separately, each would see different rows.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_source_that_comes_by_chance_is_one_source_for_all_files_of_the_target() {
     // Each data file is a slice.
     let instance = TestInstance::start_with(|config| config.scheduling.slice_bytes = 1).await;
@@ -62,6 +63,7 @@ async fn a_source_that_comes_by_chance_is_one_source_for_all_files_of_the_target
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn explain_says_which_files_would_be_looked_at_and_changes_nothing() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -96,6 +98,7 @@ async fn explain_says_which_files_would_be_looked_at_and_changes_nothing() {
 
 /// A stream's comparison needs one bit per row. A table of the changed keys would not fit in memory.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn stream_diff_stays_within_memory_budget() {
     let instance = TestInstance::start_with(|config| config.memory_budget = 16 << 20).await;
     let client = instance.client().await;

@@ -148,6 +148,7 @@ async fn a_column_that_was_brought_and_dropped_comes_back_without_its_old_values
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn loads_that_all_bring_columns_at_once_load_each_file_once() {
     const LOADS: usize = 6;
     let (instance, client, s3) = evolving_table().await;

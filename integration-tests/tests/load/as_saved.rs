@@ -146,6 +146,7 @@ async fn difference(instance: &TestInstance, place: usize, (name, bytes, expecte
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn files_become_what_a_reader_sees_in_them() {
     let instance = TestInstance::start().await;
     let mut differences = Vec::new();
@@ -157,6 +158,7 @@ async fn files_become_what_a_reader_sees_in_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn values_behind_the_sample_stay_what_they_are() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

@@ -44,41 +44,49 @@ async fn check_every_mode(first: Route, second: Route) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_in_place() {
     check_every_mode(InPlace, InPlace).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_uploaded() {
     check_every_mode(Upload, Upload).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_uploaded_then_in_place() {
     check_every_mode(Upload, InPlace).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_in_place_then_uploaded() {
     check_every_mode(InPlace, Upload).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_from_standard_input() {
     check_every_mode(Input, Input).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_from_a_bucket() {
     check_every_mode(Bucket, Bucket).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_mode_from_a_web_server() {
     check_every_mode(Web, Web).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_notes_of_the_defaults_name_the_option() {
     let at = Deliveries::start("INSERT").await;
     for (route, name, ids) in [(InPlace, "a.csv", "1"), (Upload, "b.csv", "1 1 2")] {
@@ -91,6 +99,7 @@ async fn the_notes_of_the_defaults_name_the_option() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_replacement_that_fails_or_is_refused_keeps_the_rows() {
     let at = Deliveries::start("INSERT").await;
     at.write("a.csv", "1");

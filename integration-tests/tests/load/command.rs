@@ -29,6 +29,7 @@ async fn wait(mut child: Child) -> Ran {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -71,6 +72,7 @@ async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn loads_of_one_file_at_once_load_it_once_into_each_table() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -89,6 +91,7 @@ async fn loads_of_one_file_at_once_load_it_once_into_each_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn names_are_names_before_they_are_globs() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -111,6 +114,7 @@ async fn names_are_names_before_they_are_globs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn many_arguments_are_one_load() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -235,6 +239,7 @@ async fn a_second_interrupt_leaves_a_server_that_does_not_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_of_the_environment_are_used_for_one_load() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -257,6 +262,7 @@ async fn keys_of_the_environment_are_used_for_one_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_dry_run_changes_nothing() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -323,6 +329,7 @@ async fn errors_about_missing_or_ragged_files_say_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_load_without_a_server_leaves_a_current_version_hint() {
     let home = tempfile::tempdir().unwrap();
     for (version, name) in [("00001-", "a.csv"), ("00002-", "b.csv")] {

@@ -15,6 +15,7 @@ fn saved(at: &Deliveries) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_route_appends_its_rejected_rows_once() {
     let at = Deliveries::start("INSERT").await;
     for (index, route) in [InPlace, Upload, Input, Bucket, Web].into_iter().enumerate() {
@@ -34,6 +35,7 @@ async fn every_route_appends_its_rejected_rows_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_file_has_the_rows_of_a_rejects_table() {
     let at = Deliveries::start("INSERT").await;
     at.write("in/good.csv", "1");
@@ -59,6 +61,7 @@ async fn the_file_has_the_rows_of_a_rejects_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_glob_adds_only_the_rows_of_its_new_files() {
     for route in [InPlace, Upload, Bucket, Web] {
         let at = Deliveries::start("INSERT").await;
@@ -71,6 +74,7 @@ async fn a_glob_adds_only_the_rows_of_its_new_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_unusable_file_is_refused_before_the_load() {
     let at = Deliveries::start("INSERT").await;
     at.write("a.csv", "1");
@@ -99,6 +103,7 @@ async fn a_full_disk_is_reported_and_keeps_the_new_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_dry_run_shows_the_first_bad_rows() {
     let at = Deliveries::start("INSERT").await;
     at.write("bad.csv", &(1..=11).map(|n| format!("{n} bad{n} ")).collect::<String>());

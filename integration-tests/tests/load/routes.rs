@@ -21,6 +21,7 @@ async fn load_into_t(instance: &TestInstance, path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_file_has_one_identity_by_both_routes() {
     let root = tempfile::tempdir().unwrap();
     let root = &root.path().canonicalize().unwrap();
@@ -59,6 +60,7 @@ async fn a_file_has_one_identity_by_both_routes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn symbolic_links_and_their_targets_are_loaded_once() {
     let root = tempfile::tempdir().unwrap();
     let root = &root.path().canonicalize().unwrap();
@@ -103,6 +105,7 @@ async fn the_directory_of_a_table_is_refused_by_both_routes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_uploaded_link_is_the_same_file_as_its_target() {
     let (instance, folder) = (TestInstance::start().await, tempfile::tempdir().unwrap());
     let folder = folder.path();

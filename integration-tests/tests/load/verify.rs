@@ -4,6 +4,7 @@ use super::process::Route::{Bucket, InPlace, Upload};
 use super::process::{Deliveries, assert_has, ran};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_discrepancies_are_listed_and_fail_the_command() {
     let at = Deliveries::start("INSERT").await;
     let verify = async |arguments: &str| ran(at.command(&format!("verify t {arguments}"))).await;
@@ -44,6 +45,7 @@ async fn only_discrepancies_are_listed_and_fail_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn it_works_on_a_bucket_and_without_a_server() {
     let at = Deliveries::start("INSERT").await;
     at.write("in/a.csv", "1");

@@ -108,6 +108,7 @@ async fn check_arrivals(instance: &TestInstance, folder: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn files_read_in_place_load_once_and_bad_ones_block_nothing() {
     let instance = TestInstance::start().await;
     check_arrivals(&instance, instance.files()).await;
@@ -116,11 +117,13 @@ async fn files_read_in_place_load_once_and_bad_ones_block_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn uploaded_files_load_once_and_bad_ones_block_nothing() {
     check_arrivals(&TestInstance::start().await, tempfile::tempdir().unwrap().path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn files_wait_to_settle_and_for_their_marker_and_keep_their_partitions() {
     let instance = TestInstance::start().await;
     let (client, folder) = (instance.client().await, instance.files());
@@ -152,6 +155,7 @@ async fn files_wait_to_settle_and_for_their_marker_and_keep_their_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_embedded_watch_does_not_load_what_it_writes() {
     let home = tempfile::tempdir().unwrap();
     let folder = home.path();
@@ -171,6 +175,7 @@ async fn an_embedded_watch_does_not_load_what_it_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_watch_outlasts_its_server_and_its_directory() {
     let home = tempfile::tempdir().unwrap();
     let (folder, address) = (home.path().join("in"), format!("127.0.0.1:{}", free_ports(1)[0]));

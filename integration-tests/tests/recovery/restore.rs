@@ -135,6 +135,7 @@ async fn without_a_checkpoint_streams_move_past_gaps_and_those_in_doubt_are_name
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_a_checkpoint_keyed_tables_that_the_backup_lacks_are_named() {
     let mut site = Site::start().await;
     site.run("CREATE TABLE c (id INT NOT NULL); CREATE TABLE older FROM CHANGES c ON (id)").await;

@@ -117,6 +117,7 @@ impl Faulty {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn busy_and_broken_stores_are_asked_again() {
     use Fault::{Broken, Busy, TooMany};
     for kind in 0..2 {

@@ -604,6 +604,7 @@ fn every_statement_has_an_example() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn documented_privilege_table_matches_the_generated_one() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/access/matrix.md");
     let guide = std::fs::read_to_string(path).unwrap();

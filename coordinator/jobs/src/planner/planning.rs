@@ -333,6 +333,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "slow"]
     async fn new_leader_resumes_planning_with_any_worker_count() {
         let (many, one) =
             (WorkerCapacity { workers: 30, slots: 120 }, WorkerCapacity { workers: 1, slots: 2 });

@@ -441,6 +441,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_keeps_its_promises_whatever_happens() {
     let seeds: Vec<u64> = match number("STEVEDORE_SEED") {
         Some(seed) => vec![seed],

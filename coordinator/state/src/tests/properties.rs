@@ -461,6 +461,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
+    #[ignore = "slow"]
     fn every_order_of_commands_loads_each_file_once_and_replays_to_the_same_bytes(
         steps in steps(),
         cut in any::<prop::sample::Index>(),

@@ -310,6 +310,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn in_any_order_runs_do_not_overlap_and_ticks_are_taken_once(steps in steps()) {
         let mut world = World::new();
         world.create_task("t0", definition(cron(), &[]));

@@ -224,6 +224,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
+    #[ignore = "slow"]
     fn in_any_order_a_transaction_happens_as_a_whole_and_the_same_log_makes_the_same_bytes(steps in steps()) {
         let mut run = Run::new();
         for step in &steps {

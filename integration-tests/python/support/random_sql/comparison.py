@@ -1,19 +1,21 @@
-"""Runs a case in Stevedore and in DuckDB, and describes how they differ."""
+"""Runs a case in Stevedore, in DuckDB and optionally in a release, and describes how they differ."""
 
 import re
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-import adbc_driver_manager.dbapi
 import duckdb
 import pyarrow as pa
+from adbc_driver_manager.dbapi import Connection
 
 from stevedore_server import run
 from support.random_sql import reference
 from support.random_sql.grammar import Tree
 from support.random_sql.routes import STAGE, Route, Script
 from support.random_sql.tables import COLUMNS, Row, create_table, json_line
+from support.releases.corrections import is_corrected
+from support.releases.results import ERRORS, Result, execute, outcome
 
 MAX_SHOWN_ROWS = 6
 
@@ -59,26 +61,43 @@ def shown(rows: reference.Rows) -> str:
 
 
 class Comparison:
-    def __init__(self, connection: adbc_driver_manager.dbapi.Connection, file: Path) -> None:
+    def __init__(self, connection: Connection, file: Path, released: Connection | None = None) -> None:
         self.connection, self.file, self.reference = connection, file, reference.connect()
         self.zone = ""
         self.tables: dict[str, list[Row]] = {}
         self.outcomes: Counter[str] = Counter()
-        run(connection, f"CREATE OR REPLACE STAGE {STAGE} URL = 'fs://{file.parent}/'")
+        self.released = released
+        # How many trees the release could run.
+        self.released_trees = 0
+        self.connections = [connection] if released is None else [connection, released]
+        for each in self.connections:
+            run(each, f"CREATE OR REPLACE STAGE {STAGE} URL = 'fs://{file.parent}/'")
 
     def failure(self, case: Case) -> Failure | None:
         expected = self.expected(case)
         if expected is None:
             return None
         try:
-            results = [self.execute(statement) for statement in case.script().statements]
-        except (adbc_driver_manager.Error, pa.ArrowException, OSError) as error:
+            results = [execute(self.connection, statement) for statement in case.script().statements]
+        except ERRORS as error:
             return Failure(case, True, " ".join(str(error).split()))
         rows = reference.counted(results[-1])
         if rows != expected:
             return Failure(case, False, f"Unexpected: {shown(rows - expected)}. Missing: {shown(expected - rows)}.")
         self.outcomes["equal"] += len(case.trees)
-        return None
+        return self.change_since_release(case, results[-1])
+
+    def change_since_release(self, case: Case, table: pa.Table) -> Failure | None:
+        """Unlike the comparison with DuckDB, this includes the names and types of columns."""
+        statements = case.script().statements
+        if self.released is None or any(map(is_corrected, statements)):
+            return None
+        old = outcome(self.released, *statements)
+        if isinstance(old, str):
+            return None
+        self.released_trees += len(case.trees)
+        new = Result.from_table(table)
+        return None if new == old else Failure(case, False, f"The release returns {old}, and this version {new}.")
 
     def expected(self, case: Case) -> reference.Rows | None:
         """DuckDB's rows, or None if a number overflows there or it does not support the query."""
@@ -96,15 +115,9 @@ class Comparison:
             if rows != self.tables.get(table):
                 statements += create_table(table, rows, list(COLUMNS))
         for statement in statements:
-            self.execute(statement)
+            for connection in self.connections:
+                execute(connection, statement)
             self.reference.execute(reference.with_reference_types(statement))
         if statements:
             self.file.write_text("".join(map(json_line, case.tables["t"])))
         self.zone, self.tables = case.zone, case.tables
-
-    def execute(self, sql: str) -> pa.Table:
-        """Runs a statement without preparing it, which would plan it once more."""
-        with self.connection.cursor() as cursor:
-            cursor.adbc_statement.set_sql_query(sql)
-            stream, _ = cursor.adbc_statement.execute_query()
-            return pa.RecordBatchReader.from_stream(stream).read_all()

@@ -324,6 +324,7 @@ fn rows_without_wanted_columns_are_counted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_that_stands_in_many_rows_does_not_fill_memory() {
     let long = "x".repeat(1 << 20);
     let keys = Int32Array::from_iter_values(std::iter::repeat_n(0, 5000));

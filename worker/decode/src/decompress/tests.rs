@@ -159,6 +159,7 @@ fn members_are_read_through() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn truncated_and_damaged_streams_are_errors_that_name_the_codec() {
     let data = sample();
     for codec in CODECS {

@@ -1035,6 +1035,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn any_bytes_are_rows_or_errors(text in proptest::collection::vec(any::<u8>(), 0..300), block in 1usize..200, compressed: bool) {
         for mut spec in [csv(&["a INT", "v VARIANT"]), tsv(&["a VARCHAR"]), ndjson(&["a ARRAY(INT)"])] {
             let _ = decode_with(&spec, &text, block, 7).unwrap();

@@ -221,6 +221,7 @@ async fn a_small_file_that_becomes_large_is_read_all_the_same() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_small_file_that_becomes_large_does_not_disturb_its_neighbours() {
     let store = Store::in_memory();
     let mut tasks = Vec::new();

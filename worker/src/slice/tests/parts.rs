@@ -136,6 +136,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 100, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn random_files(
         files in prop::collection::vec(file(), 1..4),
         kind in prop::sample::select(&[FormatKind::Csv, FormatKind::Ndjson, FormatKind::Avro]),

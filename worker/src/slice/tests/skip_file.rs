@@ -98,6 +98,7 @@ fn kinds(expected: &[(&str, usize)]) -> Vec<(String, usize)> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn files_are_loaded_whole_or_left_out_whole_however_they_are_held() {
     use FileOutcome::{Empty, LeftOut, Loaded};
     let (good, empty, last) = ((Loaded, 2, 0, 0), (Empty, 0, 0, 0), (Loaded, 1, 0, 0));

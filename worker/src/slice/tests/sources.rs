@@ -89,6 +89,7 @@ async fn the_parts_of_a_text_file_continue_its_numbering() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn copied_and_filtered_row_groups_keep_their_positions() {
     let filtered = r#"SELECT "n", "name" FROM "s1" WHERE "n" > 10 AND "n" <> 50000"#;
     for (transform, is_split, rows) in [("", false, 132_000), ("", true, 132_000), (filtered, false, 131_989)]

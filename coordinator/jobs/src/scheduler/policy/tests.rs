@@ -256,6 +256,7 @@ fn stalled_and_busy_pipes_starve_no_larger_job() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_jobs_finish_beside_backfills_and_stalled_and_busy_pipes() {
     for_seeds(LEVEL, |cluster| {
         cluster.add_backfills();

@@ -94,6 +94,7 @@ fn hourly() -> Schedule {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_week_of_ticks_over_leader_changes_is_run_tick_by_tick() {
     let mut cluster = Cluster::new();
     cluster.start("hourly", hourly(), MONDAY);

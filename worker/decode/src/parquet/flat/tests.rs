@@ -138,6 +138,7 @@ proptest! {
 
     /// The pages are uncompressed, so every mutation reaches the decoder.
     #[test]
+    #[ignore = "slow"]
     fn a_damaged_chunk_is_refused_or_read_as_the_library_reads_it(
         rows in rows(),
         layout in layouts(),

@@ -45,6 +45,7 @@ fn texts(short: usize, long: usize) -> ArrayRef {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_dictionary_value_limits_batch_size() {
     let dictionary = WriterProperties::builder().set_dictionary_page_size_limit(4 * MIB);
     check(&file(texts(0, 150), dictionary), "VARCHAR", 150);
@@ -60,6 +61,7 @@ fn large_dictionary_value_limits_batch_size() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_count_by_their_values() {
     let items = Int64Array::from_iter((0..12_000_000).map(|_| None::<i64>));
     let offsets = arrow::buffer::OffsetBuffer::from_lengths(std::iter::repeat_n(200_000, 60));

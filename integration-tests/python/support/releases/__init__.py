@@ -1,0 +1,1 @@
+"""Compares the results of this version with those of a release."""
