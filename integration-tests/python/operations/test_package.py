@@ -352,7 +352,9 @@ def release(tmp_path_factory):
     folder = tmp_path_factory.mktemp("release")
     source = f'#include <stdio.h>\nint main(void) {{ puts("stevedore {VERSION}"); }}\n'
     run("cc", "-x", "c", "-o", folder / "program", "-", input=source)
-    run(ROOT / "deploy/release", folder / "program", folder / "files", env={**os.environ, "PYTHON": sys.executable})
+    # By default the time is that of the last commit, but `.ci/run` tests a copy without history.
+    environment = {**os.environ, "PYTHON": sys.executable, "SOURCE_DATE_EPOCH": "1700000000"}
+    run(ROOT / "deploy/release", folder / "program", folder / "files", env=environment)
     return folder / "files"
 
 
