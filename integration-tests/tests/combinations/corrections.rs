@@ -15,9 +15,9 @@ async fn skipped_correction_raises_an_alert_and_loads_after_revert() {
     site.advance_until("an alert arrives", async || site.alerts().concat().contains("a.csv")).await;
 
     site.run("REVERT FILE 'a.csv' IN t").await;
-    site.settle().await;
+    // `settle` does not wait for a file that is still recorded as skipped or waiting.
+    site.advance_until("the pipe is done with the file", async || site.pipe_files().await == NONE).await;
     assert_eq!(site.ids().await, [2]);
-    assert_eq!(site.pipe_files().await, NONE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
