@@ -62,11 +62,9 @@ fn main() {
             }
         }
     }
-    let (mut arguments, filters) = arguments_and_filters();
+    let (arguments, filters) = arguments_and_filters();
     let matches =
         |name: &str, filter: &str| if arguments.exact { name == filter } else { name.contains(filter) };
     trials.retain(|trial| filters.is_empty() || filters.iter().any(|filter| matches(trial.name(), filter)));
-    // Scripts often wait for a task or a pipe.
-    arguments.test_threads.get_or_insert(std::thread::available_parallelism().map_or(1, usize::from) + 1);
     run(&arguments, trials).exit();
 }

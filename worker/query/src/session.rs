@@ -75,6 +75,9 @@ const METADATA_CACHE_BYTES: u64 = 256 << 20;
 const SORT_SHARE: usize = 8;
 /// The number of distinct settings for which a session with registered functions is cached.
 const KEPT_SESSIONS: usize = 16;
+/// How the coordinator renders the AT TIME ZONE of SQL that 0.3.0 stored.
+const LEGACY_AT_TIME_ZONE: &str = "{fn arrow_cast(";
+const LEGACY_ZONES_SETTING: &str = "__legacy_zones";
 
 pub struct EngineConfig {
     /// The number of CPU threads and of plan partitions. Normally the number of cores.
@@ -264,6 +267,16 @@ impl QueryEngine {
         (self.sessions)(settings)
     }
 
+    /// Like [`Self::session`], for planning this SQL.
+    #[doc(hidden)]
+    pub fn session_for(&self, sql: &str, settings: &HashMap<String, String>) -> Result<SessionState> {
+        let mut settings = settings.clone();
+        if sql.contains(LEGACY_AT_TIME_ZONE) {
+            settings.insert(LEGACY_ZONES_SETTING.to_owned(), String::new());
+        }
+        self.session(&settings)
+    }
+
     /// Bytes of memory that queries hold.
     #[doc(hidden)]
     pub fn memory_used(&self) -> u64 {
@@ -340,7 +353,7 @@ impl QueryEngine {
         let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
         let step = analyze(
-            self.session(&spec.settings)?,
+            self.session_for(&spec.sql, &spec.settings)?,
             spec.clone(),
             edit,
             Arc::new(Sources { opened, ..Sources::clone(&self.sources) }),
@@ -444,7 +457,11 @@ fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
 fn sessions(base: SessionState) -> Box<Sessions> {
     let kept: Mutex<Vec<(_, Arc<SessionState>)>> = Mutex::default();
     Box::new(move |settings| {
-        let options = (functions::cast_options(settings)?, optimizes_scans(settings));
+        let options = (
+            functions::cast_options(settings)?,
+            optimizes_scans(settings),
+            settings.contains_key(LEGACY_ZONES_SETTING),
+        );
         let known =
             kept.lock().iter().find(|(known, _)| *known == options).map(|(_, state)| Arc::clone(state));
         if let Some(state) = known {
@@ -466,7 +483,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
     let scalars: Vec<_> =
         base.scalar_functions().values().cloned().chain(ours).map(functions::bounded).collect();
-    let coercion = Arc::new(Coercion::new(&scalars, options));
+    let coercion = Arc::new(Coercion::new(&scalars, options, settings.contains_key(LEGACY_ZONES_SETTING)));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.extend(relational::rules());

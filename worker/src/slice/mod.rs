@@ -20,6 +20,7 @@ mod lane;
 mod lineage;
 mod load_sink;
 mod mutate;
+mod older_coordinators;
 mod pass_through;
 mod reject_buffer;
 mod rejects;
@@ -198,6 +199,7 @@ impl SliceRunner {
         counters: &SliceCounters,
         cancel: &CancellationToken,
     ) -> Result<SliceReport, SliceFailure> {
+        older_coordinators::check_operators(&spec)?;
         if let Some(Source::Unload(source)) = &spec.source {
             return self.unload(&spec, source, counters, cancel).await;
         }
@@ -220,8 +222,7 @@ impl SliceRunner {
                         for (name, value) in &spec.settings {
                             query.settings.entry(name.clone()).or_insert_with(|| value.clone());
                         }
-                        // Level 3 is that of 0.4.0.
-                        if spec.feature_level < 3 {
+                        if spec.feature_level < older_coordinators::CHANGED_AT_LEVEL {
                             query.settings.insert(MIXED_VERSIONS_SETTING.to_owned(), String::new());
                         }
                         self.insert(&query, target, &parsed.table, sink, counters).await?;

@@ -64,7 +64,7 @@ impl Transform {
     ) -> Result<Self> {
         let checks = checks::applicable(&rules.checks, request.table)?;
         let checks = Checks::compile(engine, &checks, request.table).await?;
-        let state = engine.session(request.settings)?;
+        let state = engine.session_for(request.sql, request.settings)?;
         let mut cast = functions::cast_options(request.settings)?;
         cast.invalid_json_as_null = request.disable_variant_check;
         let for_defaults = cast.clone();

@@ -23,10 +23,11 @@ pub fn mark(text: &str) -> String {
     let has_star_and_join = has_symbol("*") && tokens.iter().any(|token| token.is_word("JOIN"));
     let mut marked = String::new();
     let mut copied = 0;
-    for (token, next) in tokens.iter().zip(tokens.iter().skip(1)) {
+    for (index, (token, next)) in tokens.iter().zip(tokens.iter().skip(1)).enumerate() {
+        let next_beyond = |symbol| tokens[index + 1..].iter().find(|token| !token.is_sym(symbol));
         let is_retyped = next.is_sym("(") && RETYPED_FUNCTIONS.iter().any(|name| token.is_word(name))
-            || is_fraction(token) && is_arithmetic(next)
-            || is_arithmetic(token) && is_fraction(next);
+            || is_fraction(token) && next_beyond(")").is_some_and(is_arithmetic)
+            || is_arithmetic(token) && next_beyond("(").is_some_and(is_fraction);
         let is_shift = token.is_sym("<<") || token.is_sym(">>");
         let joins_by_name = token.is_word("USING") && next.is_sym("(") || token.is_word("NATURAL");
         let has_changed = token.is_sym("^")
@@ -105,10 +106,11 @@ mod tests {
 
     #[test]
     fn only_changed_constructs_are_marked() {
-        // `#` stands for the marker.
+        // Each `#` is replaced by the marker.
         for expected in [
             "SELECT a^#2, '^', \"^\" -- ^",
             "SELECT a/#1.19, 0.5# * b, a * 2, IfNull#(a, 0.5), round FROM t WHERE a > 0.5",
+            "SELECT a *# (0.19), ((0.5#)) * b, (0.5)",
             "SELECT a << 1, b >> 1",
             "SELECT a & b <<# 1",
             "SELECT * FROM a JOIN b USING# (id) NATURAL# JOIN c",

@@ -18,12 +18,14 @@ pub(crate) struct Context<'a> {
     pub(super) options: &'a CastOptions,
     /// Whether the session's time zone is UTC.
     pub(super) is_utc: bool,
+    /// Whether the statement, or a view that it reads, has the AT TIME ZONE of 0.3.0.
+    pub(super) has_legacy_zones: bool,
     pub(super) functions: &'a HashMap<String, Arc<ScalarUDF>>,
 }
 
 impl Context<'_> {
     pub(super) fn with_schema<'a>(&'a self, schema: &'a DFSchema) -> Context<'a> {
-        Context { schema, options: self.options, is_utc: self.is_utc, functions: self.functions }
+        Context { schema, ..*self }
     }
 
     /// Returns `None` for an invalid expression, which DataFusion reports later. A parameter without a value has type Null.

@@ -37,6 +37,9 @@ pub(super) fn cast_arguments(cx: &Context<'_>, expr: &mut Expr) {
 /// The AT TIME ZONE of 0.3.0 returns nanoseconds with a zone, a type that no column or parameter has. Three functions used that
 /// zone, and all others the instant.
 pub(super) fn apply_zone_of_type(cx: &Context<'_>, call: &mut ScalarFunction) -> DfResult<()> {
+    if !cx.has_legacy_zones {
+        return Ok(());
+    }
     let time = match (call.func.name(), call.args.as_mut_slice()) {
         ("date_part", [Expr::Literal(part, _), time])
             if cx.is_utc && !part.to_string().to_lowercase().contains("epoch") =>

@@ -52,18 +52,25 @@ pub(crate) struct Coercion {
     functions: HashMap<String, Arc<ScalarUDF>>,
     options: CastOptions,
     is_utc: bool,
+    has_legacy_zones: bool,
 }
 
 impl Coercion {
     /// Of the session's `functions` that share a name, the last one applies.
-    pub(crate) fn new(functions: &[Arc<ScalarUDF>], options: CastOptions) -> Self {
+    pub(crate) fn new(functions: &[Arc<ScalarUDF>], options: CastOptions, has_legacy_zones: bool) -> Self {
         let functions = functions.iter().map(|function| (function.name().to_owned(), Arc::clone(function)));
         let is_utc = Zone::parse(&options.timezone).is_ok_and(|zone| zone == Zone::Utc);
-        Self { functions: functions.collect(), options, is_utc }
+        Self { functions: functions.collect(), options, is_utc, has_legacy_zones }
     }
 
     fn context<'a>(&'a self, schema: &'a DFSchema) -> Context<'a> {
-        Context { schema, options: &self.options, is_utc: self.is_utc, functions: &self.functions }
+        Context {
+            schema,
+            options: &self.options,
+            is_utc: self.is_utc,
+            has_legacy_zones: self.has_legacy_zones,
+            functions: &self.functions,
+        }
     }
 }
 

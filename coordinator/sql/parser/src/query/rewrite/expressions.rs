@@ -112,8 +112,9 @@ impl Rewriter {
                 if let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() {
                     *ident = Ident::new(ident.value.to_lowercase());
                     // `crate::render` explains this notation.
+                    let name = ident.value.as_str();
                     function.uses_odbc_syntax =
-                        self.is_legacy && RETYPED_FUNCTIONS.contains(&ident.value.as_str());
+                        self.is_legacy && (RETYPED_FUNCTIONS.contains(&name) || name == "arrow_cast");
                 }
                 match &mut function.over {
                     Some(WindowType::NamedWindow(name)) => fold(name),
