@@ -81,6 +81,7 @@ nav:
           - From Databend: guide/from-databend.md
   - Concepts:
       - concepts.md
+      - guide/strict-tables.md
       - guide/contracts.md
       - guide/deliveries.md
       - guide/warnings.md

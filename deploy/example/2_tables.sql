@@ -1,12 +1,12 @@
 CREATE OR ALTER DATABASE shop_${env};
 USE shop_${env};
 
--- The contract: a file with any other row is refused.
+-- The contract: a file with any other row or column is held.
 CREATE OR ALTER TABLE orders_raw (
     id BIGINT NOT NULL,
     amount DECIMAL(10, 2) NOT NULL CHECK (amount >= 0),
     updated_at TIMESTAMP NOT NULL
-) COMPRESS_METADATA = TRUE;
+) STRICT = TRUE COMPRESS_METADATA = TRUE;
 
 -- The latest version of each order.
 CREATE OR ALTER TABLE orders FROM CHANGES orders_raw ON (id) SEQUENCE BY (updated_at)

@@ -1,11 +1,8 @@
 USE shop_${env};
 
--- A file may lack a nullable column, so you can add one before the vendor sends it.
 CREATE OR ALTER PIPE load_orders_${env} AUTO_INGEST = TRUE MAX_DELAY = 10 SECOND
     ERROR_INTEGRATION = 'on_call_${env}' IDLE_ALERT_AFTER = 26 HOUR AS
-COPY INTO orders_raw FROM @vendor_${env}
-    LOSSLESS = TRUE ON_ERROR = SKIP_FILE ON_CHANGE = REPLACE
-    ON_WARNING = SKIP_FILE (unmatched_fields, duplicate_content, incomplete_file, joined_rows, garbled_text);
+COPY INTO orders_raw FROM @vendor_${env} ON_CHANGE = REPLACE;
 
 -- An update or a corrected file yields a DELETE and an INSERT for one order. QUALIFY keeps the INSERT.
 CREATE OR ALTER PROCEDURE merge_large_orders_${env}(minimum INT) RETURNS VARCHAR LANGUAGE SQL AS $$

@@ -83,8 +83,8 @@ def test_the_example_is_applied_repeated_and_changed_while_files_arrive(server, 
         edit("(id BIGINT, amount DECIMAL(10, 2)", "(id BIGINT, amount DECIMAL(10, 2), updated_at TIMESTAMP")
         edit("SELECT id, amount", "SELECT id, amount, updated_at")
         edit("DECIMAL(10, 2)", "DECIMAL(12, 2)")
-        edit("TIMESTAMP NOT NULL", "TIMESTAMP NOT NULL, note VARCHAR")
-        edit("LOSSLESS", "PATTERN = '.*[.]csv' LOSSLESS")
+        edit("TIMESTAMP NOT NULL", "TIMESTAMP NOT NULL, note VARCHAR DEFAULT NULL")
+        edit("ON_CHANGE", "PATTERN = '.*[.]csv' ON_CHANGE")
         assert deploy_while_delivering() == "applied: 0 created, 4 altered, 0 dropped, 7 unchanged"
         assert deploy("dev") == "applied: 11 created, 0 altered, 0 dropped, 0 unchanged"
         deliver(-1, -5)
