@@ -36,6 +36,19 @@ pub(crate) fn push(field: &str, item: Value) {
 
 pub(crate) fn warn(note: &Note) {
     push("warnings", diagnosed(&note.text, &note.diagnostic));
+    if is_warning(note) {
+        push("warning_codes", note.diagnostic.code.as_str().into());
+    }
+}
+
+fn is_warning(note: &Note) -> bool {
+    let code = &note.diagnostic.code;
+    !code.as_str().is_empty() && code.is_warning()
+}
+
+/// What precedes a note on standard error.
+pub(crate) fn label(note: &Note) -> String {
+    if is_warning(note) { format!("warning[{}]", note.diagnostic.code.as_str()) } else { "note".to_owned() }
 }
 
 pub fn finish(error: Option<&Error>) {

@@ -11,6 +11,7 @@ mod purge;
 mod reloads;
 mod selection;
 mod store_faults;
+mod strict;
 mod warnings;
 
 use stevedore_integration_tests::files;

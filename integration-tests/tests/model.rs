@@ -8,6 +8,7 @@
 //! state its effect in [`oracle`].
 
 mod content;
+mod drift;
 mod driver;
 mod generator;
 mod operations;

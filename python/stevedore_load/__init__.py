@@ -19,9 +19,20 @@ from collections.abc import Sequence
 from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Result, Sources, connect
 from ._errors import StevedoreError
 from ._frames import Frame
-from ._report import Loaded, LoadWarning
+from ._report import Loaded, LoadWarning, StevedoreWarning
 
-__all__ = ["Connection", "Frame", "LoadWarning", "Loaded", "Result", "StevedoreError", "connect", "load", "sql"]
+__all__ = [
+    "Connection",
+    "Frame",
+    "LoadWarning",
+    "Loaded",
+    "Result",
+    "StevedoreError",
+    "StevedoreWarning",
+    "connect",
+    "load",
+    "sql",
+]
 
 _default: Connection | None = None
 _default_variables: list[str | None] = []

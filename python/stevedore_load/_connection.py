@@ -19,7 +19,7 @@ from . import _server
 from ._errors import StevedoreError, of_driver, of_program
 from ._events import read_events
 from ._frames import Frame, as_parquet, is_frame
-from ._report import Loaded, report_of
+from ._report import Loaded, issue_warnings, report_of
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -125,6 +125,8 @@ class Connection:
         allow_unrelated_files: bool = False,
         no_create: bool = False,
         dry_run: bool = False,
+        strict: bool = False,
+        evolve: bool = False,
     ) -> Loaded:
         """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
 
@@ -147,7 +149,7 @@ class Connection:
         options |= {"--rescued-data-column": rescued_data_column, "--delete-when": delete_when}
         options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
-        switches |= {"--allow-unrelated-files": allow_unrelated_files}
+        switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
         flags = [flag for flag, is_set in switches.items() if is_set]
         flags += [f"--exclude={glob}" for glob in _paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
@@ -194,6 +196,7 @@ class Connection:
                 error.kind = "invalid_input" if process.returncode == USAGE_ERROR else "outcome_unknown"
             raise error
         advice = [] if "--database" in given else _database_advice(given["--into"], session.get("schema", "default"))
+        issue_warnings(result)
         return report_of(result, advice)
 
     def _session_options(self) -> dict[str, str]:

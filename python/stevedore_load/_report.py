@@ -1,8 +1,15 @@
 """The result of `stevedore load`."""
 
+import inspect
+import sys
 from dataclasses import dataclass, field
+from warnings import warn
 
 from ._events import Event
+
+
+class StevedoreWarning(UserWarning):
+    """A load has succeeded, but the table may lack data or have wrong data."""
 
 
 @dataclass(frozen=True)
@@ -51,3 +58,23 @@ def report_of(result: Event, advice: list[str]) -> Loaded:
         notes=tuple(warning.message for warning in warnings),
         warnings=tuple(warnings),
     )
+
+
+def issue_warnings(result: Event) -> None:
+    """Never raises: the rows are committed, and a caller who retried would load a data frame twice."""
+    for warning in result["warnings"]:
+        if warning["code"] in result.get("warning_codes", ()):
+            try:
+                warn(f"{warning['code']}: {warning['message']}", StevedoreWarning, stacklevel=_own_frames())
+            except StevedoreWarning as raised:
+                sys.stderr.write(f"StevedoreWarning: {raised}\n")
+
+
+def _own_frames() -> int:
+    """Counts the frames of this package at the top of the stack, including this one."""
+    frame = inspect.currentframe()
+    count = 0
+    while frame is not None and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+        count += 1
+    return count

@@ -90,6 +90,12 @@ pub(super) struct LoadArgs {
     #[arg(long, value_enum, default_value = "auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
     #[arg(overrides_with = "header")]
     header: HeaderArg,
+    /// Make the table strict: this and later loads refuse a file whose values could be changed, lost or misplaced.
+    #[arg(long)]
+    strict: bool,
+    /// Enable schema evolution on the table: new fields become columns, in this and later loads.
+    #[arg(long)]
+    evolve: bool,
     /// Create the table if it does not exist (the default).
     #[arg(long, overrides_with = "no_create")]
     create: bool,
@@ -100,7 +106,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "MODE")]
     on_error: Option<String>,
     /// How to handle a file with a warning: continue, skip_file or abort, optionally only for some codes, as in
-    /// 'abort(unmatched_fields,empty_file)' [default: continue]
+    /// 'abort(unmatched_fields,empty_file)' or 'abort except(empty_file)' [default: continue, or abort for a strict table]
     #[arg(long, value_name = "MODE", value_parser = on_warning)]
     on_warning: Option<OnWarning>,
     /// Keep the fields that match no column in this VARIANT column. A new table gets it.
@@ -113,7 +119,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
     /// How to handle a file that has changed since it was loaded: skip, replace, append or error [default: append if both
-    /// versions are uploaded without --watch, otherwise skip]
+    /// versions are uploaded without --watch, otherwise skip; error for a strict table]
     #[arg(long, value_name = "MODE", value_parser = on_change)]
     on_change: Option<OnChange>,
     /// Also load files that are already loaded. This duplicates their rows, unless --on-change is replace.
@@ -153,14 +159,16 @@ fn on_change(name: &str) -> std::result::Result<OnChange, String> {
 }
 
 fn on_warning(text: &str) -> std::result::Result<OnWarning, String> {
-    let mut words = text.split(['(', ')', ',', ' ']).filter(|word| !word.is_empty());
+    let mut words = text.split(['(', ')', ',', ' ']).filter(|word| !word.is_empty()).peekable();
     let (name, actions) = (
         words.next().unwrap_or_default(),
         [WarningAction::Continue, WarningAction::SkipFile, WarningAction::Abort],
     );
     let action = actions.into_iter().find(|action| name.eq_ignore_ascii_case(&action.to_string()));
-    OnWarning::new(action.ok_or("allowed: continue, skip_file, abort")?, words)
-        .map_err(|error| error.to_string())
+    let action = action.ok_or("allowed: continue, skip_file, abort")?;
+    let has_except = words.next_if(|word| word.eq_ignore_ascii_case("except")).is_some();
+    let rule = if has_except { OnWarning::all_except(action, words) } else { OnWarning::new(action, words) };
+    rule.map_err(|error| error.to_string())
 }
 
 /// Parses a whole number with a unit. The default unit is seconds.
@@ -222,6 +230,8 @@ impl LoadArgs {
             allow_unrelated_files: self.allow_unrelated_files,
             key: (key != KeyOptions::default()).then_some(key),
             transaction: self.transaction.clone(),
+            strict: self.strict,
+            evolve: self.evolve,
         }
     }
 }
@@ -230,7 +240,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     if args.json {
         json_output::begin(json!({
             "job_id": null, "rows": 0, "files": 0, "rejected_rows": 0, "rejected_files": 0, "replaced_rows": 0,
-            "skipped_files": {}, "file_errors": [], "report": "",
+            "skipped_files": {}, "file_errors": [], "report": "", "warning_codes": [],
         }));
     }
     let load = args.load();

@@ -52,6 +52,16 @@ pub(super) fn with_copy_flags(text: &str) -> String {
     text.replace("ON_CHANGE = REPLACE", "--on-change replace").replace("FORCE = TRUE", "--force")
 }
 
+/// Replaces the options that handle bad rows and warnings with their flags.
+fn with_policy_flags(text: &str) -> String {
+    static EXCEPTION: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"ON_WARNING = (\w+ EXCEPT \([a-z_, ]+\)) in the COPY").ok());
+    let text = text.replace("ON_ERROR = CONTINUE with REJECTS", "--rejects FILE");
+    let text = text.replace("STRICT = TRUE on the table", "--strict");
+    let flag = |found: &Captures<'_>| format!("--on-warning '{}'", found[1].to_lowercase());
+    EXCEPTION.iter().fold(text, |text, pattern| pattern.replace_all(&text, flag).into_owned())
+}
+
 /// Applies [`with_flags`] to an error about the contents of a file.
 pub(super) fn error_with_flags(error: Error) -> Error {
     match error.kind() {
@@ -59,7 +69,7 @@ pub(super) fn error_with_flags(error: Error) -> Error {
         ErrorKind::BadData if error.has_code(&Code::FILES_DIFFER) => {
             error.hint_text().map(with_flags).into_iter().fold(error, Error::hint)
         }
-        ErrorKind::BadData => error.reworded(with_flags),
+        ErrorKind::BadData => error.reworded(with_flags).reworded(with_policy_flags),
         _ => error,
     }
 }

@@ -262,6 +262,7 @@ impl<'a> Keyed<'a> {
     pub(super) fn require_columns(&self, plan: &mut Plan) -> Result<()> {
         let Some(columns) = &mut plan.new_columns else { return Ok(()) };
         let names = || self.flags.key.iter().chain(&self.flags.sequence_by);
+        plan.has_required_columns = names().next().is_some();
         if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
             return Err(Error::invalid(format!("the files have no column '{name}'"))
                 .hint(format!("their columns are {}", Column::in_sql(columns))));
@@ -390,7 +391,7 @@ fn is_upload_from(upload: &str, root: &str) -> bool {
         .any(|first| upload.starts_with(&upload_prefix(&format!("{root}{}", parts[first..].concat()))))
 }
 
-async fn show_create(client: &Client, table: &str) -> Result<String> {
+pub(super) async fn show_create(client: &Client, table: &str) -> Result<String> {
     let batches =
         client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(Error::without_position)?;
     Ok(rows_of(&batches)?.concat().pop().unwrap_or_default())

@@ -27,6 +27,7 @@ mod report;
 mod scratch;
 mod selection;
 mod sources;
+mod table_options;
 mod upload;
 pub(crate) mod watch;
 mod widen;
@@ -114,6 +115,10 @@ pub struct Load {
     /// The id of an open transaction of the same user, which the load joins if it can.
     #[doc(hidden)]
     pub transaction: Option<String>,
+    #[doc(hidden)]
+    pub strict: bool,
+    #[doc(hidden)]
+    pub evolve: bool,
 }
 
 impl Load {
@@ -160,6 +165,8 @@ impl Load {
         let load =
             load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
         let load = load.replace(", key: None", "").replace(", transaction: None", "");
+        let load = load.replace(", strict: false, evolve: false", "");
+        let load = load.replace(", except: [], is_strict: false, harmless: []", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }
@@ -237,7 +244,7 @@ pub async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     load.check()?;
-    let (load, keyed) = &Keyed::resolve(client, load).await?;
+    let (load, keyed) = &resolve_target(client, load, false).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let interrupt = Interrupt::listen();
@@ -246,6 +253,23 @@ pub async fn run(
     let result = work.run(out).await;
     work.clean_up().await;
     result
+}
+
+/// Returns the load into the table that receives the rows, with that table's defaults, and the keyed table that follows it.
+async fn resolve_target<'a>(
+    client: &'a Client,
+    load: &'a Load,
+    watches_markers: bool,
+) -> Result<(Load, Option<Keyed<'a>>)> {
+    let (mut redirected, keyed) = Keyed::resolve(client, load).await?;
+    let table = table_name(&redirected.table, redirected.database.as_deref())?;
+    let is_strict = table_options::apply(client, &redirected, &table, watches_markers).await?;
+    // The server cannot apply its default to uploads, because each version has its own path.
+    let has_names = load.sources != ["-"] || load.name.is_some();
+    if is_strict && has_names && load.on_change.is_none() && !load.force {
+        redirected.on_change = Some(OnChange::Error);
+    }
+    Ok((redirected, keyed))
 }
 
 /// Whether a SQL name has a catalog.
@@ -258,8 +282,9 @@ fn print_note(text: &str) {
 }
 
 fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
-    json_output::warn(&Note::new(diagnostic, text));
-    print_message(&format!("note: {text}"));
+    let note = Note::new(diagnostic, text);
+    json_output::warn(&note);
+    print_message(&format!("{}: {text}", json_output::label(&note)));
 }
 
 pub(crate) fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {

@@ -26,6 +26,8 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
         on_error: load.on_error.clone(),
         on_change: load.on_change,
         force: load.force,
+        strict: load.strict,
+        evolve: load.evolve,
         max_files: MAX_FILES,
         ..LoadRequest::new(files.clone(), table.to_owned())
     }

@@ -7,6 +7,7 @@ use futures::{FutureExt, StreamExt};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
 use stevedore_sql::script::split_script_with_positions;
+use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::{Error, Result};
 
 use super::interrupt::ScriptState;
@@ -109,7 +110,7 @@ pub(super) async fn run_accepted(
     };
     let elapsed = started.elapsed();
     let mut told = job_details(client, statement.job_id.as_deref()).await;
-    told.notes.extend_from_slice(statement.late_notes());
+    told.notes.extend(statement.late_notes().iter().map(|text| Note::new(Diagnostic::default(), text)));
     if options.format == Format::Table {
         let summary = if gives_rows {
             summary(&seen, elapsed, options.timing)
@@ -162,14 +163,14 @@ pub(super) async fn run_transfer(
 pub(crate) struct JobDetails {
     /// The skipped files, for the result's last line. Empty if there are none.
     pub(crate) skipped: String,
-    notes: Vec<String>,
+    notes: Vec<Note>,
 }
 
 impl JobDetails {
     /// Prints each note to standard error.
     pub(crate) fn print_notes(&self) {
         for note in &self.notes {
-            print_message(&format!("note: {note}"));
+            print_message(&format!("{}: {note}", crate::json_output::label(note)));
         }
     }
 }
@@ -179,7 +180,9 @@ pub(crate) async fn job_details(client: &Client, job_id: Option<&str>) -> JobDet
     let Some(job_id) = job_id else { return JobDetails::default() };
     let request = v1::GetJobRequest { job_id: job_id.to_owned(), idempotency_key: String::new() };
     match client.jobs().get_job(request).await.map(tonic::Response::into_inner) {
-        Ok(job) => JobDetails { skipped: skipped_text(job.skipped), notes: job.notes },
+        Ok(job) => {
+            JobDetails { notes: client.job_diagnostics(&job).await.notes, skipped: skipped_text(job.skipped) }
+        }
         Err(_) => JobDetails::default(),
     }
 }

@@ -64,7 +64,7 @@ pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
-pub use markers::MarkerFiles;
+pub use markers::{Marker, MarkerFiles};
 #[doc(hidden)]
 pub use object::SSE_TYPE;
 pub use object::renewable;

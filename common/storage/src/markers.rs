@@ -15,8 +15,17 @@ pub struct MarkerFiles {
     store: Store,
     prefix: String,
     name: String,
-    /// Whether a directory contains the marker.
-    directories: HashMap<String, bool>,
+    /// The modification time of each directory's marker, if it has one.
+    directories: HashMap<String, Option<i64>>,
+}
+
+/// The marker that covers a file.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Marker {
+    pub directory: String,
+    /// The latest time at which it may have been written.
+    pub written_by_ms: i64,
 }
 
 impl MarkerFiles {
@@ -56,20 +65,29 @@ impl MarkerFiles {
         Ok(None)
     }
 
+    #[doc(hidden)]
+    pub async fn marker_of(&mut self, path: &str) -> Result<Option<Marker>> {
+        let Some(directory) = self.directory_of(path).await? else { return Ok(None) };
+        let modified_ms = self.directories.get(directory).copied().flatten().unwrap_or_default();
+        // HTTP headers have whole seconds, but listings may not.
+        let written_by_ms = if modified_ms % 1000 == 0 { modified_ms + 999 } else { modified_ms };
+        Ok(Some(Marker { directory: directory.to_owned(), written_by_ms }))
+    }
+
     async fn is_in(&mut self, directory: &str) -> Result<bool> {
-        if let Some(exists) = self.directories.get(directory) {
-            return Ok(*exists);
+        if let Some(modified_ms) = self.directories.get(directory) {
+            return Ok(modified_ms.is_some());
         }
-        let exists = match self.store.head(&format!("{directory}{}", self.name)).await {
-            Ok(_) => true,
-            Err(error) if error.kind() == ErrorKind::NotFound => false,
+        let modified_ms = match self.store.head(&format!("{directory}{}", self.name)).await {
+            Ok(marker) => Some(marker.version.last_modified_ms),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error.context("MARKER_FILE")),
         };
         if self.directories.len() >= MAX_CACHED_DIRECTORIES {
             self.directories.clear();
         }
-        self.directories.insert(directory.to_owned(), exists);
-        Ok(exists)
+        self.directories.insert(directory.to_owned(), modified_ms);
+        Ok(modified_ms.is_some())
     }
 }
 

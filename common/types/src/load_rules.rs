@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
+use crate::schema::aliases::Aliases;
 use crate::{Error, Result};
 
 pub const SETTING: &str = "__load_rules";
 pub const LEVEL: u32 = 3;
+/// The feature level of strict tables and IMPLICIT_DEFAULTS.
+pub const STRICT_LEVEL: u32 = 4;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -25,9 +28,26 @@ pub struct LoadRules {
     pub allows_unrelated_files: bool,
     /// ON_ERROR = SKIP_DELIVERY. The plan's error mode is SKIP_FILE.
     pub skips_deliveries: bool,
+    /// IMPLICIT_DEFAULTS = FALSE.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_declared_defaults: bool,
+    #[serde(skip_serializing_if = "Aliases::is_empty")]
+    pub aliases: Aliases,
 }
 
 impl LoadRules {
+    pub fn is_strict(&self) -> bool {
+        self.on_warning.is_strict
+    }
+
+    fn level(&self) -> u32 {
+        if self.only_declared_defaults || !self.aliases.is_empty() {
+            STRICT_LEVEL
+        } else {
+            self.on_warning.level()
+        }
+    }
+
     pub fn from_settings<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<Self> {
         let Some((_, json)) = settings.into_iter().find(|(name, _)| *name == SETTING) else {
             return Ok(Self::default());
@@ -48,5 +68,5 @@ impl LoadRules {
 
 /// The feature level that a value of [`SETTING`] requires.
 pub fn level(setting: Option<&String>) -> u32 {
-    setting.map_or(0, |_| LEVEL)
+    setting.map_or(0, |json| serde_json::from_str(json).as_ref().map_or(LEVEL, LoadRules::level))
 }

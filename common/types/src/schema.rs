@@ -4,6 +4,8 @@
 //! store the exact SQL type and the default, so that nothing is lost across restarts or when other engines write the table.
 
 #[doc(hidden)]
+pub mod aliases;
+#[doc(hidden)]
 pub mod checks;
 #[doc(hidden)]
 pub mod evolution;

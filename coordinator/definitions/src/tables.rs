@@ -13,6 +13,7 @@ use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
 use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::quote::{identifier, literal};
+use stevedore_types::schema::aliases::{self, Aliases};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
 use stevedore_types::schema::{
@@ -54,6 +55,7 @@ impl Declared<'_> {
         }
         if !self.is_keyed {
             self.compare_columns(metadata, &schema, &mut difference)?;
+            self.compare_aliases(&Aliases::from_properties(metadata.properties(), &schema), &mut difference)?;
             self.compare_checks(metadata, &schema, &mut difference)?;
         }
         self.compare_attributes(table, &mut difference);
@@ -185,6 +187,22 @@ impl Declared<'_> {
         if !parts.is_empty() {
             difference.changes.push(format!("modify column {name} {}", parts.join(" ")));
             difference.edits.modified.push(change);
+        }
+        Ok(())
+    }
+
+    fn compare_aliases(&self, current: &Aliases, difference: &mut Difference) -> Result<()> {
+        let declared = self.create.aliases()?;
+        for Column { name, .. } in &self.create.columns {
+            let names = declared.of_column(name);
+            if names != current.of_column(name) {
+                difference.changes.push(format!(
+                    "modify column {} {}",
+                    identifier(name),
+                    aliases::clause(names)
+                ));
+                difference.edits.aliases.set(name, names.to_vec());
+            }
         }
         Ok(())
     }

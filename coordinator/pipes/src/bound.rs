@@ -20,7 +20,7 @@ pub trait Binder: Send + Sync {
     async fn bind(&self, pipe: &Pipe) -> Result<BoundPipe>;
 
     /// The job for a batch of files in the pipe's recorded scope.
-    async fn bind_job(&self, pipe: &Pipe, job: JobId) -> Result<(JobSpec, LoadOptions)>;
+    async fn bind_job(&self, pipe: &Pipe, job: JobId, is_retry: bool) -> Result<(JobSpec, LoadOptions)>;
 
     /// Why [`Binder::bind`] has failed.
     async fn stall_cause(&self, pipe: &Pipe) -> StallCause;
@@ -40,6 +40,8 @@ pub struct BoundPipe {
     pub transform: Option<String>,
     /// Of everything, other than a file's content, that determines whether it has records.
     pub digest: String,
+    /// For a strict table, of the definitions that determine whether a file is held.
+    pub strict_digest: Option<String>,
 }
 
 impl BoundPipe {

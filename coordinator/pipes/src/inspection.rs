@@ -5,8 +5,10 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
+use stevedore_jobs::planner::readiness::{SPENT_MARKER, is_marker_spent};
 use stevedore_state::pipes::{self, BatchFile, FileState, FileUpdate, Origin, Pipe, PipeChange, PipeFile};
 use stevedore_state::view::ReadView;
+use stevedore_storage::Marker;
 use stevedore_storage::{FileTally, ListOptions};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
@@ -34,7 +36,7 @@ const LISTED_VERSION_MS: i64 = 120_000;
 /// What the store reports about a file.
 struct Found {
     version: FileVersion,
-    has_marker: bool,
+    marker: Option<Marker>,
     /// Set if it belongs to a table.
     refusal: Option<Error>,
 }
@@ -147,23 +149,19 @@ impl Inspection {
         // Markers come first, because a version that was read before its marker existed may be incomplete.
         let (mut markers, mut marked) = (self.bound.markers(), Vec::new());
         for file in files {
-            let has_marker = match &mut markers {
-                Some(markers) => markers.covers(&file.path).await,
-                None => Ok(true),
+            let marker = match &mut markers {
+                Some(markers) => markers.marker_of(&file.path).await,
+                None => Ok(None),
             };
-            let has_failed = has_marker.is_err();
-            marked.push((file, has_marker));
+            let has_failed = marker.is_err();
+            marked.push((file, marker));
             if has_failed {
                 break;
             }
         }
-        let ask = |(file, has_marker): (PipeFile, Result<bool>)| async move {
+        let ask = |(file, marker): (PipeFile, Result<Option<Marker>>)| async move {
             let found = async {
-                Ok(Found {
-                    has_marker: has_marker?,
-                    refusal: None,
-                    version: self.version(&file, now_ms).await?,
-                })
+                Ok(Found { marker: marker?, refusal: None, version: self.version(&file, now_ms).await? })
             }
             .await;
             (file, found)
@@ -236,7 +234,7 @@ impl Inspection {
                 Ok(Found { version, refusal: Some(error), .. }) => {
                     updates.push(transition.observe(&version).failed(&error));
                 }
-                Ok(Found { version, has_marker, refusal: None }) => {
+                Ok(Found { version, marker, refusal: None }) => {
                     if self.bound.purges
                         && ((settle_time_ms == 0 && !is_uploading) || transition.file.attempts > 0)
                         && let Some(earlier) =
@@ -246,11 +244,16 @@ impl Inspection {
                         overwritten.add(&path);
                     }
                     let status = ledger.status(&path, &version)?;
-                    let missing_marker = self.bound.scope.marker_file.as_deref().filter(|_| !has_marker);
+                    let is_spent = match marker.as_ref().filter(|_| self.bound.rules.is_strict()) {
+                        Some(marker) => is_marker_spent(view, ledger.verdicts(), marker, &path, &version)?,
+                        None => false,
+                    };
+                    let missing_marker = self.bound.scope.marker_file.as_deref().filter(|_| marker.is_none());
                     let transition = transition.observe(&version);
                     let unfinished = transition.unfinished(status, is_uploading, may_fill);
                     match unfinished.or_else(|| transition.obstacle(status, settle_time_ms, missing_marker)) {
                         Some(update) => updates.push(update),
+                        None if is_spent => updates.push(transition.wait(SPENT_MARKER)),
                         None if bytes < MAX_BATCH_BYTES || self.deliveries.is_some() => {
                             bytes = version.size.saturating_add(bytes);
                             batch.push(BatchFile { entry: FileEntry { path, version }, revision });

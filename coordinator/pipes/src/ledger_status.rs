@@ -40,6 +40,10 @@ impl<'a> PipeLedger<'a> {
         Ok(Self { view, pipe, bound, verdicts, level: feature_level(view)? })
     }
 
+    pub(crate) fn verdicts(&self) -> &Verdicts {
+        &self.verdicts
+    }
+
     pub(crate) fn status(&self, path: &str, version: &FileVersion) -> Result<LedgerStatus> {
         self.interpret(&self.verdicts.of(self.view, path, version)?, path, version)
     }

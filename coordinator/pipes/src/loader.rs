@@ -28,7 +28,7 @@ use crate::batching::Batching;
 use crate::bound::{Binder, BoundPipe};
 use crate::deliveries::Deliveries;
 use crate::inspection::Inspection;
-use crate::intake::{chunks, propose_all};
+use crate::intake::{self, chunks, propose_all};
 use crate::labels;
 use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
@@ -61,6 +61,8 @@ pub(crate) struct Loader {
     abort: Option<Abort>,
     /// The last batch that this loader has started is a single delivery.
     is_one_delivery: bool,
+    /// The last [`BoundPipe::strict_digest`]. A new loader cannot know what has changed, so it retries held files once.
+    strict_digest: Option<String>,
 }
 
 fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
@@ -98,6 +100,7 @@ impl Loader {
             stopped_by: None,
             abort: None,
             is_one_delivery: false,
+            strict_digest: None,
         }
     }
 
@@ -147,6 +150,12 @@ impl Loader {
         }
         self.next_check_ms =
             now_ms + if bound.is_external { EXTERNAL_CHECK_INTERVAL_MS } else { CHECK_INTERVAL_MS };
+        if bound.strict_digest != self.strict_digest {
+            intake::retry(&self.replica, &self.pipe, None).await?;
+            self.strict_digest = bound.strict_digest;
+            self.abort = None;
+            return Ok(0);
+        }
         if let Some((file, since_ms)) = self.stopped_by.take() {
             let reload = self.find_reload(&bound, vec![file.clone()]).await?;
             if now_ms - since_ms < STOPPED_INSPECTION_MS && reload.is_some_and(|reload| !reload.is_safe) {
@@ -210,11 +219,11 @@ impl Loader {
         }
         let job = JobId(Uuid::now_v7());
         self.started = Some((job, inspection.bound.digest));
-        self.start_batch(job, batch).await
+        self.start_batch(job, batch, state == FileState::Retrying).await
     }
 
-    async fn start_batch(&self, job: JobId, files: Vec<BatchFile>) -> Result<()> {
-        let (spec, options) = self.binder.bind_job(&self.pipe, job).await?;
+    async fn start_batch(&self, job: JobId, files: Vec<BatchFile>, is_retry: bool) -> Result<()> {
+        let (spec, options) = self.binder.bind_job(&self.pipe, job, is_retry).await?;
         let mut chunk = 0;
         let stage = |files| {
             chunk += 1;

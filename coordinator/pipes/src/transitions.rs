@@ -146,6 +146,8 @@ impl Transition {
     ) -> FileUpdate {
         let changed = if purges {
             CHANGED_UNDER_PURGE
+        } else if on_change == Some(OnChange::Error) {
+            "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows, and APPEND adds to them)"
         } else {
             "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)"
         };

@@ -53,7 +53,7 @@ def submit(console, path, **form):
 def test_a_copy_stores_a_warning_for_each_file(console):
     name = table_for(console, DELIVERY)
     result = console.server.sql_shell("-e", f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
-    assert result.stderr.count("note:") == 1
+    assert result.stderr.count("warning[unmatched_fields]:") == 1
     assert stored(console, name) == WARNINGS
     columns = list(console.sql("SELECT * FROM system.load_warnings LIMIT 1")[0])
     assert columns == ["time", "database", "table", "pipe", "job", "file", "code", "message"]
@@ -98,7 +98,7 @@ def test_a_large_load_counts_the_warnings_that_it_cuts(console):
     name = table_for(console, {f"{n}.csv": f"id,extra\n{n},1\nx,1\n" for n in range(1100)})
     console.sql(f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
     rows = stored(console, name, "code, message")
-    assert [code for code, _ in rows] == ["rejected_rows"] * 100 + ["unmatched_fields"] * 100 + ["warnings_omitted"] * 2
+    assert [code for code, _ in rows] == ["rejected_rows"] * 100 + ["unmatched_fields"] + ["warnings_omitted"] * 2
     assert all("(1000)" in message for _, message in rows[-2:])
 
 

@@ -50,9 +50,10 @@ def archive(*names):
     return out.getvalue()
 
 
-def warnings(loads):
+def warnings(loads, condition="TRUE"):
     database = loads.table.split(".")[0]
-    return loads.sql(f"SELECT file, code FROM system.load_warnings WHERE database = '{database}' ORDER BY file, code")
+    condition += f" AND database = '{database}'"
+    return loads.sql(f"SELECT file, code FROM system.load_warnings WHERE {condition} ORDER BY file, code")
 
 
 def copy(loads, options, file_format=CSV):
@@ -120,7 +121,8 @@ def test_small_files_have_their_own_warnings(loads, file_format, encode):
     renamed = [*range(7, 15), 20]
     loads.write({f"{n:02}": encode({"id": n, "w" if n in renamed else "v": "a"}) for n in range(40)})
     assert len(loads.copied(file_format)) == 40
-    assert warnings(loads) == [(f"{n:02}", code) for n in renamed for code in ("missing_columns", "unmatched_fields")]
+    assert warnings(loads) == [("07", "missing_columns"), ("07", "unmatched_fields")]
+    assert warnings(loads, "message LIKE '%(in 9 files, most recently ''20'')'") == warnings(loads)
 
 
 def test_nested_fields_count_and_columns_with_a_source_do_not(loads):

@@ -112,6 +112,23 @@ print(json.dumps([stevedore_load.sql(f"SELECT * FROM {table}").rows() for table 
     assert rows == [[{"id": 1, "city": "Lima"}], [{"id": 2, "customer": "Grace"}]]
 
 
+def test_a_load_warns_and_a_strict_table_refuses(script, tmp_path):
+    (tmp_path / "renamed.csv").write_text("id,client\n3,Ada\n")
+    warned, refusal = script("""
+import warnings
+with warnings.catch_warnings(record=True) as caught:
+    stevedore_load.load("orders.csv", "plain")
+    stevedore_load.load("renamed.csv", "plain")
+stevedore_load.load("orders.csv", "safe", strict=True)
+try:
+    stevedore_load.load("renamed.csv", "safe")
+except stevedore_load.StevedoreError as error:
+    print(json.dumps([[f"{each.category.__name__} in {each.filename}" for each in caught], f"{error} {error.hint}"]))
+""")
+    assert set(warned) == {"StevedoreWarning in <string>"}
+    assert "ALIASES" in refusal
+
+
 def test_a_statement_returns_its_own_notes(script):
     created, copied, selected = script("""
 statements = "CREATE TABLE t (id INT)", "COPY INTO t FROM @~/typo/ FILE_FORMAT = (TYPE = CSV)", "SELECT 1"

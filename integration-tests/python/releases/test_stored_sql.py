@@ -121,3 +121,17 @@ def test_integer_columns_of_padded_directories_keep_loading(tmp_path):
             loaded = server.load(tmp_path / "in", "--into", "t")
             assert loaded.returncode == 0, loaded.stderr
             assert values(connection, f"SELECT doy, part FROM t WHERE id = {number}") == [(number, number)]
+
+
+def test_an_edit_that_drops_the_old_rules_is_reported(tmp_path):
+    with local_server(tmp_path) as server:
+        for statement, warns in [
+            ("CREATE VIEW v AS SELECT /*+ 0.3 */ round(1) AS x", False),
+            ("CREATE OR REPLACE VIEW v AS SELECT /*+ 0.3 */ round(2) AS x", False),
+            ("CREATE OR REPLACE VIEW v AS SELECT round(2) AS x", True),
+            ("CREATE TASK k AS SELECT /*+ 0.3 */ round(1)", False),
+            ("ALTER TASK k MODIFY AS SELECT round(2)", True),
+        ]:
+            done = server.sql_shell("-e", statement)
+            assert done.returncode == 0, done.stderr
+            assert ("no longer has the SQL rules of version 0.3" in done.stderr) == warns, statement

@@ -55,3 +55,12 @@ async fn file_that_is_announced_again_while_it_fails_stalls_nothing() {
     site.advance_until("an alert arrives", async || !site.alerts().is_empty()).await;
     assert_contains(&site.alerts()[0], "INGEST_FAILED_FILE");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_finds_a_json_field_beyond_the_sample() {
+    let site = Site::start().await;
+    site.run("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)").await;
+    site.put("a.json", "{\"id\": 1}\n".repeat(1_500) + "{\"id\": 2, \"coupon\": 5}\n");
+    site.pipe("FILE_FORMAT = (TYPE = NDJSON)").await;
+    assert_eq!(site.run("SELECT sum(coupon) AS n FROM t").await[0]["n"], "5");
+}

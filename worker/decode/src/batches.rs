@@ -243,6 +243,9 @@ impl<'a> BatchAssembler<'a> {
                 marks.column.text.seen(bytes, rows);
             }
             arrays.push(array);
+            if !self.defaulted[i].is_empty() {
+                self.plan.spec.report_defaulted(i);
+            }
         }
         let mut lines = std::mem::replace(&mut self.lines, Vec::with_capacity(rows));
         let mut row_numbers: Vec<u64> = (self.finished_rows..self.finished_rows + rows as u64).collect();

@@ -226,7 +226,13 @@ impl Transcoder {
 pub(crate) fn likely_encoding(guessed: &'static Encoding, bytes: &[u8]) -> &'static str {
     let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
     let in_word = |pair: &[u8]| !pair.is_ascii() && pair.iter().copied().all(is_letter);
-    if bytes.windows(2).any(in_word) { guessed.name() } else { encoding_rs::WINDOWS_1252.name() }
+    // In windows-1252 this is a no-break space, which often precedes a letter.
+    let has_other_bytes = bytes.iter().any(|byte| !byte.is_ascii() && *byte != 0xa0);
+    if has_other_bytes && bytes.windows(2).any(in_word) {
+        guessed.name()
+    } else {
+        encoding_rs::WINDOWS_1252.name()
+    }
 }
 
 /// Decodes the start of a non-UTF-8 file with its detected encoding. Returns `None` if it is invalid in that encoding too, or

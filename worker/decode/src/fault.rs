@@ -222,8 +222,8 @@ impl Fault {
                 "MISSING_FIELD_AS = FIELD_DEFAULT",
             )),
             FaultKind::TooFewFields => Some((
-                "to load rows with missing or extra fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE, or \
-                 skip a footer with SKIP_FOOTER",
+                "to set such rows aside, use ON_ERROR = CONTINUE with REJECTS, or skip a footer with SKIP_FOOTER; only if they \
+                 lack their last fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
                 ANY_COUNT,
             )),
             FaultKind::TooManyFields => Some((

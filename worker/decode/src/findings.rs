@@ -3,12 +3,13 @@
 //! A statement has one [`Findings`]. Each reader of a file gets its own from it, and ends the file there, which keeps the file's
 //! notes and adds them to the statement's summary. Decoders report once per block, never per row.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::MissingFieldAs;
 
+use crate::binding::{Need, Sighting, Unbound};
 use crate::errors::{cut, some_names};
 use crate::spec::{ColumnSource, DecodeSpec};
 
@@ -36,6 +37,7 @@ pub(crate) enum Finding {
     RowsInQuotes,
     ExtraFields,
     Metadata,
+    InventedValue,
 }
 
 impl Finding {
@@ -72,6 +74,10 @@ impl Finding {
             Self::ExtraFields => {
                 (Code::EXTRA_FIELDS, "some lines have more fields than the table; the last that fits is")
             }
+            Self::InventedValue => (
+                Code::INVENTED_VALUES,
+                "NOT NULL columns got 0, '', FALSE or 1970-01-01 for a missing value (IMPLICIT_DEFAULTS = FALSE rejects such rows)",
+            ),
             Self::Metadata => (Code::SKIPPED_METADATA, "values outside the records were not read"),
         }
     }
@@ -96,6 +102,10 @@ struct Found {
     notes: Vec<Note>,
     /// The positions of the columns that no JSON or XML record so far has; `None` before the first record.
     absent: Option<Vec<usize>>,
+    /// The top-level fields of those records that no column takes.
+    unread_fields: BTreeSet<String>,
+    /// One for each read of the SELECT, or none.
+    paths: Vec<Sighting>,
     /// The TUPLE fields that are read from JSON objects, by path.
     fields: BTreeMap<String, Presence>,
     /// Whether any record has one of the paths that are selected from `$1`; `None` before the first record.
@@ -122,12 +132,20 @@ impl Found {
     /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, if the format
     /// does not expect missing fields, or if they lack all fields.
     fn conclude_absent(&mut self, spec: &DecodeSpec) {
+        let unbound = Unbound {
+            columns: self.absent.take().unwrap_or_default(),
+            fields: std::mem::take(&mut self.unread_fields).into_iter().collect(),
+            paths: std::mem::take(&mut self.paths),
+        };
+        let is_strict = spec.contract.is_strict();
         let named = spec.columns.iter().filter(|column| matches!(column.source, ColumnSource::Name(_)));
+        let absent: Vec<usize> =
+            unbound.columns.iter().copied().filter(|column| spec.is_expected(*column)).collect();
         let counts = spec.expects_all_fields()
-            || self.absent.as_ref().is_some_and(|absent| absent.len() == named.count())
+            || (!absent.is_empty() && absent.len() == named.count())
             || self.has_rescued_fields
             || self.names.contains_key(&Finding::UnmatchedField);
-        for column in self.absent.take().filter(|_| counts).unwrap_or_default() {
+        for column in absent.into_iter().filter(|_| counts && !is_strict) {
             self.add(Finding::MissingColumn, &cut(&spec.columns[column].name));
         }
         for (path, presence) in std::mem::take(&mut self.fields) {
@@ -138,6 +156,29 @@ impl Found {
         if self.has_paths == Some(false) {
             let text = "a file has none of the paths that are selected from $1";
             self.add_note(&Note::new(Code::MISSING_COLUMNS, text));
+        } else if spec.format.kind.is_json() {
+            unbound.notes(spec).iter().for_each(|note| self.add_note(note));
+        }
+    }
+
+    fn conclude(&mut self, spec: &DecodeSpec) {
+        self.conclude_absent(spec);
+        spec.selection.notes.iter().for_each(|note| self.add_note(note));
+        let mut unmatched = self.names.get(&Finding::UnmatchedField).into_iter().flatten();
+        if spec.contract.is_strict()
+            && let Some(path) = unmatched.find(|name| name.contains('.'))
+        {
+            let table = &spec.contract.table;
+            let text = format!(
+                "the table has no field '{path}'; to load it, run ALTER TABLE {table} ADD COLUMN {path} VARCHAR (or another type)"
+            );
+            self.add_note(&Note::new(Code::UNMATCHED_FIELDS, text));
+        }
+        // In a strict table, what RECORD_PATH leaves out counts as left out on purpose.
+        if spec.contract.is_strict()
+            && let Some(mut arrays) = self.names.remove(&Finding::OtherArrays)
+        {
+            self.names.entry(Finding::Metadata).or_default().append(&mut arrays);
         }
     }
 
@@ -168,8 +209,6 @@ pub struct Findings {
     found: Mutex<Found>,
     /// Only files with findings have an entry.
     files: Mutex<HashMap<FileKey, FileFindings>>,
-    /// The columns that files need not supply.
-    optional_columns: HashSet<String>,
     /// Set for a reader.
     statement: Option<Arc<Findings>>,
 }
@@ -187,15 +226,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Findings {
-    #[doc(hidden)]
-    pub fn with_optional_columns(optional_columns: HashSet<String>) -> Self {
-        Self { optional_columns, ..Self::default() }
-    }
-
-    fn is_optional(&self, column: &str) -> bool {
-        self.statement.as_deref().unwrap_or(self).optional_columns.contains(column)
-    }
-
     pub(crate) fn add(&self, finding: Finding, name: &str) {
         lock(&self.found).add(finding, &cut(name));
     }
@@ -238,6 +268,20 @@ impl Findings {
             .absent
             .get_or_insert_with(|| columns.to_vec())
             .retain(|column| columns.binary_search(column).is_ok());
+    }
+
+    pub(crate) fn add_unread_field(&self, name: &str) {
+        let names = &mut lock(&self.found).unread_fields;
+        if names.len() < MAX_NAMES && !names.contains(name) {
+            names.insert(name.to_owned());
+        }
+    }
+
+    /// Takes what a block shows of each read of the SELECT.
+    pub(crate) fn add_sightings(&self, sightings: Vec<Sighting>) {
+        let paths = &mut lock(&self.found).paths;
+        paths.resize_with(sightings.len(), Sighting::default);
+        paths.iter_mut().zip(sightings).for_each(|(known, new)| known.merge(new));
     }
 
     pub(crate) fn add_field(&self, path: String, presence: Presence) {
@@ -307,7 +351,7 @@ impl DecodeSpec {
         };
         let mut found = std::mem::take(&mut *lock(found));
         if !files.is_empty() {
-            found.conclude_absent(self);
+            found.conclude(self);
             statement.add_files(&found, files);
         }
     }
@@ -315,6 +359,9 @@ impl DecodeSpec {
     /// Whether the reader's findings all follow from a header or schema, and so hold for every file that has the same one.
     pub fn has_only_findings_of_columns(&self) -> bool {
         let Some(findings) = &self.findings else { return true };
+        if self.may_hold_file() {
+            return false;
+        }
         let found = lock(&findings.found);
         let may_lack_field = self.expects_all_fields() && found.fields.values().any(|field| field.is_absent);
         found.notes.is_empty()
@@ -327,6 +374,27 @@ impl DecodeSpec {
                 }
                 _ => false,
             })
+    }
+
+    /// Whether a strict table may refuse a file for what the reader has found so far.
+    pub fn may_hold_file(&self) -> bool {
+        let Some(findings) = self.findings.as_ref().filter(|_| self.contract.is_strict()) else {
+            return false;
+        };
+        let found = lock(&findings.found);
+        (self.of_table && !found.unread_fields.is_empty())
+            || self.contract.rules.on_warning.first_of(&found.to_notes()).is_some()
+    }
+
+    /// Reports that rows take the default of the n-th column, if that is only the zero of its type.
+    pub(crate) fn report_defaulted(&self, index: usize) {
+        let name = &self.columns[index].name;
+        if !self.contract.rules.only_declared_defaults
+            && self.contract.need(name) == Need::Required
+            && !self.said_elsewhere.contains(name)
+        {
+            self.report(Finding::InventedValue, name);
+        }
     }
 
     pub fn report_note(&self, note: Note) {
@@ -343,33 +411,34 @@ impl DecodeSpec {
         ));
     }
 
-    /// The positions of the columns that a file is allowed to lack, but not expected to.
-    pub(crate) fn expected_columns(&self) -> impl Iterator<Item = usize> {
-        let columns = if self.of_table { self.columns.len() } else { 0 };
-        (0..columns).filter(|index| {
-            let column = &self.columns[*index];
-            matches!(column.source, ColumnSource::Name(_))
-                && !self.is_required(column)
-                && self.findings.as_ref().is_some_and(|findings| !findings.is_optional(&column.name))
-                && !self.said_elsewhere.contains(&column.name)
-        })
+    /// Whether a file is allowed to lack the n-th column, but not expected to.
+    pub(crate) fn is_expected(&self, index: usize) -> bool {
+        self.of_table && self.may_lack(index) && !self.contract.is_optional(&self.columns[index].name)
+    }
+
+    /// Whether a load continues if a file lacks the field of the n-th column, and has no other source for it.
+    pub(crate) fn may_lack(&self, index: usize) -> bool {
+        let column = &self.columns[index];
+        self.findings.is_some()
+            && matches!(column.source, ColumnSource::Name(_))
+            && !self.is_required(column)
+            && !self.said_elsewhere.contains(&column.name)
     }
 
     /// Whether a file is expected to have all nested fields of a column. Schema evolution does not record which it has added.
     pub(crate) fn expects_fields_of(&self, column: &str) -> bool {
-        self.of_table
-            && !self.evolves
-            && self.findings.as_ref().is_some_and(|found| !found.is_optional(column))
+        self.of_table && !self.evolves && self.findings.is_some() && !self.contract.is_optional(column)
     }
 
     pub(crate) fn expects_all_fields(&self) -> bool {
-        self.format.missing_field_as == MissingFieldAs::Error
+        self.format.missing_field_as == MissingFieldAs::Error && !self.contract.is_strict()
     }
 
-    /// Reports the columns that a header or schema lacks.
-    pub(crate) fn report_missing(&self, is_missing: impl Fn(usize) -> bool) {
-        for column in self.expected_columns().filter(|column| is_missing(*column)) {
-            self.report(Finding::MissingColumn, &self.columns[column].name);
+    /// Reports the columns that a header or schema lacks, unless the table is strict and gets a note with a remedy.
+    pub(crate) fn report_missing(&self, columns: &[usize]) {
+        for column in columns.iter().filter(|column| !self.contract.is_strict() && self.is_expected(**column))
+        {
+            self.report(Finding::MissingColumn, &self.columns[*column].name);
         }
     }
 }

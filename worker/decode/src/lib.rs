@@ -7,6 +7,8 @@
 pub mod arrow_ipc;
 pub mod avro;
 pub(crate) mod batches;
+#[doc(hidden)]
+pub mod binding;
 pub(crate) mod bits;
 pub mod blocks;
 pub mod cast;

@@ -20,6 +20,11 @@ impl<'a> NameIndex<'a> {
         index
     }
 
+    /// Adds an exact name for a position, unless the name is taken.
+    pub(crate) fn add_spelling(&mut self, name: &'a str, place: usize) {
+        self.exact.entry(name).or_insert_with(|| vec![place]);
+    }
+
     /// Exact matches take precedence over those in another case.
     pub fn find(&self, name: &str, case_sensitive: bool) -> &[usize] {
         match self.exact.get(name) {

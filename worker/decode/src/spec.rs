@@ -10,6 +10,7 @@ use stevedore_types::error::Error;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 
+use crate::binding::{Contract, Need, Selection};
 use crate::errors;
 use crate::findings::{Finding, Findings};
 use crate::json::paths::PathSet;
@@ -90,6 +91,9 @@ pub struct CastOptions {
     /// Whether leading zeros in a partition directory are padding, however long the value is.
     #[doc(hidden)]
     pub has_padded_directories: bool,
+    /// For a strict table, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
+    #[doc(hidden)]
+    pub is_strict: bool,
 }
 
 impl Default for CastOptions {
@@ -105,6 +109,7 @@ impl Default for CastOptions {
             nan_display: None,
             hints_all: false,
             has_padded_directories: false,
+            is_strict: false,
         }
     }
 }
@@ -165,6 +170,10 @@ pub struct DecodeSpec {
     pub evolves: bool,
     #[doc(hidden)]
     pub shared: SharedColumn,
+    #[doc(hidden)]
+    pub contract: Arc<Contract>,
+    #[doc(hidden)]
+    pub selection: Arc<Selection>,
     /// Columns whose value may come from the file's path. If missing, they are marked as defaulted regardless of
     /// MISSING_FIELD_AS.
     pub said_elsewhere: Vec<String>,
@@ -224,6 +233,8 @@ impl DecodeSpec {
             of_table: false,
             evolves: false,
             shared: SharedColumn::UnlessEvolving,
+            contract: Arc::default(),
+            selection: Arc::default(),
             said_elsewhere: Vec::new(),
             sampled: false,
             expected: None,
@@ -275,11 +286,7 @@ impl DecodeSpec {
     pub fn nothing_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a str>) -> Error {
         let relating = Some(self.relating_columns()).filter(|columns| !columns.is_empty());
         let relating = relating.unwrap_or_else(|| (0..self.matched_columns().len()).collect());
-        let wanted =
-            relating.into_iter().map(|index| &self.columns[index]).map(|column| match &column.source {
-                ColumnSource::Name(name) => name.as_str(),
-                _ => column.name.as_str(),
-            });
+        let wanted = relating.into_iter().map(|index| self.field_name(index));
         Error::bad_data(format!(
             "none of the file's columns ({}) is a column of the table ({})",
             errors::some_names(names),
@@ -287,6 +294,7 @@ impl DecodeSpec {
         ))
         .diagnosed(Code::UNRELATED_FILE)
         .hint(match self.evolves {
+            _ if self.assumes_header() => "check the file and its format; a strict table expects a header, unless the format has PARSE_HEADER = FALSE",
             true => "check the file and its format; if it belongs in this table, set ALLOW_UNRELATED_FILES = TRUE",
             false => "check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)",
         })
@@ -317,14 +325,52 @@ impl DecodeSpec {
 
     /// Whether it is an error if a record or file lacks this column.
     pub(crate) fn is_required(&self, column: &OutputColumn) -> bool {
-        self.format.missing_field_as == MissingFieldAs::Error
-            && !(self.evolves && column.nullable)
-            && !self.said_elsewhere.contains(&column.name)
+        if self.said_elsewhere.contains(&column.name) {
+            return false;
+        }
+        let has_no_fallback = || {
+            let is_not_null =
+                !column.nullable || (self.of_table && self.contract.need(&column.name) == Need::Required);
+            is_not_null && !column.has_default
+        };
+        match self.format.missing_field_as {
+            _ if self.fills_missing_strictly() => has_no_fallback(),
+            MissingFieldAs::Error => !(self.evolves && column.nullable),
+            _ => {
+                self.contract.rules.only_declared_defaults && !self.format.kind.is_json() && has_no_fallback()
+            }
+        }
+    }
+
+    /// Whether a missing column gets its DEFAULT or NULL, and is then judged by [`crate::binding`].
+    fn fills_missing_strictly(&self) -> bool {
+        self.contract.is_strict() && !self.format.is_explicit("MISSING_FIELD_AS")
+    }
+
+    /// Whether the first line is read as a header only because the table is strict.
+    pub(crate) fn assumes_header(&self) -> bool {
+        let options = ["PARSE_HEADER", "HEADER_PREFIX", "HEADER_PATTERN"];
+        self.contract.is_strict()
+            && self.format.parse_header
+            && !options.iter().any(|option| self.format.is_explicit(option))
+    }
+
+    /// In a strict table, schema evolution adds a column only once a value shows its type.
+    pub(crate) fn ignores_empty_fields(&self) -> bool {
+        self.evolves && self.contract.is_strict()
+    }
+
+    /// The name of the field that the n-th column is read from.
+    pub(crate) fn field_name(&self, index: usize) -> &str {
+        match &self.columns[index] {
+            OutputColumn { source: ColumnSource::Name(name), .. } | OutputColumn { name, .. } => name,
+        }
     }
 
     /// Whether rows that lack the column are marked as defaulted instead of NULL.
     pub(crate) fn missing_is_default(&self, column: &OutputColumn) -> bool {
         self.evolves
+            || self.fills_missing_strictly()
             || self.format.missing_field_as == MissingFieldAs::FieldDefault
             || self.said_elsewhere.contains(&column.name)
     }
@@ -342,7 +388,9 @@ impl DecodeSpec {
         for column in &self.columns {
             names.remove(&column.name.to_ascii_lowercase());
         }
-        OmittedColumns(names)
+        OmittedColumns(
+            names.iter().flat_map(|name| self.contract.names_of(name)).map(str::to_ascii_lowercase).collect(),
+        )
     }
 
     /// Reports a file's field that matched no column, if columns are matched to a table by name.

@@ -122,8 +122,23 @@ impl FormatAdvisor {
             // A damaged Parquet file is binary data too.
             Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
             Some(unfit) if self.format.has_fields() => Some(Note::new(Code::NOT_TABULAR, unfit.to_string())),
-            _ => found.advice(&self.format),
+            _ => found.advice(&self.format).map(|advice| self.with_stated_header(advice)),
         }
+    }
+
+    /// For a strict table, SKIP_HEADER counts the header too, unless the format states PARSE_HEADER.
+    fn with_stated_header(&self, mut advice: Note) -> Note {
+        if self.format.parse_header
+            && !self.format.is_explicit("PARSE_HEADER")
+            && let Some(options) = &mut advice.diagnostic.option
+            && options.contains("SKIP_HEADER")
+            && !options.contains("PARSE_HEADER")
+        {
+            for text in [options, &mut advice.text] {
+                text.push_str(" PARSE_HEADER = TRUE");
+            }
+        }
+        advice
     }
 
     /// Returns an error if the file contains records but none was decoded.

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
+use stevedore_types::diagnostic::Code;
 
 use stevedore_decode::names::{NameIndex, are_of_old_hive};
 use stevedore_files::infer::evolution::EvolvingTable;
@@ -182,8 +183,13 @@ impl SliceRunner {
             infer_columns(&scan.files, &store, &format, scan.case_sensitive, records, &self.resources)
                 .await?;
         let targets = target_columns(table, &target.field_ids)?;
-        let names =
-            Names { case_sensitive: scan.case_sensitive, evolves: source.evolves, in_files: inferred.len() };
+        let rules = &LoadRules::from_settings(settings)?;
+        let names = Names {
+            rules,
+            case_sensitive: scan.case_sensitive,
+            evolves: source.evolves,
+            in_files: inferred.len(),
+        };
         add_inferred(scan, &mut inferred);
         // A load reads Hive partition values as strings.
         inferred.iter_mut().skip(names.in_files).for_each(|column| column.ty = SqlType::String);
@@ -212,7 +218,7 @@ impl SliceRunner {
             Some(target) => Some(EvolvingTable {
                 schema: parse_target(target)?.table,
                 has_rows: EvolutionScope::of(&target.properties)?.is_some_and(|scope| scope.has_rows),
-                allows_unrelated_files: LoadRules::from_settings(settings)?.allows_unrelated_files,
+                rules: LoadRules::from_settings(settings)?,
             }),
             None => None,
         };
@@ -364,12 +370,20 @@ struct Matched {
 
 /// The rules for matching column names.
 #[derive(Debug, Clone, Copy)]
-struct Names {
+struct Names<'a> {
+    rules: &'a LoadRules,
     case_sensitive: bool,
     /// Nullable columns may be missing.
     evolves: bool,
     /// The number of columns that are in the files. The rest are Hive partition columns.
     in_files: usize,
+}
+
+impl Names<'_> {
+    fn holds_unknown_fields(&self) -> bool {
+        let keeps_them = self.evolves || self.rules.rescued_data_column.is_some();
+        self.rules.is_strict() && !keeps_them && self.rules.on_warning.applies_to(&Code::UNMATCHED_FIELDS)
+    }
 }
 
 /// Assigns each column a status: `same`, `cast`, `default` (includes NULL), `ignored`, `incompatible` or `missing`.
@@ -378,7 +392,7 @@ fn match_columns(
     table: &TableSchema,
     inferred: &[InferredColumn],
     format: &FileFormat,
-    names: Names,
+    names: Names<'_>,
 ) -> Vec<Matched> {
     let (by_place, is_parsed) = (format.is_positional(), format.kind.is_delimited());
     let in_folder = |column: &Column| {
@@ -397,7 +411,10 @@ fn match_columns(
         (place < names.in_files).then_some(place)
     };
     let index = NameIndex::new(inferred.iter().map(|found| found.name.as_str()));
-    let find_by_name = |column: &Column| index.find(&column.name, names.case_sensitive).first().copied();
+    let find_by_name = |column: &Column| {
+        let mut wanted = std::iter::once(&column.name).chain(names.rules.aliases.of_column(&column.name));
+        wanted.find_map(|name| index.find(name, names.case_sensitive).first().copied())
+    };
     // ORC files from old Hive versions load by position.
     let of_old_hive = format.kind == FormatKind::Orc
         && are_of_old_hive(inferred.iter().map(|found| found.name.as_str()))
@@ -431,7 +448,9 @@ fn match_columns(
                 used[at] = true;
                 if !by_place && !names.case_sensitive {
                     // A different spelling of the name in other files or records maps to the same column.
-                    index.in_any_case(&column.name).iter().for_each(|other| used[*other] = true);
+                    let spellings =
+                        std::iter::once(&column.name).chain(names.rules.aliases.of_column(&column.name));
+                    spellings.flat_map(|name| index.in_any_case(name)).for_each(|other| used[*other] = true);
                 }
                 row.source = Some(source_name(at, source));
                 row.source_type = Some(source.ty.to_string());
@@ -449,9 +468,14 @@ fn match_columns(
                 }
             }
             None => {
-                let is_zero = place.is_some() && format.missing_field_as == MissingFieldAs::FieldDefault;
+                let is_zero = place.is_some()
+                    && !names.rules.only_declared_defaults
+                    && format.missing_field_as == MissingFieldAs::FieldDefault;
                 let needs_value = !column.nullable && column.default.is_none() && !is_zero;
-                let may_be_missing = forgiving || (names.evolves && column.nullable);
+                let is_optional = names.rules.is_strict()
+                    && !by_place
+                    && (column.default.is_some() || format.kind.is_json());
+                let may_be_missing = forgiving || is_optional || (names.evolves && column.nullable);
                 let is_wanted = place.is_some() && !may_be_missing;
                 row.status = if needs_value || is_wanted { "missing" } else { "default" };
                 if needs_value {
@@ -473,6 +497,10 @@ fn match_columns(
         let problem = (by_place && !forgiving && at < names.in_files).then(|| {
             format!("records have {} fields, but the target has {} columns", names.in_files, targets.len())
         });
+        let is_held =
+            names.holds_unknown_fields() && at < names.in_files && table.column(&source.name).is_none();
+        let problem = problem
+            .or_else(|| is_held.then(|| "the table has no such column, so it holds the file".to_owned()));
         matched.push(Matched {
             source: Some(source_name(at, source)),
             source_type: Some(source.ty.to_string()),
@@ -552,7 +580,7 @@ mod tests {
             inferred("x", SqlType::Int64),
         ];
         let targets: Vec<&Column> = table.columns.iter().collect();
-        let names = Names { case_sensitive, evolves: false, in_files };
+        let names = Names { rules: &LoadRules::default(), case_sensitive, evolves: false, in_files };
         match_columns(&targets, &table, files.get(..most).unwrap(), format, names)
             .into_iter()
             .map(|row| (row.column.or(row.source).unwrap(), row.status))
@@ -579,7 +607,8 @@ mod tests {
         };
         let files = [inferred("_col0", SqlType::Int32), inferred("_col1", SqlType::String)];
         let targets: Vec<&Column> = table.columns.iter().collect();
-        let names = Names { case_sensitive: false, evolves: false, in_files: 2 };
+        let names =
+            Names { rules: &LoadRules::default(), case_sensitive: false, evolves: false, in_files: 2 };
         let sources = |kind| {
             let matched = match_columns(&targets, &table, &files, &FileFormat::defaults(kind), names);
             matched

@@ -11,6 +11,7 @@ mod evolution;
 mod expansion;
 mod notes;
 mod partition_fields;
+mod wider_type;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -20,6 +21,7 @@ use arrow::datatypes::DataType;
 use futures::stream::{BoxStream, Fuse};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use stevedore_decode::binding::Contract;
 use stevedore_decode::spec::ExpectedColumns;
 use stevedore_files::infer::first_record_fields;
 use stevedore_files::read::{
@@ -232,8 +234,7 @@ impl Input {
             sink.stored_layout().and_then(|layout| Transform::stored_target(&self.transform, layout));
         let defaults =
             stored.as_ref().and_then(|_| Transform::defaults_of_files(&self.transform, &self.names));
-        // A warning can skip a file whose rows are all valid.
-        let joins = self.transform.takes_decoded() && !self.on_warning.skips_files();
+        let joins = self.transform.takes_decoded() && !self.may_skip_joined_files();
         let transform = Arc::clone(&self.transform);
         let joining = joins.then(|| Joining::new(move |rows| Some(transform.as_checked(rows)?.batch)));
         ReadOptions { stored, joining, defaults, ..ReadOptions::default() }
@@ -255,7 +256,9 @@ impl Input {
         let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
+        let contract = Arc::clone(&self.transform.spec().contract);
         epoch_units::read(self, files, consumer)
+            .map(move |(index, event)| (index, event.map(|event| wider_type::propose(&contract, event))))
             .map(move |(index, event)| match &evolving {
                 Some(evolving) => (index, event.map(|event| evolving.written(index, event))),
                 None => (index, event),
@@ -537,12 +540,15 @@ impl SliceRunner {
         let (folders, own_fields) =
             self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
+        let rules = load_rules::LoadRules::from_settings(settings)?;
+        let on_warning = rules.on_warning.clone();
+        let contract = Contract::new(&target.name, table, &target.properties, &evolving.new_columns, rules);
         let transforms = Transforms {
             aliases,
             evolving,
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
-            rules: Arc::new(LoadRules::new(table, &target.properties, &format)),
+            rules: Arc::new(LoadRules::new(table, &target.properties, &format, contract)),
             sample_names: source
                 .sample_files
                 .iter()
@@ -574,7 +580,6 @@ impl SliceRunner {
         {
             task.size = 0;
         }
-        let on_warning = load_rules::LoadRules::from_settings(settings)?.on_warning;
         Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), on_warning, ..input })))
     }
 

@@ -26,9 +26,17 @@ pub(super) fn counted_errors(reports: &[FileReport]) -> u64 {
 /// Adds the notes of the next part to those of its file, before its rows are added. A column is missing only if all parts with rows
 /// agree on that.
 pub(super) fn add_part(file: &mut FileReport, part: &FileReport) {
-    let is_of_missing = |note: &FileNote| code_of(note) == Code::MISSING_COLUMNS.as_str();
+    let of_missing = [Code::MISSING_COLUMNS, Code::MISSING_SELECTED_FIELDS, Code::PROBABLE_RENAME];
+    let is_of_missing = |note: &FileNote| of_missing.iter().any(|code| code.as_str() == code_of(note));
+    // Parts may propose different new names for the same column.
+    let is_confirmed = |note: &FileNote| match &note.diagnostic {
+        Some(_) if note_of(note).diagnostic.column.is_some() => {
+            part.warnings.iter().any(|other| other.diagnostic == note.diagnostic)
+        }
+        _ => part.warnings.contains(note),
+    };
     if part.rows > 0 {
-        file.warnings.retain(|note| !is_of_missing(note) || part.warnings.contains(note));
+        file.warnings.retain(|note| !is_of_missing(note) || is_confirmed(note));
     }
     for note in part.warnings.iter().filter(|note| file.rows == 0 || !is_of_missing(note)) {
         let alike = file.warnings.iter().filter(|known| code_of(known) == code_of(note)).count();

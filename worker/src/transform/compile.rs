@@ -21,6 +21,7 @@ use datafusion::physical_expr::utils::collect_columns;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_compute::functions::{self, CAST};
+use stevedore_decode::binding::{Contract, Selection};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
@@ -44,7 +45,7 @@ use super::paths::{Documents, PathExtraction};
 use super::rules::{LoadRules, with_epochs};
 use super::select::Select;
 use super::sources::{SourceColumn, source_columns};
-use super::{Output, OutputSource, PathFallback, Transform, TransformRequest, star};
+use super::{Output, OutputSource, PathFallback, Transform, TransformRequest, reads, star, text_order};
 
 impl Transform {
     /// Compiles the row transform of a COPY.
@@ -68,7 +69,9 @@ impl Transform {
         let mut cast = functions::cast_options(request.settings)?;
         cast.invalid_json_as_null = request.disable_variant_check;
         let for_defaults = cast.clone();
+        let contract = &rules.contract;
         cast.lossless = request.lossless;
+        cast.is_strict = contract.is_strict();
         cast.notation = Notation::of(request.format);
         let now = stevedore_types::statement_start::of(request.settings);
         let mut targets = target_columns(request.table, request.field_ids)?;
@@ -76,9 +79,9 @@ impl Transform {
         targets.extend(rescued);
         let casts: Vec<CastOptions> = targets.iter().map(|column| rules.cast_of(column, &cast)).collect();
         let mut compiled = if request.sql.is_empty() {
-            by_match(&request, &targets, matched)
+            by_match(&request, &targets, matched, contract)
         } else {
-            by_select(&state, &request, &targets, &casts, now).await?
+            by_select(&state, &request, &targets, &casts, now, contract).await?
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
@@ -87,6 +90,9 @@ impl Transform {
             |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
         compiled.spec.column_casts = compiled.decoded_for.iter().map(cast_of).collect();
         compiled.spec.findings.clone_from(&rules.findings);
+        compiled.spec.contract = Arc::clone(contract);
+        Arc::make_mut(&mut compiled.spec.selection).has_fixed_columns |=
+            targets.len() < request.table.columns.len();
         compiled.spec.keeps_faults = true;
         let mut sources: HashMap<i32, (usize, OutputSource)> = targets
             .iter()
@@ -103,11 +109,12 @@ impl Transform {
                 let (number, source) =
                     sources.remove(&column.id).unwrap_or((index + 1, OutputSource::Default));
                 let is_direct = matches!(source, OutputSource::Expression { direct: Some(_), .. });
-                let default = if is_direct && column.default.is_none() && has_default(column, &request) {
-                    DefaultValue::zero(&state, column, number, &for_defaults, now)?
-                } else {
-                    DefaultValue::compile(&state, column, number, &for_defaults, now)?
-                };
+                let default =
+                    if is_direct && column.default.is_none() && has_default(column, &request, contract) {
+                        DefaultValue::zero(&state, column, number, &for_defaults, now)?
+                    } else {
+                        DefaultValue::compile(&state, column, number, &for_defaults, now)?
+                    };
                 Ok(Output {
                     column: column.clone(),
                     number,
@@ -207,13 +214,18 @@ pub(crate) fn rescued_column<'a>(
 /// Whether a column has a value for FIELD_DEFAULT: its DEFAULT or, if it is NOT NULL, the zero of its type. With schema
 /// evolution, columns missing from a file get their defaults regardless of MISSING_FIELD_AS, but that must not turn into a zero
 /// for a NOT NULL column.
-fn has_default(column: &Column, request: &TransformRequest<'_>) -> bool {
+fn has_default(column: &Column, request: &TransformRequest<'_>, contract: &Contract) -> bool {
     let is_asked_for = !request.evolves || request.format.missing_field_as == MissingFieldAs::FieldDefault;
-    column.default.is_some() || !column.nullable && is_asked_for
+    column.default.is_some() || !column.nullable && is_asked_for && !contract.rules.only_declared_defaults
 }
 
 /// The target after the first `matched`, if any, is the RESCUED_DATA_COLUMN.
-fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize) -> Compiled {
+fn by_match(
+    request: &TransformRequest<'_>,
+    targets: &[&Column],
+    matched: usize,
+    contract: &Contract,
+) -> Compiled {
     let positional = request.format.is_positional();
     let mut columns: Vec<OutputColumn> = Vec::new();
     let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
@@ -245,7 +257,7 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize)
                 ColumnSource::Name(column.name.clone())
             },
             nullable: column.nullable,
-            has_default: has_default(column, request),
+            has_default: has_default(column, request, contract),
         });
         decoded.push(index);
     }
@@ -273,6 +285,8 @@ fn by_match(request: &TransformRequest<'_>, targets: &[&Column], matched: usize)
     spec.of_table = !positional;
     if positional {
         spec.record_fields = Some(fields);
+        let positions = spec.matched_columns().iter().map(|column| column.name.clone()).zip(0..).collect();
+        spec.selection = Arc::new(Selection { positions, ..Selection::default() });
     }
     if !of_file.is_empty() {
         spec.numbers = decoded.iter().map(|index| index + 1).collect();
@@ -311,11 +325,14 @@ async fn by_select(
     targets: &[&Column],
     casts: &[CastOptions],
     now: DateTime<Utc>,
+    contract: &Contract,
 ) -> Result<Compiled> {
     let mut statement = parse(request.sql)?;
     super::aliases::expand(&mut statement, request, state)?;
-    let star_width = star::expand(&mut statement, request, targets)?;
-    let mut sources = source_columns(&statement, request, star_width);
+    let comparison_note = text_order::check(&statement, request.format.kind, contract)?;
+    let star = star::expand(&mut statement, request, targets, contract)?;
+    let star_width = star.as_ref().map(|star| star.width);
+    let mut sources = source_columns(&statement, request, star_width, contract);
     let (mut select, formats) = analyze(state, statement, request, &sources).await?;
     if select.projection.len() != targets.len() {
         return Err(Error::invalid(format!(
@@ -328,6 +345,15 @@ async fn by_select(
     for ((expr, cast), target) in select.projection.iter_mut().zip(casts).zip(targets) {
         *expr = with_epochs(std::mem::take(expr).unalias(), &cast.epochs);
         coercion::fit_to_target(expr, &target.ty);
+    }
+    let mut selection = reads::selection_of(&select, &sources, targets);
+    selection.has_fixed_columns = star_width != Some(targets.len());
+    selection.notes.extend(comparison_note);
+    if let Some(star) = star.filter(|star| !star.is_expanded) {
+        let supplied = targets.iter().skip(star.start).take(star.width);
+        selection.positions = supplied.map(|column| column.name.clone()).zip(0..).collect();
+        let fields: Vec<&str> = request.source_columns.iter().map(|(name, _)| name.as_str()).collect();
+        selection.notes.extend(selection.misplaced_field(&fields));
     }
     select.prune().map_err(|e| from_datafusion(&e))?;
     let Select { mut filter, mut levels, mut projection } = select;
@@ -378,7 +404,7 @@ async fn by_select(
                     column.ty = Some(target.ty.clone());
                     column.name.clone_from(&target.name);
                     column.nullable = target.nullable;
-                    column.has_default = has_default(target, request);
+                    column.has_default = has_default(target, request, contract);
                     *direct = Some(name);
                 }
             }
@@ -387,7 +413,7 @@ async fn by_select(
     // A field that is selected as is can ask for its target's default, even if the decoder does not cast it.
     for ((name, target), direct) in selected.into_iter().zip(targets).zip(&mut direct) {
         if let Some(SourceColumn::Decoded(column)) = name.as_ref().and_then(|name| sources.get_mut(name))
-            && has_default(target, request)
+            && has_default(target, request, contract)
         {
             column.has_default = true;
             *direct = name;
@@ -482,8 +508,20 @@ async fn by_select(
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
     spec.numbers = column_numbers;
     spec.row_paths.clone_from(&paths.of_decoder);
-    if let Some(width) = star_width.filter(|_| request.format.kind.is_text()) {
+    spec.selection = Arc::new(selection);
+    if let Some(width) = star_width.filter(|_| request.format.kind.is_text() || contract.is_strict()) {
         star::check_other_fields(&mut spec, width, request.table);
+    } else if contract.is_strict()
+        && request.format.is_positional()
+        && request.format.field_count == 0
+        && request.format.field_widths.is_empty()
+    {
+        // Without names, only the number of fields can show that one was inserted.
+        let widths = spec.columns.iter().filter_map(|column| match column.source {
+            ColumnSource::Position(position) => Some(position + 1),
+            _ => None,
+        });
+        spec.record_fields = widths.max();
     }
     mark_path_fallbacks(&mut spec, &path_fallbacks);
     if by_own_types && request.format.kind.says_columns() {
@@ -504,7 +542,7 @@ fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {
 }
 
 /// If the expression is a column wrapped only in casts, returns its name and the type of the innermost cast.
-fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
+pub(super) fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
     match expr {
         Expr::Column(column) => Some((column.name.clone(), None)),
         Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == CAST => {

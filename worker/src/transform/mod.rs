@@ -17,11 +17,13 @@ mod evaluate;
 mod expand;
 mod input;
 mod paths;
+mod reads;
 mod rows;
 mod rules;
 mod select;
 mod sources;
 mod star;
+mod text_order;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use stevedore_compute::functions::cast_with_epochs;
+use stevedore_decode::binding::Contract;
 use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
@@ -27,6 +28,7 @@ pub(crate) struct LoadRules {
     stated: Epochs,
     /// The table properties that hold CHECK constraints.
     pub(super) checks: HashMap<String, String>,
+    pub(super) contract: Arc<Contract>,
     pub(super) findings: Option<Arc<Findings>>,
     pub(super) has_empty_expansions: Arc<AtomicBool>,
 }
@@ -44,6 +46,7 @@ impl LoadRules {
         table: &TableSchema,
         properties: &HashMap<String, String>,
         format: &FileFormat,
+        contract: Contract,
     ) -> Self {
         let stated = Epochs::stated(format.epoch_unit);
         let rules = |column: &Column| ColumnRules {
@@ -52,18 +55,14 @@ impl LoadRules {
             unit: (stated.is_none() && !has_fields(&column.ty)).then(Arc::default),
         };
         let columns = table.columns.iter().map(rules).collect();
-        // That some files brought a column is no promise that all have it.
-        let is_optional = |column: &&Column| {
-            column.default.is_some() || properties.contains_key(&inferred_type_property(column.id))
-        };
-        let optional = table.columns.iter().filter(is_optional).map(|column| column.name.clone()).collect();
         let checks = properties.iter().filter(|(key, _)| key.starts_with(checks::PREFIX));
         Self {
             columns,
             checks: checks.map(|(key, json)| (key.clone(), json.clone())).collect(),
             places: table.columns.iter().map(|column| column.id).zip(0..).collect(),
             stated: stated.unwrap_or_default(),
-            findings: Some(Arc::new(Findings::with_optional_columns(optional))),
+            findings: Some(Arc::default()),
+            contract: Arc::new(contract),
             ..Self::default()
         }
     }
@@ -78,6 +77,7 @@ impl LoadRules {
         Self {
             columns: self.columns.iter().map(rules).collect(),
             places: self.places.clone(),
+            contract: Arc::clone(&self.contract),
             ..Self::default()
         }
     }
@@ -90,6 +90,8 @@ impl LoadRules {
         CastOptions {
             lossless: statement.lossless || rules.is_inferred,
             inferred: rules.is_inferred,
+            // The elements of a VECTOR are approximate in any case.
+            is_strict: statement.is_strict && !matches!(column.ty, SqlType::Vector(_)),
             epochs: rules.unit.clone().map_or_else(|| self.stated.clone(), Epochs::Inferred),
             ..statement.clone()
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
+use stevedore_decode::binding::Contract;
 use stevedore_decode::spec::{ColumnSource, OutputColumn};
 use stevedore_query::planning::fields::Origin;
 use stevedore_query::planning::names;
@@ -96,6 +97,18 @@ impl Sources {
         self.path_fallbacks.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
     }
 
+    /// If a file with a schema has a column only under an alias, adds it under its own name too.
+    fn add_by_alias(&mut self, name: &str, contract: &Contract) {
+        let planned = name.to_lowercase();
+        let mut aliases = contract.rules.aliases.of_column(name).iter();
+        if let Some(place) = aliases.find_map(|alias| self.place(&alias.to_lowercase()))
+            && self.place(&planned).is_none()
+        {
+            self.add(&planned, name, self.columns[place].1.sql_type(), ColumnSource::Name(name.to_owned()));
+            self.lacking.insert(planned);
+        }
+    }
+
     fn add(&mut self, planned: &str, name: &str, ty: SqlType, source: ColumnSource) {
         let column =
             OutputColumn { name: name.to_owned(), ty: Some(ty), source, nullable: true, has_default: false };
@@ -113,6 +126,7 @@ pub(super) fn source_columns(
     statement: &Statement,
     request: &TransformRequest<'_>,
     star_width: Option<usize>,
+    contract: &Contract,
 ) -> Sources {
     let mentioned = names::mentioned(statement);
     let mut sources = Sources::default();
@@ -140,8 +154,9 @@ pub(super) fn source_columns(
             for ((name, ty), planned) in request.source_columns.iter().zip(planned) {
                 sources.add(&planned, name, ty.clone(), ColumnSource::Name(name.clone()));
             }
+            mentioned.iter().for_each(|name| sources.add_by_alias(name, contract));
             // MISSING_FIELD_AS determines whether a file may lack a column.
-            let may_lack = request.format.missing_field_as != MissingFieldAs::Error;
+            let may_lack = contract.is_strict() || request.format.missing_field_as != MissingFieldAs::Error;
             let in_folder =
                 |name: &str| request.folders.names.iter().any(|folder| is_same_name(folder, name));
             for name in mentioned.iter().filter(|name| may_lack && may_be_named(name) && !in_folder(name)) {

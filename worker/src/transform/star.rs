@@ -2,12 +2,13 @@
 //!
 //! In formats with an embedded schema the planner expands it to the file's columns in order. Text files declare
 //! no columns, so there it expands to the fields that a COPY without a SELECT would load into those target columns.
-//! Beside other expressions, it also matches by name if the file has exactly those target columns.
+//! Beside other expressions, it also matches by name if the file has exactly those target columns. For a strict table, it always does.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
+use stevedore_decode::binding::Contract;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec};
 use stevedore_query::planning::names::mentioned;
 use stevedore_types::schema::{Column, TableSchema};
@@ -15,7 +16,15 @@ use stevedore_types::{Error, Result};
 
 use super::TransformRequest;
 
-/// Returns the number of target columns that the `*` supplies, if there is one. Expands it, except where it selects the
+pub(super) struct Star {
+    /// The index of the first target column that it supplies.
+    pub(super) start: usize,
+    /// The number of those columns.
+    pub(super) width: usize,
+    pub(super) is_expanded: bool,
+}
+
+/// Finds the `*`, if there is one. Expands it, except where it selects the
 /// columns of an embedded schema by position.
 ///
 /// # Errors
@@ -24,7 +33,8 @@ pub(super) fn expand(
     statement: &mut Statement,
     request: &TransformRequest<'_>,
     targets: &[&Column],
-) -> Result<Option<usize>> {
+    contract: &Contract,
+) -> Result<Option<Star>> {
     let mentioned = mentioned(statement);
     let Statement::Query(query) = statement else { return Ok(None) };
     let SetExpr::Select(select) = query.body.as_mut() else { return Ok(None) };
@@ -39,13 +49,20 @@ pub(super) fn expand(
         .hint("the target needs a column for each field of the files and for each expression"));
     }
     let key = |name: &str| if request.case_sensitive { name.to_owned() } else { name.to_lowercase() };
-    let supplied: HashSet<_> =
-        targets.iter().skip(start).take(width).map(|column| key(&column.name)).collect();
+    let supplied: HashSet<_> = targets
+        .iter()
+        .skip(start)
+        .take(width)
+        .flat_map(|column| contract.names_of(&column.name))
+        .map(key)
+        .collect();
     let spellings: HashMap<_, _> = mentioned.iter().rev().map(|name| (key(name), name)).collect();
     let is_target = |(name, _): &(String, _)| supplied.contains(&key(name));
     let has_targets = request.source_columns.len() + request.folders.names.len() >= width
         && request.source_columns.iter().all(is_target);
-    if request.format.kind.is_text() || (select.projection.len() > 1 && has_targets) {
+    let is_expanded =
+        contract.is_strict() || request.format.kind.is_text() || (select.projection.len() > 1 && has_targets);
+    if is_expanded {
         let field = |(number, column): (usize, &&Column)| {
             // A JSON field is decoded under only one spelling of its name.
             let name = match request.format.is_positional() {
@@ -57,10 +74,10 @@ pub(super) fn expand(
         };
         select.projection.splice(start..=start, (1..=width).zip(targets.iter().skip(start)).map(field));
     }
-    Ok(Some(width))
+    Ok(Some(Star { start, width, is_expanded }))
 }
 
-/// Makes a text decoder treat the fields that a `*` of `width` columns does not load as it does without a SELECT, so that none
+/// Makes a decoder treat the fields that a `*` of `width` columns does not load as it does without a SELECT, so that none
 /// is dropped silently.
 pub(super) fn check_other_fields(spec: &mut DecodeSpec, width: usize, table: &TableSchema) {
     if spec.format.is_positional() {

@@ -24,7 +24,6 @@ use tracker::Tracker;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
-use super::keyed::Keyed;
 use super::loaded_files::LoadedFiles;
 use super::scratch::Scratch;
 use super::selection::Exclusions;
@@ -65,7 +64,7 @@ pub(crate) async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     check_options(load)?;
-    let (load, keyed) = &Keyed::resolve(client, load).await?;
+    let (load, keyed) = &super::resolve_target(client, load, watch.marker_file.is_some()).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (settle_time, arguments, rejects) = (watch.settle_time, load.sources.clone(), load.rejects.clone());
     let exclusions = Exclusions::parse(&load.exclude)?;

@@ -101,6 +101,15 @@ impl Code {
     pub const WHOLE_RECORDS: Self = Self::new("whole_records");
     pub const EPOCH_UNIT: Self = Self::new("epoch_unit");
     pub const EMPTY_EXPANSION: Self = Self::new("empty_expansion");
+    pub const PROBABLE_RENAME: Self = Self::new("probable_rename");
+    pub const MISSING_SELECTED_FIELDS: Self = Self::new("missing_selected_fields");
+    pub const MISPLACED_FIELDS: Self = Self::new("misplaced_fields");
+    pub const INVENTED_VALUES: Self = Self::new("invented_values");
+    pub const SHORT_ROWS: Self = Self::new("short_rows");
+    pub const TEXT_COMPARISON: Self = Self::new("text_comparison");
+    pub const REWRITTEN_DELIVERY: Self = Self::new("rewritten_delivery");
+    pub const UNDONE_DELETE: Self = Self::new("undone_delete");
+    pub const UNRELATED_CORRECTION: Self = Self::new("unrelated_correction");
 
     // Notes of CREATE OR REPLACE and DROP.
     pub const DISCARDED_STATE: Self = Self::new("discarded_state");

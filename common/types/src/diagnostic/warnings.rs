@@ -35,6 +35,31 @@ const WARNINGS: &[Code] = &[
     Code::UNREADABLE_NAME,
 ];
 
+/// So that the loads of earlier releases keep running, these stop a load only if its table is strict or ON_WARNING names them.
+const OF_LEVEL_4: &[Code] = &[
+    Code::INVENTED_VALUES,
+    Code::MISPLACED_FIELDS,
+    Code::MISSING_SELECTED_FIELDS,
+    Code::PROBABLE_RENAME,
+    Code::REWRITTEN_DELIVERY,
+    Code::SHORT_ROWS,
+    Code::TEXT_COMPARISON,
+    Code::UNDONE_DELETE,
+    Code::UNRELATED_CORRECTION,
+];
+
+/// The warnings that follow from the layout of a feed, so that file after file has them.
+const OF_LAYOUT: &[Code] = &[
+    Code::MISPLACED_FIELDS,
+    Code::MISSING_COLUMNS,
+    Code::MISSING_SELECTED_FIELDS,
+    Code::PARENT_ATTRIBUTES,
+    Code::PROBABLE_RENAME,
+    Code::TEXT_COMPARISON,
+    Code::UNMATCHED_FIELDS,
+    Code::UNREAD_RECORDS,
+];
+
 /// The warnings that only format detection finds. `stevedore load` applies ON_WARNING to them.
 const OF_DETECTION: &[Code] = &[
     Code::AMBIGUOUS_DATES,
@@ -81,6 +106,11 @@ impl Code {
     pub fn is_warning(&self) -> bool {
         !INFORMATION.contains(self) && !OTHER_INFORMATION.contains(self)
     }
+
+    /// Whether equal warnings about several files are stored once. The state machine depends on the answer.
+    pub fn is_lasting(&self) -> bool {
+        OF_LAYOUT.contains(self)
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +128,15 @@ pub struct OnWarning {
     /// Empty for all warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<Code>,
+    /// The codes after EXCEPT.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<Code>,
+    /// Whether the table is strict.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
+    /// What a strict table expects of its files, and does not report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harmless: Vec<Code>,
 }
 
 impl OnWarning {
@@ -110,13 +149,36 @@ impl OnWarning {
             return Err(Error::invalid("ON_WARNING = CONTINUE takes no codes")
                 .hint("list the codes that stop a file after SKIP_FILE or ABORT; all others continue"));
         }
-        Ok(Self { action, codes })
+        Ok(Self { action, codes, ..Self::default() })
+    }
+
+    /// Like [`Self::new`], for all warnings but the named ones.
+    pub fn all_except(
+        action: WarningAction,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<Self> {
+        Ok(Self { action, except: Self::new(action, names)?.codes, ..Self::default() })
+    }
+
+    /// The feature level of the members that can apply it.
+    pub fn level(&self) -> u32 {
+        let has_new_code = self.codes.iter().any(|code| OF_LEVEL_4.contains(code));
+        if self.is_strict || has_new_code || !self.except.is_empty() { 4 } else { 3 }
+    }
+
+    pub fn reports(&self, code: &Code) -> bool {
+        !self.harmless.contains(code)
     }
 
     /// Whether a note with this code skips its file or aborts the load.
     pub fn applies_to(&self, code: &Code) -> bool {
-        self.action != WarningAction::Continue
-            && if self.codes.is_empty() { code.is_warning() } else { self.codes.contains(code) }
+        if self.action == WarningAction::Continue || self.except.contains(code) || !self.reports(code) {
+            return false;
+        }
+        if !self.codes.is_empty() {
+            return self.codes.contains(code);
+        }
+        code.is_warning() && (self.is_strict || !OF_LEVEL_4.contains(code))
     }
 
     pub fn skips_files(&self) -> bool {
@@ -134,6 +196,9 @@ impl OnWarning {
         let Some(note) = self.first_of(notes).filter(|_| self.action == WarningAction::Abort) else {
             return Ok(());
         };
+        if self.is_strict {
+            return Err(self.abort_error(note).hint("nothing was loaded"));
+        }
         let hint =
             "nothing was loaded; fix the cause, or list only the codes that matter after ON_WARNING = ABORT";
         Err(self.abort_error(note).hint(hint))
@@ -147,12 +212,21 @@ impl OnWarning {
 
     /// The error message for a note that this applies to.
     pub fn cause(&self, note: &Note) -> String {
-        format!("{} under ON_WARNING = {}: {note}", note.diagnostic.code.as_str(), self.action)
+        let code = &note.diagnostic.code;
+        if !self.is_strict || !self.codes.is_empty() {
+            return format!("{} under ON_WARNING = {}: {note}", code.as_str(), self.action);
+        }
+        let mut accepting = self.clone();
+        accepting.except.push(code.clone());
+        format!(
+            "held for {}: {note}; to turn off this check, use ON_WARNING = {accepting} in the COPY",
+            code.as_str()
+        )
     }
 }
 
 fn code_named(name: &str) -> Result<Code> {
-    let known = || WARNINGS.iter().chain(OF_DETECTION).chain(INFORMATION);
+    let known = || WARNINGS.iter().chain(OF_LEVEL_4).chain(OF_DETECTION).chain(INFORMATION);
     known().find(|code| code.as_str().eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
         Error::invalid(format!("unknown code '{name}' in ON_WARNING"))
             .hint(format!("the codes are {}", list(known())))
@@ -177,7 +251,8 @@ impl fmt::Display for WarningAction {
 impl fmt::Display for OnWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.codes.as_slice() {
-            [] => write!(f, "{}", self.action),
+            [] if self.except.is_empty() => write!(f, "{}", self.action),
+            [] => write!(f, "{} EXCEPT ({})", self.action, list(&self.except)),
             codes => write!(f, "{} ({})", self.action, list(codes)),
         }
     }

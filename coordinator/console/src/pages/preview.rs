@@ -79,12 +79,14 @@ pub(super) async fn show_proposal(
     };
     let modes = [("once", "Once"), ("continuous", "Continuously, with a pipe")];
     let changes = [("skip", "Skip"), ("replace", "Replace their rows")];
+    let strictness = [("false", "No"), ("true", "Yes: hold doubtful files")];
     let policies = [("abort", "Fail (a pipe skips the file)"), ("keep", "Keep them in a rejects table")];
     let content = html! {
         form.fields data-instant="proposal" {
             (hidden_fields(&here, &["path", "pattern", "file_format"]))
             (text_field("Database", "database", database, "default"))
             (text_field("Table", "table", name, ""))
+            (select_field("Strict", "strict", here.get("strict"), strictness))
             (select_field("Mode", "mode", here.get("mode"), modes))
             (select_field("Bad rows", "on_error", here.get("on_error"), policies))
             (select_field("Changed files", "on_change", here.get("on_change"), changes))

@@ -12,6 +12,7 @@ use stevedore_state::{keyed, streams};
 use stevedore_tables::committer::constraints;
 use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::aliases::{self, Aliases};
 
 use super::Listings;
 use super::views::{all_views, schema_of_view};
@@ -38,6 +39,7 @@ pub struct TableListing {
 }
 
 fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String> {
+    let aliases = Aliases::from_properties(metadata.properties(), schema);
     let mut text = "(\n".to_owned();
     for (index, column) in schema.columns.iter().enumerate() {
         let name =
@@ -46,6 +48,9 @@ fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String>
         text.push_str(if column.nullable { " NULL" } else { " NOT NULL" });
         if let Some(default) = &column.default {
             text.push_str(&format!(" DEFAULT {}", stored_default::in_dialect(default)));
+        }
+        if let names @ [_, ..] = aliases.of_column(&column.name) {
+            text.push_str(&format!(" {}", aliases::clause(names)));
         }
         if let Some(comment) = &column.comment {
             text.push_str(&format!(" COMMENT {}", text_literal(comment)));

@@ -1,4 +1,4 @@
-//! CHECK constraints in CREATE TABLE and ALTER TABLE.
+//! CHECK constraints and aliases in CREATE TABLE and ALTER TABLE.
 
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
@@ -9,6 +9,7 @@ use stevedore_proto::v1::QuerySpec;
 use stevedore_tables::committer::{NewTable, constraints};
 use stevedore_types::Result;
 use stevedore_types::schema::checks::LEVEL;
+use stevedore_types::schema::{TableSchema, aliases};
 
 use crate::core::Engine;
 use crate::execution::Execution;
@@ -23,6 +24,10 @@ impl Engine {
         if_exists: bool,
         change: &ConstraintChange,
     ) -> Result<Execution> {
+        if change.has_aliases() {
+            self.replica.require_level(aliases::LEVEL, "ALIASES")?;
+            self.wait_for_column_rewrite(handle, table).await?;
+        }
         self.replica.require_level(LEVEL, "a CHECK constraint")?;
         if let Some(table) = self.table_to_alter(handle, table, if_exists).await? {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
@@ -49,6 +54,14 @@ impl Engine {
         create: &CreateTable,
         new: &mut NewTable,
     ) -> Result<()> {
+        let aliases = create.aliases()?;
+        if !aliases.is_empty() {
+            self.replica.require_level(aliases::LEVEL, "ALIASES")?;
+            let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
+            new.properties.extend(
+                aliases.to_properties(metadata.properties(), &TableSchema::from_metadata(&metadata)?)?,
+            );
+        }
         if !create.has_checks() {
             return Ok(());
         }

@@ -17,6 +17,7 @@ use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -186,6 +187,7 @@ impl Engine {
             ..create.clone()
         };
         create.add_checks(&constraints::for_copy_of(&metadata)?);
+        create.add_aliases(&Aliases::from_properties(metadata.properties(), &TableSchema { columns }));
         Ok(create)
     }
 

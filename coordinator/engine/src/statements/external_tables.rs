@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
-use stevedore_tables::committer::options::{AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties};
+use stevedore_tables::committer::options::{
+    AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties, is_strict,
+};
 use stevedore_tables::external::ExternalTable;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::Column;
@@ -83,6 +85,9 @@ impl Engine {
     ) -> Result<ExternalTable> {
         let (mut new, options) = definition(create, columns)?;
         check_definition(create, &options)?;
+        if is_strict(&options) {
+            self.require_known_table_options(&options)?;
+        }
         new.properties = as_properties(&options);
         new.properties.extend(create.comment.clone().map(|comment| (COMMENT.to_owned(), comment)));
         self.add_constraints(handle, create, &mut new).await?;

@@ -7,7 +7,7 @@ use stevedore_state::keyed::{
     self, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget, RowCounts,
 };
 use stevedore_state::{Command, CommandResult, catalog};
-use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
+use stevedore_tables::committer::options::{MERGE_ON_READ, STRICT, WRITE_MODE};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
@@ -116,6 +116,9 @@ impl KeyedStatements<'_> {
     }
 
     pub(super) async fn bind(&self, create: &CreateKeyed) -> Result<BoundKeyed> {
+        if create.table.is_enabled(STRICT) {
+            return Err(strict_error());
+        }
         let Self { engine, handle } = *self;
         let view = handle.state(&engine.replica).await?;
         let is_external = external_name(&*view, handle, &create.table.table)?.is_some();
@@ -183,4 +186,9 @@ impl KeyedStatements<'_> {
         let name = keyed::full_name(&**rights.view(), changes)?;
         Err(Error::denied(format!("{} has no {privilege} on the change table '{name}'", rights.shown())))
     }
+}
+
+pub(super) fn strict_error() -> Error {
+    Error::invalid("a keyed table loads no files, so it cannot be strict")
+        .hint("set STRICT = TRUE on its change table")
 }

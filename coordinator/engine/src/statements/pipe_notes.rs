@@ -6,7 +6,7 @@ use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
 use stevedore_types::Result;
 
-use super::copy::for_pipe::{bind_pipe, bind_pipe_copy, override_options};
+use super::copy::for_pipe::{bind_pipe, bind_pipe_copy};
 use crate::core::Engine;
 use crate::names::existing_table;
 use crate::session::handle::StatementHandle;
@@ -44,7 +44,7 @@ async fn of_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreateP
         return Ok(notes);
     }
     let mut copy = create.copy.clone();
-    override_options(&engine.replica, &mut copy)?;
+    copy.options.is_of_pipe = true;
     let new = bind_pipe_copy(engine, handle, &copy).await?;
     for other in others.iter().filter(|other| share_files(&other.scope, &new.scope)) {
         if let Some(what) = bind_pipe(engine, other).await.ok().and_then(|bound| conflict(&bound, &new)) {

@@ -3,6 +3,7 @@
 //! Finds loads in the ledger, and asks a worker how many rows each has. Changes nothing: the scheduler does that.
 
 pub mod addresses;
+pub(crate) mod corrections;
 pub mod removal_plan;
 pub(crate) mod rollbacks;
 pub mod row_counts;

@@ -100,7 +100,7 @@ impl<'a> RowCounter<'a> {
             };
             let available = match candidates.get(condition) {
                 Some(count) => *count,
-                None => self.count_where(condition).await?,
+                None => self.count_where(condition, &[]).await?,
             };
             candidates.insert(condition, available);
             counts.unknown = match load.by.rows {
@@ -112,12 +112,17 @@ impl<'a> RowCounter<'a> {
         Ok(counts)
     }
 
-    async fn count_where(&self, condition: &str) -> Result<u64> {
+    /// Counts among the rows of `loads`, which must be in order, or among all rows if there are none.
+    pub(super) async fn count_where(&self, condition: &str, loads: &[LoadId]) -> Result<u64> {
         let mut count = 0;
-        self.query(format!("SELECT count(*) FROM \"{RELATION}\" WHERE {condition}"), Vec::new(), |batch| {
-            count += numbers(batch, 0)?.values().iter().sum::<i64>().unsigned_abs();
-            Ok(())
-        })
+        self.query(
+            format!("SELECT count(*) FROM \"{RELATION}\" WHERE {condition}"),
+            loaded_files(loads.iter().copied()),
+            |batch| {
+                count += numbers(batch, 0)?.values().iter().sum::<i64>().unsigned_abs();
+                Ok(())
+            },
+        )
         .await?;
         Ok(count)
     }

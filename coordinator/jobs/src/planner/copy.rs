@@ -37,6 +37,8 @@ use stevedore_types::{Error, Result};
 
 use super::deliveries::{self, Deliveries};
 use super::duplicates::Duplicates;
+use super::reruns::Reruns;
+use super::row_sample::RowSampler;
 use super::screening::{Screened, Screening, changed_error};
 use super::symlinks::changed_links;
 use super::{name_order, other_routes, ties};
@@ -69,7 +71,7 @@ impl Claimed {
 /// # Errors
 /// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
-    claim_files(replica, source, job, &LoadRules::default(), async { Ok(None) }).await
+    claim_files(replica, source, job, &LoadRules::default(), None, async { Ok(None) }).await
 }
 
 /// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
@@ -78,25 +80,28 @@ pub(crate) async fn claim_files(
     source: &ResolvedSource,
     job: JobId,
     rules: &LoadRules,
+    sampler: Option<&RowSampler<'_>>,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
     ties::check(&*replica.local(), job, rules)?;
     let mut notes = claim(replica, job, source, rules, fingerprint).await?;
     name_order::check(replica, job, &source.identity).await?;
-    notes.extend(check_contents(replica, job, source, rules).await?);
+    notes.extend(check_contents(replica, job, source, rules, sampler).await?);
+    notes.retain(|note| rules.on_warning.reports(&note.diagnostic.code));
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
     Ok(Claimed { files, took: started.elapsed(), notes })
 }
 
-/// Applies ON_WARNING to the claimed files that are copies of others, and returns the notes on them.
+/// Applies ON_WARNING to the claimed files that are copies of others or rewrite a delivery, and returns the notes on them.
 async fn check_contents(
     replica: &Replica,
     job: JobId,
     source: &ResolvedSource,
     rules: &LoadRules,
+    sampler: Option<&RowSampler<'_>>,
 ) -> Result<Vec<Note>> {
     const PAGE: usize = 1_000;
     let on_warning = &rules.on_warning;
@@ -109,6 +114,16 @@ async fn check_contents(
     let members = jobs::deliveries::members(&*replica.local(), job)?;
     let mut duplicates =
         Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_job(job, &members);
+    duplicates.sampler = sampler;
+    let mut reruns = Reruns::default();
+    if (rules.is_strict() || rules.skips_deliveries) && on_change != Some(OnChange::Append) {
+        let record = record_of(&*replica.local(), job)?;
+        reruns = Reruns::of_job(replica, source, &record).await?;
+    }
+    if rules.is_strict() && on_change == Some(OnChange::Replace) {
+        duplicates.superseded = std::mem::take(&mut reruns).superseded.into_keys().collect();
+    }
+    let mut of_reruns = None;
     let (mut copies, mut findings, mut after) = (FileTally::default(), Findings::default(), None);
     loop {
         let page = jobs::job_files(&*replica.local(), job, after, PAGE)?;
@@ -122,10 +137,19 @@ async fn check_contents(
             let note = if of_other_routes.contains(&file.path) {
                 copies.add(&file.path);
                 Some(Note::new(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE))
-            } else {
+            } else if on_warning.reports(&Code::DUPLICATE_CONTENT) {
                 duplicates.check(index, &file).await?
+            } else {
+                None
             };
-            findings.apply(on_warning, (&file.path, &name), note.as_slice())?;
+            let of_rerun = reruns.note_for(&file.path);
+            if let Some(Note { diagnostic, text, .. }) = &of_rerun {
+                of_reruns.get_or_insert_with(|| {
+                    Note::new(diagnostic.clone().with_file(&name), text).naming_file(&name)
+                });
+            }
+            let notes: Vec<Note> = of_rerun.into_iter().chain(note).collect();
+            findings.apply(on_warning, (&file.path, &name), &notes)?;
             findings.propose_if_full(replica, job).await?;
         }
         if !duplicates.moves.is_empty() {
@@ -141,7 +165,7 @@ async fn check_contents(
     findings.propose(replica, job).await?;
     let of_copies = copies
         .noted(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE, |path| source.name_of(path).to_owned());
-    Ok(of_copies.into_iter().chain(duplicates.notes()).collect())
+    Ok(of_copies.into_iter().chain(of_reruns).chain(duplicates.notes()).collect())
 }
 
 pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {

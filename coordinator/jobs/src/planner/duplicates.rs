@@ -2,7 +2,7 @@
 //!
 //! A file whose listing shows no hash is read, but only if another file has its size.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use stevedore_cluster::replica::Replica;
 use stevedore_state::jobs::deliveries::Members;
@@ -20,6 +20,7 @@ use stevedore_types::storage_type::StorageType;
 use stevedore_types::uploaded_file::split_upload_path;
 
 use super::content::hash;
+use super::row_sample::RowSampler;
 
 /// Later files of a load are compared with the first ones and with the ledger, but not with each other.
 const MAX_REMEMBERED: usize = 200_000;
@@ -28,6 +29,8 @@ const READ_BUDGET: u64 = 64 << 20;
 const MIN_READ_BYTES: u64 = 1 << 20;
 /// Further duplicates share one note, which does not name their originals.
 const MAX_OWN_NOTES: usize = 2;
+/// A larger file is assumed to have rows.
+const MAX_EMPTY_BYTES: u64 = 64 << 10;
 
 pub(super) struct Duplicates<'a> {
     replica: &'a Replica,
@@ -48,6 +51,11 @@ pub(super) struct Duplicates<'a> {
     pub(super) undecided: Vec<(FileIndex, FileIndex)>,
     /// Files with the content of a file that the job replaces, which may also fail.
     pub(super) moves: Vec<(FileIndex, FileIndex)>,
+    /// The paths of loaded files whose rows this load removes with their delivery.
+    pub(super) superseded: HashSet<String>,
+    /// If set, files without rows do not count as copies of each other.
+    pub(super) sampler: Option<&'a RowSampler<'a>>,
+    has_rows: HashMap<Content, bool>,
     notes: Vec<Note>,
     others: FileTally,
 }
@@ -77,6 +85,9 @@ impl<'a> Duplicates<'a> {
             deliveries: HashMap::new(),
             undecided: Vec::new(),
             moves: Vec::new(),
+            superseded: HashSet::new(),
+            sampler: None,
+            has_rows: HashMap::new(),
             notes: Vec::new(),
             others: FileTally::default(),
         })
@@ -97,7 +108,7 @@ impl<'a> Duplicates<'a> {
             Some(Original { path, load, .. }) => {
                 format!("'{}', which job {} loaded", self.shown(&path), load.job)
             }
-            None => match self.remember(index, file, content) {
+            None => match self.original_in_load(index, file, content).await {
                 Some((first, _)) if self.deliveries.get(&first) != self.deliveries.get(&index) => {
                     self.undecided.push((index, first));
                     return Ok(None);
@@ -149,6 +160,7 @@ impl<'a> Duplicates<'a> {
             }
             // A URL that was signed again has its own warning.
             if address(&original.path) == address(&file.path)
+                || self.superseded.contains(&original.path)
                 || Self::partition(&original.path) != Self::partition(&file.path)
             {
                 return false;
@@ -157,6 +169,27 @@ impl<'a> Duplicates<'a> {
             self.moves.extend(claim.map(|claim| (index, claim.file)));
             claim.is_none()
         })
+    }
+
+    async fn original_in_load(
+        &mut self,
+        index: FileIndex,
+        file: &FileEntry,
+        content: Content,
+    ) -> Option<(FileIndex, String)> {
+        let original = self.remember(index, file, content)?;
+        let Some(sampler) = self.sampler.filter(|_| file.version.size <= MAX_EMPTY_BYTES) else {
+            return Some(original);
+        };
+        let has_rows = match self.has_rows.get(&content) {
+            Some(known) => *known,
+            None => !sampler
+                .first_rows(file, 1)
+                .await
+                .is_ok_and(|rows| rows.iter().all(|batch| batch.num_rows() == 0)),
+        };
+        self.has_rows.insert(content, has_rows);
+        has_rows.then_some(original)
     }
 
     /// Returns the earlier file of this load that has the content.

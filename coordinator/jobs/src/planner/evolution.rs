@@ -285,7 +285,7 @@ pub async fn inspect_files(
     inspection: &Inspection,
 ) -> Result<FileColumns> {
     // The record limit of a sample applies to all of its files together.
-    let (max, at_once) = match plan.format.kind.is_json() {
+    let (max, at_once) = match plan.format.kind.is_json() && *evolution != EvolutionPlan::ALL_RECORDS {
         true => (evolution.sample_files as usize, evolution.sample_files as usize),
         false => (usize::MAX, FILES_PER_REQUEST),
     };

@@ -24,6 +24,8 @@ pub mod planning;
 pub mod readiness;
 pub mod relations;
 pub(crate) mod removal_slices;
+pub(crate) mod reruns;
+pub(crate) mod row_sample;
 #[doc(hidden)]
 pub mod screening;
 pub mod slice_commands;

@@ -80,6 +80,13 @@ pub struct EvolutionPlan {
     pub sample_total_records: u64,
 }
 
+impl EvolutionPlan {
+    /// The limit for one file is far below the total, so that several files are read at a time.
+    #[doc(hidden)]
+    pub const ALL_RECORDS: Self =
+        Self { sample_files: u32::MAX, sample_records_per_file: 1 << 40, sample_total_records: 1 << 52 };
+}
+
 /// A transform as it is sent to workers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransformPlan {

@@ -1,12 +1,15 @@
 //! SETTLE_TIME and MARKER_FILE: holds back the files of a listing that may be incomplete.
 
+use stevedore_cluster::replica::Replica;
 use stevedore_state::jobs::LoadOptions;
-use stevedore_storage::{FileTally, MarkerFiles};
+use stevedore_state::ledger::{FileLoad, Verdicts, VersionStatus};
+use stevedore_state::view::ReadView;
+use stevedore_storage::{FileTally, Marker, MarkerFiles};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::clock::Clock;
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_identity::FileEntry;
+use stevedore_types::file_identity::{FileEntry, FileVersion};
 
 /// The latest modification time of a settled file.
 pub(super) fn settled_until_ms(options: &LoadOptions, clock: &dyn Clock) -> Option<i64> {
@@ -14,7 +17,36 @@ pub(super) fn settled_until_ms(options: &LoadOptions, clock: &dyn Clock) -> Opti
     Some(clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(settle_time_ms)))
 }
 
+#[doc(hidden)]
+pub const SPENT_MARKER: &str = "the MARKER_FILE belongs to an earlier delivery, and must be written again";
+
+/// Whether a new file has arrived after a marker that has already released other files.
+#[doc(hidden)]
+pub fn is_marker_spent(
+    view: &dyn ReadView,
+    verdicts: &Verdicts,
+    marker: &Marker,
+    path: &str,
+    version: &FileVersion,
+) -> Result<bool> {
+    /// Bounds the search among paths that are only claimed.
+    const EXAMINED_PATHS: usize = 100;
+    if version.last_modified_ms <= marker.written_by_ms
+        || verdicts.of(view, path, version)?.status != VersionStatus::New
+    {
+        return Ok(false);
+    }
+    for earlier in verdicts.ledger().paths(view, &marker.directory, None, EXAMINED_PATHS)? {
+        if verdicts.ledger().loads(view, &earlier)?.iter().any(FileLoad::is_live) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(super) struct Readiness {
+    is_strict: bool,
+    after_marker: FileTally,
     cutoff_ms: Option<i64>,
     markers: Option<MarkerFiles>,
     recent: FileTally,
@@ -23,7 +55,12 @@ pub(super) struct Readiness {
 
 impl Readiness {
     /// Returns `None` if all files are ready. The call must precede the listing.
-    pub(super) fn of(source: &ResolvedSource, options: &LoadOptions, clock: &dyn Clock) -> Option<Self> {
+    pub(super) fn of(
+        source: &ResolvedSource,
+        options: &LoadOptions,
+        clock: &dyn Clock,
+        is_strict: bool,
+    ) -> Option<Self> {
         // A pipe applies both options before it forms a batch.
         if options.pipe.is_some() {
             return None;
@@ -34,16 +71,34 @@ impl Readiness {
             .as_ref()
             .map(|name| MarkerFiles::new(source.store.clone(), &source.prefix, name));
         let (recent, unmarked) = Default::default();
-        (cutoff_ms.is_some() || markers.is_some()).then_some(Self { cutoff_ms, markers, recent, unmarked })
+        (cutoff_ms.is_some() || markers.is_some()).then_some(Self {
+            is_strict,
+            after_marker: FileTally::default(),
+            cutoff_ms,
+            markers,
+            recent,
+            unmarked,
+        })
     }
 
-    pub(super) async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
+    pub(super) async fn holds_back(
+        &mut self,
+        replica: &Replica,
+        verdicts: &Verdicts,
+        file: &FileEntry,
+    ) -> Result<bool> {
         if let Some(markers) = &mut self.markers {
             if markers.is_marker(&file.path) {
                 return Ok(true);
             }
-            if !markers.covers(&file.path).await? {
+            let Some(marker) = markers.marker_of(&file.path).await? else {
                 self.unmarked.add(&file.path);
+                return Ok(true);
+            };
+            if self.is_strict
+                && is_marker_spent(&*replica.local(), verdicts, &marker, &file.path, &file.version)?
+            {
+                self.after_marker.add(&file.path);
                 return Ok(true);
             }
         }
@@ -57,6 +112,7 @@ impl Readiness {
     pub(super) fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         [
             (&self.unmarked, "the MARKER_FILE is missing"),
+            (&self.after_marker, SPENT_MARKER),
             (&self.recent, "SETTLE_TIME has not passed since the last change"),
         ]
         .into_iter()

@@ -16,6 +16,7 @@ use stevedore_state::ledger::{
 };
 use stevedore_state::result::ClaimOutcome;
 use stevedore_storage::{FileTally, Store};
+use stevedore_tables::committer::options::is_strict;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
@@ -193,7 +194,7 @@ impl<'a> Screening<'a> {
             aliases,
             fingerprint: fingerprint.map(|fingerprint| with_rejects(fingerprint, options)),
             uploads,
-            readiness: Readiness::of(source, options, replica.clock()),
+            readiness: Readiness::of(source, options, replica.clock(), is_strict(&table.options)),
             namesakes,
             replaced,
             tallies: Tallies::default(),
@@ -215,7 +216,7 @@ impl<'a> Screening<'a> {
         {
             return Ok(false);
         }
-        readiness.holds_back(file).await
+        readiness.holds_back(self.replica, &self.verdicts, file).await
     }
 
     /// The verdict on a file, for a COPY that has taken `taken` files.

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
+use crate::planner::row_sample::RowSampler;
 use crate::planner::{adoption, copy, planning, slice_commands, slots};
 
 /// Files deleted between two progress records.
@@ -41,7 +42,18 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
             }
             let fingerprint = rejected_files::fingerprint(context, job, &plan);
             let rules = plan.rules()?;
-            let mut claimed = copy::claim_files(&context.replica, &source, job, &rules, fingerprint).await?;
+            let metadata =
+                if rules.is_strict() { Some(columns::metadata_of(context, job).await?) } else { None };
+            let sampler = metadata.as_deref().map(|metadata| RowSampler {
+                context,
+                spec: &spec,
+                plan: &plan,
+                source: &source,
+                metadata,
+            });
+            let mut claimed =
+                copy::claim_files(&context.replica, &source, job, &rules, sampler.as_ref(), fingerprint)
+                    .await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }

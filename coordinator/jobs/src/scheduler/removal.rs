@@ -18,16 +18,19 @@ use stevedore_storage::FileTally;
 use stevedore_tables::context::Context;
 use stevedore_tables::file_versions::display_name;
 use stevedore_tables::locks;
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use super::unread_files::lacks_rows;
 use super::{columns, worker_requests};
+use crate::loads::corrections;
 use crate::loads::removal_plan::{RemovalPlan, Targets};
 use crate::loads::selection::Selection;
-use crate::planner::plan::{JobPlan, RevertPlan};
+use crate::planner::plan::{CopyPlan, JobPlan, RevertPlan};
+use crate::planner::reruns::Reruns;
+use crate::planner::row_sample::RowSampler;
 use crate::planner::screening::NOW_EMPTY;
 use crate::planner::spec::{columns_changed, written_table};
 
@@ -49,12 +52,14 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
     let Some(table) = job.table.filter(|_| removes && !is_listed && job.phase == JobPhase::Running) else {
         return Ok(true);
     };
-    let (revert, deliveries) = match JobPlan::of(context, spec).await? {
-        JobPlan::Revert(plan) => (Some(*plan), None),
-        JobPlan::RevertDeliveries(plan, deliveries) => (Some(*plan), Some(deliveries)),
+    let job_plan = JobPlan::of(context, spec).await?;
+    let (revert, deliveries) = match &job_plan {
+        JobPlan::Revert(plan) => (Some(RevertPlan::clone(plan)), None),
+        JobPlan::RevertDeliveries(plan, deliveries) => (Some(RevertPlan::clone(plan)), Some(*deliveries)),
         _ => (None, None),
     };
-    let select = || select(context, job, spec, table, revert.clone(), deliveries);
+    let superseded = superseded_files(context, job, &job_plan).await?;
+    let select = || select(context, job, spec, table, revert.clone(), deliveries, superseded.clone());
     let lock = match current {
         None if revert.is_none() && select().await?.loads.is_empty() => return Ok(true),
         None => Some(locks::after_row_changes(context, table).await?),
@@ -82,6 +87,13 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         Some(revert) => plan.check_revert(&targets, revert.options)?,
         None => plan.check_replace(&targets)?,
     }
+    if let JobPlan::Copy(copy) = &job_plan {
+        let check = || check_corrections(context, job, spec, copy, &targets, &plan, &superseded);
+        let Some(notes) = worker_requests::retry(context, job.id, &job.group, check).await? else {
+            return Ok(false);
+        };
+        plan.notes.extend(notes);
+    }
     let new_columns = jobs::job_columns(&*context.replica.local(), job.id)?;
     if new_columns.is_some_and(|columns| columns.schema_id != targets.table.schema_id) {
         columns::reserve_again(context, job.id, columns_changed(&spec.table_name)).await?;
@@ -89,6 +101,65 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         run(context, job.id, round, plan).await?;
     }
     Ok(false)
+}
+
+/// A loaded file that a rerun of its delivery has removed.
+#[derive(Clone)]
+struct Superseded {
+    path: String,
+    name: String,
+    /// The name of a file of the rerun.
+    successor: String,
+}
+
+async fn superseded_files(context: &Context, job: &Job, plan: &JobPlan) -> Result<Vec<Superseded>> {
+    let source = match plan {
+        JobPlan::Copy(plan) if plan.rules()?.is_strict() => {
+            context.stores.resolve(&*context.replica.local(), &plan.source)?
+        }
+        _ => return Ok(Vec::new()),
+    };
+    let reruns = Reruns::of_job(&context.replica, &source, job).await?;
+    let files = reruns.superseded.into_iter().map(|(path, successor)| Superseded {
+        name: source.name_of(&path).to_owned(),
+        successor: source.name_of(&successor).to_owned(),
+        path,
+    });
+    Ok(files.collect())
+}
+
+/// Returns the warnings about doubtful replacements. The new rows are already written, so one that ON_WARNING applies to fails the
+/// job. A pipe then loads the other files again.
+async fn check_corrections(
+    context: &Context,
+    job: &Job,
+    spec: &JobSpec,
+    plan: &CopyPlan,
+    targets: &Targets,
+    removal: &RemovalPlan,
+    superseded: &[Superseded],
+) -> Result<Vec<Note>> {
+    let source = &context.stores.resolve(&*context.replica.local(), &plan.source)?;
+    let metadata = &*columns::metadata_of(context, job.id).await?;
+    let sampler = RowSampler { context, spec, plan, source, metadata };
+    let mut notes = corrections::undone_deletes(targets, removal);
+    let successors = superseded.iter().map(|file| file.successor.as_str()).collect();
+    notes.extend(corrections::unrelated_versions(&sampler, job, targets, removal, &successors).await?);
+    let on_warning = plan.rules()?.on_warning;
+    let file_of = |note: &Note| note.diagnostic.file.clone().unwrap_or_default();
+    let Some(note) = on_warning.first_of(&notes) else {
+        return Ok(notes.iter().map(|note| note.clone().naming_file(display_name(&file_of(note)))).collect());
+    };
+    let name = file_of(note);
+    let replaced = superseded.iter().find(|file| file.successor == name).map_or(&name, |file| &file.name);
+    let remedy = format!(
+        "to replace the rows in any case, first run REVERT FILE {} IN {} FORGET, and in a pipe then ALTER PIPE … RETRY",
+        quote::literal(display_name(replaced)),
+        quote::qualified(spec.table_name.split('.'))
+    );
+    let note = Note::new(note.diagnostic.code.clone(), format!("{note}; {remedy}"));
+    let at_fault = superseded.iter().find(|file| file.name == name).map_or(&name, |file| &file.successor);
+    Err(Error::bad_data(on_warning.cause(&note)).diagnosed(note.diagnostic).in_file(at_fault))
 }
 
 fn replaces(replica: &Replica, job: JobId) -> Result<bool> {
@@ -109,11 +180,19 @@ async fn select(
     table: TableId,
     revert: Option<RevertPlan>,
     deliveries: Option<Deliveries>,
+    superseded: Vec<Superseded>,
 ) -> Result<Targets> {
     let (job, store) = (job.clone(), spec.store.clone());
     Targets::select(context.replica.read().await?, table, move |selection| match (revert, store) {
         (Some(revert), _) => selection.reverted(&revert.loads, deliveries),
-        (None, Some(store)) => selection.replaced_by(&job, &store),
+        (None, Some(store)) => {
+            let mut selected = selection.replaced_by(&job, &store)?;
+            for Superseded { path, name, .. } in superseded {
+                let loads = selection.at(&store, &path)?.into_iter().filter(FileLoad::is_live);
+                selected.extend(loads.map(|load| (load.by.id(), (name.clone(), load))));
+            }
+            Ok(selected)
+        }
         (None, None) => Err(Error::internal("a COPY has no store")),
     })
     .await

@@ -379,7 +379,15 @@ fn check_headers(
             reference.name,
             reference.display_record()
         );
-        let remedy = if file.field_count != reference.field_count {
+        let shares_name = file.names().iter().any(|name| reference.names().contains(name));
+        let remedy = if file.field_count != reference.field_count
+            && shares_name
+            && expected.header != HeaderChoice::Stated(true)
+        {
+            Remedy::Complete(
+                "if the first line of each file is its header, use PARSE_HEADER = TRUE".to_owned(),
+            )
+        } else if file.field_count != reference.field_count {
             Remedy::Select(format!(
                 "the files share no columns, or differ in title lines or delimiter: {SELECT_FILES}"
             ))

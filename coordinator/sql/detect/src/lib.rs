@@ -13,7 +13,8 @@ mod notes;
 mod older_releases;
 #[doc(hidden)]
 pub mod plan;
-mod remembered;
+#[doc(hidden)]
+pub mod remembered;
 mod report;
 mod source;
 

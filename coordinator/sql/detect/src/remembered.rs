@@ -5,8 +5,9 @@
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
 
 use stevedore_parser::Statement;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use crate::compare::require_agreement;
 use crate::format::FormatOptions;
@@ -24,6 +25,54 @@ const MAX_WIDTHS_BYTES: usize = 2048;
 pub(crate) const RECORDS: &[&str] = &["RECORD_PATH", "ROW_TAG"];
 /// Options that apply only together. The first of each group is the one that a file's values can prove.
 const GROUPS: [&[&str]; 6] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER, WIDTHS];
+
+const HEADER: &[&str] = &["PARSE_HEADER", "SKIP_HEADER", "HEADER_PREFIX", "HEADER_PATTERN"];
+
+/// The format of a COPY into a strict table: the `declared` one, with the options of LOAD_FORMAT that it leaves open.
+///
+/// # Errors
+/// Invalid input if LOAD_FORMAT is not valid, alone or with those options.
+pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Result<FileFormat> {
+    let in_option = |error: Error| error.without_position().context("the table's LOAD_FORMAT");
+    let kind = declared.map(|format| format.kind);
+    let remembered = FormatOptions::parse(load_format, kind).map_err(in_option)?;
+    let stated = FormatOptions::parse(&declared.map(FileFormat::to_string).unwrap_or_default(), kind)?;
+    let format = match (stated, remembered) {
+        (Some(stated), Some(remembered)) => completed(stated, remembered),
+        (stated, remembered) => stated.or(remembered).unwrap_or(FormatOptions::of_kind(FormatKind::Parquet)),
+    };
+    match stevedore_parser::parse(&format!("CREATE FILE FORMAT f {}", format.shown())).map_err(in_option)? {
+        Statement::CreateFileFormat { format, .. } => Ok(*format),
+        _ => Err(Error::internal("a file format was parsed as another statement")),
+    }
+}
+
+fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOptions {
+    if remembered.kind != stated.kind && !(remembered.kind.is_json() && stated.kind.is_json()) {
+        remembered = remembered.only(DATES);
+    }
+    let has_other_delimiter =
+        stated.has_option("FIELD_DELIMITER") && stated.delimiter() != remembered.delimiter();
+    for group in GROUPS.into_iter().chain([HEADER]) {
+        if stated.has_any(group) || (group == NUMBERS && has_other_delimiter) {
+            remembered = group.iter().fold(remembered, |format, option| format.without(option));
+        }
+    }
+    stated.or_all(&remembered)
+}
+
+/// Adds what else a strict table remembers of its first files, so that a pipe needs no format.
+pub(crate) fn with_layout(notation: Option<FormatOptions>, format: &FormatOptions) -> FormatOptions {
+    let layout = format.only(&["FIELD_DELIMITER", "ENCODING", "NULL_IF"]).or_all(&format.only(HEADER));
+    notation.iter().fold(layout, FormatOptions::or_all)
+}
+
+/// States the defaults that detection has confirmed, where [`complete_format`] would otherwise replace them.
+pub(crate) fn overriding(format: FormatOptions, remembered: &FormatOptions) -> FormatOptions {
+    let defaults = FileFormat::defaults(format.kind);
+    let options = ["FIELD_DELIMITER", "ENCODING"].into_iter().filter(|option| remembered.has_option(option));
+    options.fold(format, |format, option| format.or(option, &defaults.option_text(option)))
+}
 
 /// Reads the options from a CREATE TABLE statement.
 pub(crate) fn read(definition: &str) -> Result<Option<FormatOptions>> {

@@ -55,10 +55,10 @@ fn only_the_accepted_attempt_of_a_committed_job_leaves_warnings() {
 fn limits_apply_to_each_table_and_code_and_are_reported() {
     let mut world = World::new();
     let (quiet, noisy) = (world.table("quiet"), world.table("noisy"));
-    load_with_notes(&mut world, 1, quiet, notes(&Code::UNMATCHED_FIELDS, 1));
+    load_with_notes(&mut world, 1, quiet, notes(&Code::CHANGED_FILE, 1));
     load_with_notes(&mut world, 2, noisy, notes(&Code::SCHEMA_CHANGED, 1));
     for number in 3..15 {
-        load_with_notes(&mut world, number, noisy, notes(&Code::UNMATCHED_FIELDS, MAX_PER_JOB + 5));
+        load_with_notes(&mut world, number, noisy, notes(&Code::CHANGED_FILE, MAX_PER_JOB + 5));
     }
     assert_eq!(stored(&world, quiet).len(), 1);
     let all = stored(&world, noisy);
@@ -100,5 +100,23 @@ fn runs_that_load_nothing_repeat_a_warning_only_after_hours() {
         world.ok(Command::with_notes(job, notes(&Code::CHANGED_FILE, 1), seal));
         world.now_ms += 3_600_000;
     }
+    assert_eq!(stored(&world, table).len(), 2);
+}
+
+#[test]
+fn a_lasting_condition_is_one_warning_that_stays_recent() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    let mut world = World::new();
+    let table = world.table("t");
+    for day in 1..=10 {
+        world.now_ms += DAY_MS;
+        load_with_notes(&mut world, day, table, notes(&Code::UNMATCHED_FIELDS, 1));
+        assert_eq!(warnings::recent(&world.state, world.now_ms - DAY_MS / 2).unwrap().len(), 1);
+    }
+    let [warning] = &stored(&world, table)[..] else { panic!("not one warning") };
+    assert!(warning.message.starts_with("note 0 (in 10 files"), "{}", warning.message);
+
+    world.now_ms += 9 * DAY_MS;
+    load_with_notes(&mut world, 11, table, notes(&Code::UNMATCHED_FIELDS, 1));
     assert_eq!(stored(&world, table).len(), 2);
 }

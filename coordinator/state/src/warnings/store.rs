@@ -15,12 +15,25 @@ use crate::{alerts, catalog};
 
 /// Well under a day, so that each run of a daily load reports what it finds.
 const REPEAT_AFTER_MS: i64 = 12 * 3_600_000;
+/// A condition that no file has had for this long has ended. A weekly feed stays within it.
+const CONDITION_ENDS_AFTER_MS: i64 = 8 * 24 * 3_600_000;
+/// The feature level from which a lasting condition is stored once.
+const CONDITIONS_LEVEL: u32 = 4;
 const TRIMMED_AT_ONCE: usize = 1_000;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Stored {
     pub(super) warning: Warning,
     digest: Uuid,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    repeats: Option<Repeats>,
+}
+
+/// The later files that had the same lasting condition.
+#[derive(Serialize, Deserialize)]
+struct Repeats {
+    files: u64,
+    last_ms: UnixMillis,
 }
 
 /// Exists for each table and code with warnings.
@@ -48,14 +61,58 @@ pub(super) fn stored(view: &dyn ReadView, number: u64) -> Result<Option<Stored>>
 /// Numbers and stores the warnings of one job or one step of a pipe.
 pub(super) fn add(writes: &mut WriteSet<'_>, warnings: Vec<(Warning, OncePer)>) -> Result<()> {
     for (mut warning, once) in warnings {
-        let digest = digest(writes.view(), &warning, &once)?;
-        if !is_repetition(writes, digest, &warning, &once)? {
+        let is_lasting = matches!(once, OncePer::Job)
+            && warning.code.is_lasting()
+            && warning.file.is_some()
+            && writes.level()? >= CONDITIONS_LEVEL;
+        let identity = if is_lasting { &Warning { file: None, ..warning.clone() } } else { &warning };
+        let digest = digest(writes.view(), identity, &once)?;
+        let is_known = match is_lasting {
+            true => count_repeat(writes, digest, &warning)?,
+            false => is_repetition(writes, digest, &warning, &once)?,
+        };
+        if !is_known {
             warning.number = super::last_number(writes.view())? + 1;
             alerts::on_warning(writes, &warning)?;
-            insert(writes, &Stored { warning, digest })?;
+            insert(writes, &Stored { warning, digest, repeats: None })?;
         }
     }
     Ok(())
+}
+
+/// Adds a file to the stored warning about its condition. Returns false if there is none.
+fn count_repeat(writes: &mut WriteSet<'_>, digest: Uuid, new: &Warning) -> Result<bool> {
+    let Some(number) = writes.read(&keys::last_with(digest))? else { return Ok(false) };
+    let Some(mut first) = stored(writes.view(), number)? else { return Ok(false) };
+    if first.warning.job == new.job && first.warning.file == new.file {
+        return Ok(true);
+    }
+    let repeats = first.repeats.get_or_insert(Repeats { files: 0, last_ms: first.warning.time_ms });
+    if new.time_ms - repeats.last_ms > CONDITION_ENDS_AFTER_MS {
+        return Ok(false);
+    }
+    repeats.files += 1;
+    repeats.last_ms = new.time_ms;
+    let last_file = new.file.as_deref().unwrap_or_default();
+    first.warning.message =
+        format!("{} (in {} files, most recently '{last_file}')", new.message, repeats.files + 1);
+    match new.time_ms - first.warning.time_ms < REPEAT_AFTER_MS {
+        true => writes.put(keys::warning(number), &first)?,
+        false => renew(writes, first, new.time_ms)?,
+    }
+    Ok(true)
+}
+
+/// Makes a warning the newest one, without an alert, so that it is listed as a problem while its condition lasts.
+fn renew(writes: &mut WriteSet<'_>, mut stored: Stored, now_ms: UnixMillis) -> Result<()> {
+    delete(writes, stored.warning.number)?;
+    let key = keys::tally(stored.warning.table, &stored.warning.code);
+    let mut tally: Tally = writes.read(&key)?.unwrap_or_default();
+    tally.kept = tally.kept.saturating_sub(1);
+    writes.put(key, &tally)?;
+    stored.warning.number = super::last_number(writes.view())? + 1;
+    stored.warning.time_ms = now_ms;
+    insert(writes, &stored)
 }
 
 fn digest(view: &dyn ReadView, warning: &Warning, once: &OncePer) -> Result<Uuid> {
@@ -105,7 +162,7 @@ fn insert(writes: &mut WriteSet<'_>, new: &Stored) -> Result<()> {
 
 /// Leaves the tally to the caller.
 fn delete(writes: &mut WriteSet<'_>, number: u64) -> Result<Option<Warning>> {
-    let Some(Stored { warning, digest }) = stored(writes.view(), number)? else { return Ok(None) };
+    let Some(Stored { warning, digest, .. }) = stored(writes.view(), number)? else { return Ok(None) };
     if writes.read(&keys::last_with(digest))? == Some(number) {
         writes.delete(keys::last_with(digest));
     }

@@ -5,7 +5,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use iceberg::TableUpdate;
 use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_iceberg::data_file_json;
 use stevedore_parser::ast::ConstraintChange;
@@ -17,6 +16,7 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::{self, Check, CheckColumn, Piece, drop_hint};
 use stevedore_types::{Error, Result};
 
+use super::redefine::TableEdits;
 use super::{Committer, NewTable, PendingCommit, new_metadata};
 
 const MAX_CHECKS: usize = 256;
@@ -179,15 +179,29 @@ impl Committer {
             ConstraintChange::Add(check) => {
                 self.plan_set_properties(base, bind(base, table, vec![check.clone()])?, &[]).await?
             }
-            ConstraintChange::AddColumn { column, if_not_exists, checks } => {
+            ConstraintChange::AddColumn { column, if_not_exists, checks, aliases } => {
                 if *if_not_exists && TableSchema::from_metadata(base)?.column(&column.name).is_some() {
                     return Ok(None);
                 }
-                let mut pending =
-                    self.plan_add_columns(base, std::slice::from_ref(column), last_reserved_id).await?;
-                let updates = bind(&pending.apply(base, None)?.metadata, table, checks.clone())?;
-                pending.updates.push(TableUpdate::SetProperties { updates });
-                pending
+                let edits = TableEdits {
+                    added: vec![column.clone()],
+                    checks: checks.clone(),
+                    aliases: aliases.clone(),
+                    ..TableEdits::default()
+                };
+                self.plan_edits(base, table, edits, last_reserved_id).await?
+            }
+            ConstraintChange::ModifyColumns { changes, aliases } => {
+                if !super::converted_columns(base, changes)?.is_empty() {
+                    return Err(Error::not_supported("ALIASES in a statement that rewrites a column")
+                        .hint("change the type in a separate statement"));
+                }
+                let edits = TableEdits {
+                    modified: changes.clone(),
+                    aliases: aliases.clone(),
+                    ..TableEdits::default()
+                };
+                self.plan_edits(base, table, edits, last_reserved_id).await?
             }
             ConstraintChange::Drop { name, .. } if base.properties().contains_key(&checks::key(name)) => {
                 self.plan_set_properties(base, HashMap::new(), &[checks::key(name)]).await?

@@ -10,7 +10,7 @@ use iceberg::spec::{MAIN_BRANCH, NestedField, Schema, TableMetadata, TableMetada
 use stevedore_iceberg::converted_fields::{Predecessor, predecessors};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, checks, converts_to, default_property, type_property,
+    Column, ColumnChange, TableSchema, aliases, checks, converts_to, default_property, type_property,
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -71,6 +71,9 @@ impl Conversion {
         for field in &mut fields {
             let Some(column) = self.columns.iter().find(|column| column.name == field.name) else { continue };
             check_unreferenced(metadata, field)?;
+            if let Some(names) = metadata.properties().get(&aliases::property(field.id)) {
+                properties.insert(aliases::property(column.id), names.clone());
+            }
             let default = default_property(field.id);
             let default =
                 properties.remove(&default).or_else(|| metadata.properties().get(&default).cloned());

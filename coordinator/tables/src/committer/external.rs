@@ -310,7 +310,7 @@ pub(super) fn check_properties(
             .hint("set the warehouse option sse_kms_key_id, or the bucket's default encryption"));
     }
     let is_writable = |key: &str| {
-        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX]
+        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX, stevedore_types::schema::aliases::PREFIX]
             .iter()
             .any(|prefix| key.starts_with(prefix))
             || (has_schema && key.starts_with("stevedore.field."))

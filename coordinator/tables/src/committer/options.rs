@@ -46,7 +46,10 @@ pub const STATEMENT_MODES: [(&str, &str); 3] = [
 const DEFER_REWRITES: &str = "defer_rewrites";
 /// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
-/// The file format options that `stevedore load` remembers for later loads. The server only stores them.
+/// Whether loads hold the files that they cannot store faithfully.
+#[doc(hidden)]
+pub const STRICT: &str = "strict";
+/// The file format options that `stevedore load` remembers for later loads. A COPY uses them only if the table is strict.
 pub const LOAD_FORMAT: &str = "load_format";
 const MAX_LOAD_FORMAT_BYTES: usize = 4096;
 
@@ -91,6 +94,7 @@ fn is_mode(name: &str) -> bool {
 #[doc(hidden)]
 pub fn level(name: &str) -> u32 {
     match name {
+        STRICT => stevedore_types::load_rules::STRICT_LEVEL,
         LOAD_FORMAT => 2,
         COMPRESS_METADATA | DEFER_REWRITES => 3,
         _ if is_mode(name) => 3,
@@ -145,6 +149,11 @@ pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
     options.get(SCHEMA_EVOLUTION).is_some_and(|value| value == "true")
 }
 
+#[doc(hidden)]
+pub fn is_strict(options: &BTreeMap<String, String>) -> bool {
+    options.get(STRICT).is_some_and(|value| value == "true")
+}
+
 fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) -> Option<T> {
     options.get(name)?.parse().ok()
 }
@@ -171,9 +180,9 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                     "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
                 )));
             }
-            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES
+            STRICT | SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES
                 if value == "true" || value == "false" => {}
-            SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES => {
+            STRICT | SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES => {
                 return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
             }
             LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
@@ -194,7 +203,7 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                 return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
                     "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
                      {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}, \
-                     {WRITE_MODE}, {DEFER_REWRITES}"
+                     {WRITE_MODE}, {DEFER_REWRITES}, {STRICT}"
                 )));
             }
         }

@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
 use stevedore_types::Result;
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
-use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 
 use super::alter::{plan_new_columns, rebuilt, with_changes};
 use super::pending::{apply_updates, schema_updates};
@@ -20,6 +21,8 @@ pub struct TableEdits {
     pub modified: Vec<ColumnChange>,
     pub added: Vec<Column>,
     pub checks: Vec<Check>,
+    /// Only those that change.
+    pub aliases: Aliases,
 }
 
 impl Committer {
@@ -32,7 +35,8 @@ impl Committer {
         edits: TableEdits,
         last_reserved_id: i32,
     ) -> Result<PendingCommit> {
-        let TableEdits { removed_properties: mut removed, mut properties, modified, added, checks } = edits;
+        let TableEdits { removed_properties: mut removed, mut properties, modified, added, checks, aliases } =
+            edits;
         let removal = TableUpdate::RemoveProperties { removals: removed.clone() };
         let mut edited = apply_updates(base, None, &[removal])?.metadata;
         if !modified.is_empty() {
@@ -46,6 +50,7 @@ impl Committer {
             properties.extend(set);
         }
         properties.extend(constraints::bind(&edited, table, checks)?);
+        properties.extend(aliases.to_properties(edited.properties(), &TableSchema::from_metadata(&edited)?)?);
         removed.retain(|key| !properties.contains_key(key));
         if modified.is_empty() && added.is_empty() {
             return self.plan_set_properties(base, properties, &removed).await;

@@ -216,6 +216,13 @@ impl ElementSplitter {
                     return Ok(());
                 }
                 self.within = None;
+                if let Some(skipped) = &mut self.skipped {
+                    match self.role {
+                        Role::Record => skipped.count_record(self.at - self.start),
+                        Role::Skipped => skipped.end(self.outline.latest_key()),
+                        Role::Key => {}
+                    }
+                }
                 match self.role {
                     Role::Record => self.elements.push((self.start as u32, self.at as u32)),
                     Role::Key => self.outline.set_key(&self.buffer[self.start + 1..self.at - 1]),
@@ -255,9 +262,6 @@ impl ElementSplitter {
         let ended = self.end_of_nested(is_all);
         if let Some(skipped) = &mut self.skipped {
             skipped.push(&self.buffer[start..self.at]);
-            if ended {
-                skipped.end(self.outline.latest_key());
-            }
         }
         ended
     }

@@ -102,6 +102,8 @@ impl Footer {
     fn size(&self, dialect: &Dialect) -> Result<usize> {
         let pattern = footer_regex(&self.pattern)?;
         let (mut to_skip, mut size, mut seen) = (self.lines, 0, 0);
+        // The first field and the number of fields of the line that was skipped last.
+        let mut trailer: Option<(&[u8], usize)> = None;
         for block in self.held.iter().rev() {
             let after_block = seen;
             for line in lines(dialect, &block.bytes).into_iter().rev() {
@@ -109,7 +111,12 @@ impl Footer {
                 let is_blank = line.fields == 1 && text.trim_ascii().is_empty();
                 // Empty lines at the very end are not counted.
                 let is_counted = to_skip > 0 && !(is_blank && size == 0);
-                let is_skipped = is_counted || pattern.as_ref().is_some_and(|pattern| pattern.is_match(text));
+                let label = &text[..memchr::memmem::find(text, &dialect.delimiter).unwrap_or(text.len())];
+                // The row `T,5,17.5` only starts like the trailer `T,2` below it.
+                let is_row = trailer.is_some_and(|(below, fields)| below == label && fields < line.fields)
+                    && block.header.as_ref().is_some_and(|header| header.fields().len() == line.fields);
+                let is_skipped =
+                    is_counted || (!is_row && pattern.as_ref().is_some_and(|pattern| pattern.is_match(text)));
                 // An unclosed quote may have swallowed any number of rows.
                 let hides_rows = line.has_open_quote && text.trim_ascii_end().contains(&dialect.record_end);
                 if hides_rows || !(is_skipped || is_blank || line.fields == 0) {
@@ -124,6 +131,7 @@ impl Footer {
                     .hint("check SKIP_FOOTER and FOOTER_PATTERN"));
                 }
                 if is_skipped {
+                    trailer = (!label.is_empty()).then_some((label, line.fields));
                     (size, to_skip) = (seen, to_skip - u64::from(is_counted));
                     if let Some(findings) = self.findings.as_ref().filter(|_| !is_blank) {
                         findings.add_line(Finding::Footer, text);

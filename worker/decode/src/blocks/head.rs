@@ -9,9 +9,11 @@ use regex::bytes::Regex;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
+use crate::binding::Selection;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::{Header, comparable};
 use crate::csv::report_lines::is_rule;
+use crate::findings::Findings;
 
 /// The number of skipped lines, counted from the last, whose repetitions are recognized.
 const MAX_REPEATED_LINES: u64 = 16;
@@ -29,6 +31,8 @@ pub(super) struct Head {
     again_at: usize,
     /// The lines so far that may be repeated.
     texts: Vec<Vec<u8>>,
+    /// For a load by position, which reports if the last skipped line names its columns in another order.
+    pub(super) load: Option<(Arc<Findings>, Arc<Selection>)>,
 }
 
 impl Head {
@@ -45,6 +49,7 @@ impl Head {
             header: None,
             again_at: 0,
             texts: Vec::new(),
+            load: None,
         }
     }
 
@@ -58,6 +63,17 @@ impl Head {
             header,
             again_at: 0,
             texts: Vec::new(),
+            load: None,
+        }
+    }
+
+    fn report_misplaced(&self, dialect: &Dialect, skipped: &[u8]) {
+        if let Some((findings, selection)) = self.load.as_ref().filter(|_| self.is_passed())
+            && let Ok(header) = Header::parse(dialect, skipped, 1, 2)
+            && let Some(note) =
+                selection.misplaced_field(&Vec::from_iter(header.fields().iter().map(String::as_str)))
+        {
+            findings.add_note(note);
         }
     }
 
@@ -99,6 +115,7 @@ impl Head {
             if self.skip > 0 {
                 // Users count the lines that an editor shows, including empty ones.
                 self.skip -= 1;
+                self.report_misplaced(dialect, whole);
                 if dialect.skips_repeated_headers {
                     self.remember_skipped(content);
                 }

@@ -339,8 +339,13 @@ impl BlockSplitter {
         self.footer.as_mut().map_or(Ok(()), |footer| footer.release(each))
     }
 
-    /// Sets where skipped footers are reported.
-    pub(crate) fn report_to(&mut self, findings: Option<Arc<Findings>>) {
+    /// Sets where skipped headers and footers are reported.
+    pub(crate) fn report_to(
+        &mut self,
+        findings: Option<Arc<Findings>>,
+        selection: &Arc<crate::binding::Selection>,
+    ) {
+        self.head.load = findings.clone().map(|findings| (findings, Arc::clone(selection)));
         if let Some(footer) = &mut self.footer {
             footer.findings = findings;
         }

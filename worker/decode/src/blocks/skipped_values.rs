@@ -1,8 +1,9 @@
-//! Reports the arrays among the JSON values that RECORD_PATH passes over.
+//! Reports the arrays among the JSON values that RECORD_PATH passes over, and any value that comes too late for detection to name it.
 
 use std::sync::Arc;
 
 use crate::findings::{Finding, Findings};
+use crate::sniff::HEAD_BYTES;
 
 /// Per kind. A file may have a wrapper on every line, and keys can be data.
 const MAX_REPORTED: usize = 32;
@@ -20,12 +21,17 @@ struct Value {
 pub(super) struct SkippedValues {
     findings: Arc<Findings>,
     value: Value,
+    record_bytes: usize,
     reported: Vec<(Finding, Vec<u8>)>,
 }
 
 impl SkippedValues {
     pub(super) fn new(findings: Arc<Findings>) -> Self {
-        Self { findings, value: Value::default(), reported: Vec::new() }
+        Self { findings, value: Value::default(), record_bytes: 0, reported: Vec::new() }
+    }
+
+    pub(super) fn count_record(&mut self, bytes: usize) {
+        self.record_bytes += bytes;
     }
 
     /// Takes the next bytes of an object or array. An array of objects, at any depth, counts as records.
@@ -49,7 +55,9 @@ impl SkippedValues {
     }
 
     pub(super) fn end(&mut self, key: &[u8]) {
-        let Some(finding) = std::mem::take(&mut self.value).finding else { return };
+        // The spaces between records are not counted.
+        let if_late = (self.record_bytes > HEAD_BYTES / 2).then_some(Finding::Metadata);
+        let Some(finding) = std::mem::take(&mut self.value).finding.or(if_late) else { return };
         let known = || self.reported.iter().filter(|(kind, _)| *kind == finding);
         if known().count() < MAX_REPORTED && known().all(|(_, known)| known != key) {
             self.findings.add(finding, &String::from_utf8_lossy(key));

@@ -10,7 +10,7 @@ use stevedore_types::error::Result;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, convert_plain, show};
-use crate::parse::lossless::{float_is, is_same_number, would_change};
+use crate::parse::lossless::{float_is, is_float_noise, is_same_number, would_change};
 use crate::parse::number::Float;
 use crate::spec::CastOptions;
 
@@ -37,8 +37,15 @@ pub(super) fn without_changed(
     let field = to.to_field("", true);
     let back = convert_plain(&values, &field, to, from, &plain, &mut Vec::new())?;
     let differs = compute::kernels::cmp::distinct(before, &back).map_err(arrow_error)?;
-    let changed =
-        |row: &usize| values.is_valid(*row) && !is_kept(before, &values, *row, env.options.inferred);
+    let CastOptions { inferred, is_strict, .. } = *env.options;
+    let is_noise = |row| {
+        is_strict
+            && *from == SqlType::Float64
+            && is_float_noise(show(before, row).as_bytes(), &show(&values, row))
+    };
+    let changed = |row: &usize| {
+        values.is_valid(*row) && !is_kept(before, &values, *row, inferred || is_strict) && !is_noise(*row)
+    };
     let changed: Vec<usize> = differs.values().set_indices().filter(changed).collect();
     if changed.is_empty() {
         return Ok(values);

@@ -138,7 +138,10 @@ pub(super) fn convert(
 ) -> Result<ArrayRef> {
     use SqlType::{Date, Decimal, Float64, Timestamp, TimestampTz};
     let (zone, epochs) = (env.zone, &env.options.epochs);
-    let check_exact = |millionths: i128| match env.options.lossless && !epochs.is_exact(millionths, zone) {
+    let check_exact = |millionths: i128| match env.options.lossless
+        && !env.options.is_strict
+        && !epochs.is_exact(millionths, zone)
+    {
         true => Err(INEXACT),
         false => Ok(()),
     };
@@ -202,7 +205,10 @@ pub(super) fn convert(
         }
         (Decimal(_, scale), Timestamp | TimestampTz) => {
             instants(numeric::map::<Decimal128Type, Micros>(&countable(array, epochs), rejects, |value| {
-                if env.options.lossless && value % power_of_ten(scale.saturating_sub(6).into()) != 0 {
+                if env.options.lossless
+                    && !env.options.is_strict
+                    && value % power_of_ten(scale.saturating_sub(6).into()) != 0
+                {
                     return Err(INEXACT);
                 }
                 let millionths = numeric::rescale(value, *scale, 6, i128::MAX).map_err(|_| NO_TIME)?;

@@ -76,6 +76,7 @@ pub(super) fn from_text(
         notation: env.options.notation,
         epochs: env.options.epochs.clone(),
         inferred: env.options.inferred,
+        is_strict: env.options.is_strict,
     };
     let first = rejects.len();
     let parsed = match to {

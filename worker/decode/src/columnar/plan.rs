@@ -10,6 +10,7 @@ use stevedore_types::merged_type::reads_exactly;
 use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
+use crate::binding::{Binding, sightings_in_schema};
 use crate::cast;
 use crate::errors::cut;
 use crate::findings::Finding;
@@ -69,19 +70,13 @@ impl ColumnPlan {
         if let Some(expected) = &spec.expected {
             check_columns(&columns, expected, spec.case_sensitive)?;
         }
-        let names = NameIndex::new(columns.iter().map(|column| column.name.as_str()));
-        let has_column = |index: usize| match &spec.columns[index].source {
-            ColumnSource::Name(name) => !names.find(name, spec.case_sensitive).is_empty(),
-            ColumnSource::Position(_) | ColumnSource::WholeRow => true,
-        };
-        if !columns.is_empty() && spec.is_unrelated(has_column) {
-            return Err(spec.nothing_shared(columns.iter().map(|column| column.name.as_str())));
-        }
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+        let mut binding = Binding::new(&names, &NameIndex::new(names.iter().copied()), spec)?;
         let mut is_read = vec![false; columns.len()];
         let omitted = spec.omitted_columns();
         let mut outputs = Vec::with_capacity(spec.columns.len());
-        for column in spec.matched_columns() {
-            let source = source_of(column, &columns, &names, spec)?;
+        for (column, position) in spec.matched_columns().iter().zip(&binding.positions) {
+            let source = source_of(column, *position, columns.len())?;
             let ty = match (&column.ty, &source) {
                 (Some(ty), _) => ty.clone(),
                 (None, ColumnOrigin::Column(index)) => columns[*index].natural_type()?,
@@ -119,10 +114,20 @@ impl ColumnPlan {
             let source = rescued.map_or(ColumnOrigin::Missing, ColumnOrigin::Rescued);
             outputs.push(Output { column: column.clone(), ty: SqlType::Variant, source });
         }
-        for (column, _) in columns.iter().zip(&is_read).filter(|(_, is_read)| !**is_read) {
-            spec.report_unmatched(&column.name, &omitted);
+        if spec.findings.is_some() {
+            binding.unread.retain(|index| {
+                !(spec.ignores_empty_fields() && columns[*index].field.data_type().is_null())
+            });
+            let mut unbound = binding.unbound(&names, spec);
+            unbound.paths =
+                sightings_in_schema(|| columns.iter().map(|column| column.field.clone()).collect(), spec);
+            unbound.notes(spec).into_iter().for_each(|note| spec.report_note(note));
+            spec.report_missing(&unbound.columns);
+            for index in binding.unread.iter().filter(|index| !is_read[**index] && !spec.contract.is_strict())
+            {
+                spec.report_unmatched(names[*index], &omitted);
+            }
         }
-        spec.report_missing(|column| matches!(outputs[column].source, ColumnOrigin::Missing));
         let read = (0..columns.len())
             .filter(|i| is_read[*i] || spec.keeps_records && columns[*i].natural_type().is_ok())
             .collect();
@@ -138,7 +143,7 @@ pub(crate) fn shares_any(columns: &[FileColumn], spec: &DecodeSpec) -> bool {
     let key = |name: &str| if spec.case_sensitive { name.to_owned() } else { name.to_lowercase() };
     let there: HashSet<String> = columns.iter().map(|column| key(&column.name)).collect();
     spec.matched_columns().iter().any(|column| match &column.source {
-        ColumnSource::Name(name) => there.contains(&key(name)),
+        ColumnSource::Name(name) => spec.contract.names_of(name).any(|name| there.contains(&key(name))),
         ColumnSource::Position(_) | ColumnSource::WholeRow => true,
     })
 }
@@ -251,42 +256,15 @@ fn of_this_file(error: Error) -> Error {
     }
 }
 
-fn source_of(
-    column: &OutputColumn,
-    columns: &[FileColumn],
-    names: &NameIndex<'_>,
-    spec: &DecodeSpec,
-) -> Result<ColumnOrigin> {
-    let name = match &column.source {
-        ColumnSource::WholeRow => return Ok(ColumnOrigin::WholeRow),
-        ColumnSource::Position(index) if *index < columns.len() => return Ok(ColumnOrigin::Column(*index)),
-        ColumnSource::Position(index) => {
-            return Err(Error::bad_data(format!(
-                "column {} was requested, but the file has only {}",
-                index + 1,
-                columns.len()
-            )));
+/// `width` is the number of the file's columns.
+fn source_of(column: &OutputColumn, position: Option<usize>, width: usize) -> Result<ColumnOrigin> {
+    match position {
+        Some(index) if index < width => Ok(ColumnOrigin::Column(index)),
+        Some(index) => {
+            Err(Error::bad_data(format!("column {} was requested, but the file has only {width}", index + 1)))
         }
-        ColumnSource::Name(name) => name,
-    };
-    let list = |columns: &mut dyn Iterator<Item = &FileColumn>| {
-        let names: Vec<&str> = columns.map(|column| column.name.as_str()).collect();
-        let shown = names[..names.len().min(50)].join(", ");
-        if names.len() > 50 { format!("{shown}, … ({} in total)", names.len()) } else { shown }
-    };
-    match names.find(name, spec.case_sensitive) {
-        [one] => Ok(ColumnOrigin::Column(*one)),
-        [] if spec.is_required(column) => Err(Error::bad_data(format!(
-            "column '{name}' is not in the file, which has: {}",
-            list(&mut columns.iter())
-        ))
-        .hint("use MISSING_FIELD_AS = FIELD_DEFAULT to fill in missing columns")),
-        [] => Ok(ColumnOrigin::Missing),
-        several => Err(Error::bad_data(format!(
-            "column '{name}' is ambiguous in the file, which has: {}",
-            list(&mut several.iter().map(|i| &columns[*i]))
-        ))
-        .hint("use COLUMN_MATCH_MODE = CASE_SENSITIVE to distinguish names by case")),
+        None if column.source == ColumnSource::WholeRow => Ok(ColumnOrigin::WholeRow),
+        None => Ok(ColumnOrigin::Missing),
     }
 }
 

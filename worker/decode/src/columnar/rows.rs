@@ -130,7 +130,7 @@ impl ColumnPlan {
         let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
         let nanoseconds = || rows_with_nanoseconds(array, column.field.data_type());
         if self.spec.cast_of(output).lossless {
-            return nanoseconds();
+            return (!self.spec.cast.is_strict).then(nanoseconds).flatten();
         }
         self.spec.findings.as_ref()?;
         if *ty == SqlType::Float64 && exceeds_double(array) {

@@ -310,6 +310,7 @@ impl ValueRules {
                 notation: Notation::of(&spec.format),
                 epochs: spec.cast.epochs.clone(),
                 inferred: spec.cast.inferred,
+                is_strict: spec.cast.is_strict,
             },
             invalid_json_as_null: spec.cast.invalid_json_as_null,
             binary: spec.format.binary_format,

@@ -4,17 +4,20 @@
 //! `Layout`, which is the same for all blocks of the file. Names match as in other formats: exactly, or else ignoring case
 //! unless the load is case-sensitive. If a file's columns do not match the requested ones, the error lists the names.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 
+use stevedore_types::diagnostic::Note;
 use stevedore_types::{Error, Result};
 
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;
 use super::tokens::{FieldCount, Tokeniser, Tokens};
+use crate::binding::Binding;
 use crate::cells::{Cell, Cells};
 use crate::charset::BOM;
 use crate::errors::some_names;
+use crate::names::NameIndex;
 use crate::rescue::RescuedFields;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
 
@@ -177,7 +180,7 @@ pub fn column_names(given: &[String], columns: usize, case_sensitive: bool) -> V
 }
 
 /// The positions of the requested columns in a file's records.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Layout {
     /// The field index of each requested column, or `None` if the file lacks it.
     pub(crate) positions: Vec<Option<usize>>,
@@ -190,6 +193,12 @@ pub(crate) struct Layout {
     /// Whether the fields beyond `width` are lost, rather than rejected, rescued or not selected.
     pub(crate) drops_extra_fields: bool,
     pub(crate) rescued: Option<RescuedFields>,
+    /// The indexes of the requested columns that the file lacks.
+    pub(crate) missing: Vec<usize>,
+    /// The warnings for a file that has rows.
+    pub(crate) notes: Vec<Note>,
+    /// The positions and names of unknown fields that are harmless while they have no value.
+    pub(crate) presumed_empty: Vec<(usize, String)>,
 }
 
 impl Layout {
@@ -223,40 +232,25 @@ impl Layout {
     /// Bad data if the file lacks a required column, or has none of the table's columns.
     pub(crate) fn of_header(header: &Header, spec: &DecodeSpec) -> Result<Self> {
         header.check_count(spec.format.field_count)?;
-        let names = Names::new(header, spec.case_sensitive);
-        let mut positions = Vec::with_capacity(spec.columns.len());
-        let mut missing = None;
-        for column in spec.matched_columns() {
-            let position = match &column.source {
-                ColumnSource::Position(position) => Some(*position),
-                ColumnSource::Name(name) => {
-                    let found = names.find(name, positions.last().copied().flatten());
-                    if found.is_none() && missing.is_none() && spec.is_required(column) {
-                        missing = Some(name);
-                    }
-                    found
-                }
-                ColumnSource::WholeRow => {
-                    return Err(Error::invalid(format!(
-                        "{} files do not support $1 as the whole row",
-                        spec.format.kind
-                    )));
-                }
-            };
-            positions.push(position);
+        if spec.matched_columns().iter().any(|column| column.source == ColumnSource::WholeRow) {
+            return Err(Error::invalid(format!(
+                "{} files do not support $1 as the whole row",
+                spec.format.kind
+            )));
         }
-        let all = || names.all.iter().map(String::as_str);
-        if spec.is_unrelated(|column| positions[column].is_some()) {
-            return Err(spec.nothing_shared(all()));
+        let unique_names = column_names(&header.fields, header.fields.len(), spec.case_sensitive);
+        let names: Vec<&str> = unique_names.iter().map(String::as_str).collect();
+        let mut index = NameIndex::new(names.iter().copied());
+        for (place, name) in header.fields.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
+            index.add_spelling(name, place);
         }
-        if let Some(name) = missing {
-            return Err(Error::bad_data(format!(
-                "column '{name}' is not in the file, which has: {}",
-                some_names(all())
-            ))
-            .hint("use MISSING_FIELD_AS = NULL or FIELD_DEFAULT to fill in missing columns"));
-        }
-        let left_out = left_out(header, &names, spec)?;
+        check_assumed_header(&names, spec)?;
+        let mut binding = Binding::new(&names, &index, spec)?;
+        binding.unread.retain(|position| *position < header.named_fields());
+        let presumed_empty = take_presumed_empty(&mut binding.unread, header, spec);
+        let left_out = left_out(&names, &index, &binding.unread, spec)?;
+        let unbound = binding.unbound(&names, spec);
+        let positions = binding.positions;
         let mut expected = None;
         if spec.format.error_on_column_count_mismatch {
             let fields = header.fields.len();
@@ -267,11 +261,18 @@ impl Layout {
                 false => FieldCount::or_open_end(fields),
             });
         }
-        let layout = Self::new(positions, expected, left_out);
+        let mut layout = Self::new(positions, expected, left_out);
+        layout.notes = unbound.notes(spec);
+        layout.notes.extend(spec.selection.misplaced_field(&names));
+        layout.missing = unbound.columns;
+        for position in presumed_empty {
+            layout.width = layout.width.max(position + 1);
+            layout.presumed_empty.push((position, unique_names[position].clone()));
+        }
         let wants_all = spec.table.is_some()
             || matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
-        let fields = header.named_fields().max(layout.width).min(names.all.len());
-        Ok(if wants_all { layout.accounting_for(&names.all[..fields], spec) } else { layout })
+        let fields = header.named_fields().max(layout.width).min(names.len());
+        Ok(if wants_all { layout.accounting_for(&unique_names[..fields], spec) } else { layout })
     }
 
     /// For a reader that wants whole records, of which it knows these fields.
@@ -286,31 +287,54 @@ impl Layout {
 
     fn new(positions: Vec<Option<usize>>, expected: Option<FieldCount>, left_out: Vec<String>) -> Self {
         let width = positions.iter().flatten().max().map_or(0, |last| last + 1);
-        Self { positions, width, expected, left_out, drops_extra_fields: false, rescued: None }
+        Self { positions, width, expected, left_out, ..Self::default() }
     }
 }
 
-/// Returns the file's columns that are not in the table, or not in the file that defines the columns of `*`.
-fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec<String>> {
+/// A SELECT of positions would take any first row for the header, and lose it.
+fn check_assumed_header(names: &[&str], spec: &DecodeSpec) -> Result<()> {
+    let is_stated = !spec.assumes_header() || spec.format.is_explicit("SKIP_HEADER");
+    if is_stated
+        || spec.columns.iter().any(|column| matches!(column.source, ColumnSource::Name(_)))
+        || names.iter().any(|name| spec.contract.column(name).is_some())
+    {
+        return Ok(());
+    }
+    Err(Error::bad_data(format!(
+        "the first line ({}) may be a header or a row",
+        some_names(names.iter().copied())
+    ))
+    .hint("set PARSE_HEADER = TRUE or PARSE_HEADER = FALSE in the file format"))
+}
+
+/// Spreadsheets pad a header with unnamed fields.
+fn take_presumed_empty(unread: &mut Vec<usize>, header: &Header, spec: &DecodeSpec) -> Vec<usize> {
+    if !spec.of_table || spec.rescues || spec.findings.is_none() {
+        return Vec::new();
+    }
+    let last_named = header.fields.iter().rposition(|name| !name.is_empty());
+    unread.extract_if(.., |position| spec.ignores_empty_fields() || Some(*position) > last_named).collect()
+}
+
+/// Returns the `unread` fields that are not in the table, or not in the file that defines the columns of `*`.
+fn left_out(
+    names: &[&str],
+    index: &NameIndex<'_>,
+    unread: &[usize],
+    spec: &DecodeSpec,
+) -> Result<Vec<String>> {
     let (known, of) = match (&spec.table, spec.expected.as_deref()) {
-        _ if spec.rescues => return Ok(Vec::new()),
+        _ if unread.is_empty() || spec.rescues || spec.contract.is_strict() => return Ok(Vec::new()),
         (Some(table), _) => (table.as_slice(), None),
         (None, Some(ExpectedColumns::Shared { of, all: Some(all) })) => (all.as_slice(), Some(of)),
         _ => return Ok(Vec::new()),
     };
-    let mut is_known = vec![false; names.all.len()];
-    let mut last = None;
-    for name in known {
-        last = names.find(name, last);
-        if let Some(known) = last.and_then(|place| is_known.get_mut(place)) {
-            *known = true;
-        }
-    }
-    if header.has_open_end() {
-        is_known.pop();
-    }
-    let unknown = is_known.iter().zip(&names.all).filter(|(known, _)| !**known);
-    let unknown: Vec<String> = unknown.map(|(_, name)| name.clone()).collect();
+    let position_of = |column| {
+        spec.contract.names_of(column).find_map(|name| index.find(name, spec.case_sensitive).first())
+    };
+    let known: HashSet<&usize> = known.iter().map(String::as_str).filter_map(position_of).collect();
+    let unknown = unread.iter().filter(|position| !known.contains(position));
+    let unknown: Vec<String> = unknown.map(|position| names[*position].to_owned()).collect();
     match (of, unknown.first()) {
         (Some(of), Some(new)) => Err(Error::bad_data(format!(
             "column '{new}' is not in file '{of}', which defines the columns of *"
@@ -321,42 +345,5 @@ fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec
         ))
         .hint("load the file again, or add the column with ALTER TABLE … ADD COLUMN")),
         _ => Ok(unknown),
-    }
-}
-
-/// Looks up a file's columns by name.
-struct Names<'h> {
-    /// The names after they were made unique.
-    all: Vec<String>,
-    exact: HashMap<String, usize>,
-    /// The index of the first occurrence of each name as written.
-    given: HashMap<&'h str, usize>,
-    /// By lowercase name. Empty if matching is case-sensitive.
-    folded: HashMap<String, usize>,
-}
-
-impl<'h> Names<'h> {
-    fn new(header: &'h Header, case_sensitive: bool) -> Self {
-        let all = column_names(&header.fields, header.fields.len(), case_sensitive);
-        let exact = all.iter().cloned().zip(0..).collect();
-        let mut given = HashMap::with_capacity(all.len());
-        for (place, name) in header.fields.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-            given.entry(name.as_str()).or_insert(place);
-        }
-        let folded = match case_sensitive {
-            true => HashMap::new(),
-            false => all.iter().map(|name| name.to_lowercase()).zip(0..).collect(),
-        };
-        Self { all, exact, given, folded }
-    }
-
-    /// Returns the index of a column. Tries the one after `last` first, because most tables have the same order as their files.
-    fn find(&self, name: &str, last: Option<usize>) -> Option<usize> {
-        let next = last.map_or(0, |last| last + 1);
-        if self.all.get(next).is_some_and(|next| next == name) {
-            return Some(next);
-        }
-        let exact = self.exact.get(name).or_else(|| self.given.get(name));
-        exact.or_else(|| self.folded.get(&name.to_lowercase())).copied()
     }
 }

@@ -107,6 +107,8 @@ pub(crate) struct Tokens {
     pub(crate) skipped: Option<Range<usize>>,
     /// Whether a record had more fields than were read.
     pub(crate) has_unread_fields: bool,
+    /// Whether a record has fewer fields than are read.
+    pub(crate) has_short_rows: bool,
 }
 
 impl Tokens {
@@ -124,6 +126,7 @@ impl Tokens {
             comment_like_row: None,
             skipped: None,
             has_unread_fields: false,
+            has_short_rows: false,
         }
     }
 
@@ -171,6 +174,7 @@ impl Tokens {
         self.lines.clear();
         self.problems.clear();
         self.has_unread_fields = false;
+        self.has_short_rows = false;
         (self.some_escapes, self.stride, self.returns) = (false, self.width + 1, 0);
     }
 
@@ -185,6 +189,7 @@ impl Tokens {
     fn end(&mut self, at: usize, fields: usize, last_is_empty: bool, line: u64) {
         if fields < self.width {
             self.offsets[at + fields..at + self.width].fill(MISSING);
+            self.has_short_rows = true;
         }
         self.has_unread_fields |= fields > self.width + usize::from(last_is_empty);
         if let Some(expected) = self.expected

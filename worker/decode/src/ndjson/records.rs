@@ -31,6 +31,8 @@ pub(crate) struct Names {
     any_case: HashMap<Vec<u8>, Vec<usize>>,
     /// Maps a field name such as `Id` to the slot of a numbered column such as `Id_2`.
     numbered: HashMap<Vec<u8>, usize>,
+    /// The slots of each alias as it is declared.
+    aliases: HashMap<Vec<u8>, Vec<usize>>,
 }
 
 /// The slots that a field name in a file maps to.
@@ -53,7 +55,22 @@ impl Names {
                 any_case.entry(name.to_lowercase().into_bytes()).or_default().push(slot);
             }
         }
-        Self { names, exact, any_case, numbered: HashMap::new() }
+        Self { names, exact, any_case, numbered: HashMap::new(), aliases: HashMap::new() }
+    }
+
+    /// An alias matches like a name in another case, so the name itself takes precedence.
+    pub(crate) fn with_aliases(mut self, spec: &DecodeSpec) -> Self {
+        for (slot, name) in self.names.iter().enumerate() {
+            for alias in spec.contract.rules.aliases.of_column(name) {
+                self.aliases.entry(alias.clone().into_bytes()).or_default().push(slot);
+                if !spec.case_sensitive {
+                    self.any_case.entry(alias.to_lowercase().into_bytes()).or_default().push(slot);
+                }
+            }
+        }
+        // A SELECT may also read an alias under its own name.
+        self.exact.retain(|name, slot| self.aliases.get_mut(name).map(|slots| slots.push(*slot)).is_none());
+        self
     }
 
     /// Treats the names as table columns, which enables matching of numbered names.
@@ -75,6 +92,9 @@ impl Names {
         // Requested names that differ only in case each take their exact match.
         if let Some(slot) = self.exact.get(name) {
             return FieldTarget::Exact(*slot);
+        }
+        if let Some(slots) = self.aliases.get(name) {
+            return FieldTarget::AnyCase(slots.clone());
         }
         if name.is_empty() {
             // Prefer the last candidate name: it is only assigned if another field has the first.
@@ -162,6 +182,8 @@ pub(crate) struct Records<'a> {
     any_required: bool,
     /// Whether to list the records that have fields which match no column.
     pub(crate) tell_unknown: bool,
+    /// Whether that list omits the fields whose value is `null`.
+    ignores_nulls: bool,
     /// The unmatched fields, each with its record.
     unknown: Vec<(usize, String)>,
     /// The first unmatched field whose name is not cached.
@@ -197,6 +219,7 @@ impl<'a> Records<'a> {
             required,
             any_required: required.iter().any(|required| *required),
             tell_unknown: false,
+            ignores_nulls: spec.ignores_empty_fields(),
             unknown: Vec::new(),
             unremembered: None,
             inexact: Vec::new(),
@@ -357,6 +380,7 @@ impl<'a> Records<'a> {
                 && self.elements.is_none()
                 && self.paths.is_none()
                 && self.unknown.is_empty()
+                && !(self.ignores_nulls && self.unmatched().next().is_some())
             {
                 shape = self.shape_of_first(start, end);
             }
@@ -467,6 +491,7 @@ impl<'a> Records<'a> {
                                 missing -= usize::from(span.1 == MISSING);
                                 *span = (start as u32, end);
                             }
+                            FieldTarget::Unknown if self.ignores_nulls && bytes[start] == b'n' => {}
                             FieldTarget::Unknown if self.tell_unknown => self.note_unknown(index),
                             FieldTarget::Unknown => {}
                             FieldTarget::AnyCase(slots) => {

@@ -72,6 +72,7 @@ impl OrcFile {
         if spec.must_share()
             && are_of_old_hive(columns.iter().map(|column| column.name.as_str()))
             && !shares_any(&columns, spec)
+            && !spec.contract.is_strict()
         {
             // Hive stores partition columns only in the path.
             let lacks_some = columns.len() < spec.matched_columns().len();

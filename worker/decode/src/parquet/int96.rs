@@ -39,7 +39,7 @@ pub(super) fn checked(
     let lossless = outputs.clone().any(|(index, _)| plan.spec.cast_of(index).lossless);
     // A column that is read only for source records loses nothing.
     let findings = outputs.next().and(plan.spec.findings.clone());
-    if !lossless && findings.is_none() {
+    if plan.spec.cast.is_strict || (!lossless && findings.is_none()) {
         return chunks;
     }
     Box::new(Checked { inner: chunks, check: Check { column: Arc::clone(column), lossless, findings } })

@@ -10,6 +10,8 @@
 //! | DATE | a time of day | midnight |
 //! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
+//! A strict table also accepts nanoseconds and [binary noise](is_float_noise), and treats every FLOAT like an inferred one.
+//!
 //! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
 //! other types by the casts (`crate::cast`). Both call the functions here.
 
@@ -19,8 +21,7 @@ use super::{Reason, trim};
 
 /// The reason for an element of a nested value. Messages for fields show the changed value instead.
 pub(crate) const CHANGED: Reason = "an element cannot be stored exactly in its type";
-pub(crate) const CUT_NANOSECONDS: Reason =
-    "TIMESTAMP holds microseconds, so its nanoseconds would be truncated";
+pub(crate) const CUT_NANOSECONDS: Reason = "TIMESTAMP holds microseconds, so its nanoseconds would be truncated (STRICT = TRUE on the table accepts that)";
 pub(crate) const SKIPPED_TIME: Reason =
     "this local time does not exist in the session's time zone; set timezone to the zone of the data";
 
@@ -57,9 +58,13 @@ fn is_plain(text: &[u8]) -> bool {
 #[inline]
 pub(crate) fn decimal_keeps(text: &[u8], scale: u32) -> bool {
     let text = trim(text);
-    is_plain(text)
-        && (text.iter().all(|byte| byte.is_ascii_digit() || *byte == b'-')
-            || Digits::parse(text).is_ok_and(|digits| digits.fits_scale(scale)))
+    let last_digits = text.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    let is_short = match text[..text.len() - last_digits] {
+        [] | [b'-'] => true,
+        [.., b'.'] => last_digits <= scale as usize,
+        _ => false,
+    };
+    is_plain(text) && (is_short || Digits::parse(text).is_ok_and(|digits| digits.fits_scale(scale)))
 }
 
 /// Whether an integer type preserves a numeric string.
@@ -138,6 +143,21 @@ fn prints_as(value: f64, number: &[u8]) -> Option<bool> {
     let scaled = u128::from(mantissa) * u128::from(5u64.checked_pow(places)?);
     let shift = 1075u32.checked_sub(exponent + places).filter(|shift| (1..128).contains(shift))?;
     Some((scaled + (1 << (shift - 1))) >> shift == u128::from(digits))
+}
+
+/// Whether a fraction differs from the `stored` number only beyond the digits that a DOUBLE guarantees, as `0.30000000000000004` does
+/// from `0.3`. A number that needs nearly all of those digits itself does not count.
+#[cold]
+pub(crate) fn is_float_noise(number: &[u8], stored: &str) -> bool {
+    const DOUBLE_DIGITS: usize = f64::DIGITS as usize;
+    const MIN_NOISE_PLACES: usize = 7;
+    let Ok(number) = std::str::from_utf8(trim(number)) else { return false };
+    let places = number.split_once(['.', ',']).map_or(0, |(_, fraction)| fraction.len());
+    let Ok(value) = number.replace(',', ".").parse::<f64>() else { return false };
+    is_plain(number.as_bytes())
+        && places >= MIN_NOISE_PLACES
+        && float_is(value, number.replace(',', ".").as_bytes(), true)
+        && is_same_number(&format!("{value:.*e}", DOUBLE_DIGITS - 1), stored)
 }
 
 /// Whether two strings are the same number.

@@ -20,7 +20,9 @@ use super::amount::FormattedNumber;
 use super::datetime::{DateParts, Zone, has_nanoseconds, has_time, parse_date, parse_timestamp_with};
 use super::decimal::{Digits, parse_decimal, scaled_fraction};
 use super::epoch_unit::Epochs;
-use super::lossless::{CHANGED, CUT_NANOSECONDS, decimal_keeps, float_keeps, integer_keeps, would_change};
+use super::lossless::{
+    CHANGED, CUT_NANOSECONDS, decimal_keeps, float_keeps, integer_keeps, is_float_noise, would_change,
+};
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
 use super::number::{Float, Integer, parse_float, parse_integer};
 use super::{Reason, short};
@@ -73,6 +75,7 @@ pub(crate) struct TextRules {
     pub(crate) epochs: Epochs,
     /// Whether schema evolution inferred the type.
     pub(crate) inferred: bool,
+    pub(crate) is_strict: bool,
 }
 
 /// An operation that is generic over the parser type.
@@ -91,7 +94,11 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         then: W,
     ) -> Option<W::Output> {
         Some(if rules.lossless {
-            then.with(Lossless { inferred: rules.inferred, ..Lossless::new(parser, ty) })
+            then.with(Lossless {
+                inferred: rules.inferred,
+                is_strict: rules.is_strict,
+                ..Lossless::new(parser, ty)
+            })
         } else {
             then.with(parser)
         })
@@ -124,7 +131,10 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         SqlType::UInt32 => integer!(UInt32Type),
         SqlType::UInt64 => integer!(UInt64Type),
         SqlType::Float32 => number(
-            FloatText::<Float32Type> { inferred: rules.inferred, ..FloatText::new(&rules.nan) },
+            FloatText::<Float32Type> {
+                inferred: rules.inferred || rules.is_strict,
+                ..FloatText::new(&rules.nan)
+            },
             ty,
             rules,
             then,
@@ -288,11 +298,24 @@ pub(crate) struct Lossless<P> {
     parser: P,
     ty: SqlType,
     inferred: bool,
+    is_strict: bool,
 }
 
 impl<P> Lossless<P> {
     pub(crate) fn new(parser: P, ty: &SqlType) -> Self {
-        Self { parser, ty: ty.clone(), inferred: false }
+        Self { parser, ty: ty.clone(), inferred: false, is_strict: false }
+    }
+}
+
+impl<P: ValueText> Lossless<P> {
+    /// Whether a strict table accepts what the type changes.
+    #[inline(never)]
+    fn is_harmless(&self, text: &[u8], value: Native<P>) -> bool {
+        if self.ty.is_numeric() {
+            return is_float_noise(text, &display_value::<P::Arrow>(value, &self.ty));
+        }
+        // A number of nanoseconds since 1970 has no reason.
+        self.ty != SqlType::Date && self.parser.loss(text).is_none_or(|reason| reason == CUT_NANOSECONDS)
     }
 }
 
@@ -302,11 +325,18 @@ impl<P: ValueText> ValueText for Lossless<P> {
     #[inline]
     fn parse(&self, text: &[u8]) -> Result<Native<P>, Reason> {
         let value = self.parser.parse(text)?;
-        if self.parser.keeps(text, value) { Ok(value) } else { Err(CHANGED) }
+        if self.keeps(text, value) { Ok(value) } else { Err(CHANGED) }
     }
 
+    #[inline]
+    fn parse_padded(&self, text: Padded<'_>) -> Result<Native<P>, Reason> {
+        let value = self.parser.parse_padded(text)?;
+        if self.keeps(text.bytes(), value) { Ok(value) } else { Err(CHANGED) }
+    }
+
+    #[inline]
     fn keeps(&self, text: &[u8], value: Native<P>) -> bool {
-        self.parser.keeps(text, value)
+        self.parser.keeps(text, value) || (self.is_strict && self.is_harmless(text, value))
     }
 
     #[cold]

@@ -114,7 +114,10 @@ fn cause(option: &str, used: &FileFormat, found: &FileFormat) -> Option<String> 
         "COMMENT_PREFIX" => format!("lines that begin with {} are comments", found.comment_prefix),
         "HEADER_PREFIX" => format!("the header begins with {}", found.header_prefix),
         "SKIP_HEADER" if used.parse_header => format!("the header is on line {}", found.skip_header + 1),
-        "SKIP_HEADER" if found.skip_header == 1 => "the first line is a header".to_owned(),
+        "SKIP_HEADER" if found.skip_header == 1 => {
+            "PARSE_HEADER = TRUE loads by name, and this loads by position if the first line is a header"
+                .to_owned()
+        }
         "SKIP_HEADER" => format!("the first {} lines are not data", found.skip_header),
         "SKIP_RULE_LINES" => "some lines consist of dashes".to_owned(),
         "SKIP_REPEATED_HEADERS" => "the header is repeated".to_owned(),

@@ -52,17 +52,26 @@ fn last_records<'a>(format: &FileFormat, text: &'a str) -> Vec<Record<'a>> {
 }
 
 /// If `tail` ends with a possible footer, returns a line of it and the option that skips it.
-pub(crate) fn unskipped_footer(format: &FileFormat, tail: &str) -> Option<(String, String)> {
+pub(crate) fn unskipped_footer(
+    format: &FileFormat,
+    tail: &str,
+    is_whole_table: bool,
+) -> Option<(String, String)> {
     // Most files are not worth parsing.
     tail.lines()
         .rev()
         .take(MAX_LINES)
         .find(|line| has_footer_label(line) || line.starts_with([',', ';', '|', '\t']))?;
-    let (table, mut format) = (last_records(format, tail), format.clone());
-    let lines = detect(&mut format, &table, false, &mut Vec::new());
+    let mut format = FileFormat { skip_header: 0, ..format.clone() };
+    let table = if is_whole_table {
+        records(&format, tail, true, usize::MAX).records
+    } else {
+        last_records(&format, tail)
+    };
+    let lines = detect(&mut format, &table, is_whole_table, &mut Vec::new());
     let (first, option) = match table[table.len() - lines..].iter().find(|record| !is_spacer(record)) {
         Some(first) => (first, option_text(&format, "FOOTER_PATTERN")),
-        None => possible_total(&format, &table, table.len(), false)?,
+        None => possible_total(&format, &table, table.len(), is_whole_table)?,
     };
     Some((cut(first.text.trim()).into_owned(), option))
 }

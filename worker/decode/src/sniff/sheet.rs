@@ -134,6 +134,9 @@ fn title_and_header(text: &str, look: &mut SniffResult, notes: &mut Vec<Note>) {
         || format.range.is_some_and(|range| range.first_row > 0);
     if !is_top_stated && stated_header != Some(false) {
         first = title::records(&rows, stated_header.is_some(), false).max(preamble(&rows));
+        if has_only_remarks(&rows, first) {
+            first = 0;
+        }
         notes.extend(guesses::title(format, &rows, first, 0));
     }
     let Some((top, below)) = rows[first..].split_first() else { return };
@@ -177,6 +180,15 @@ fn preamble(rows: &[Record<'_>]) -> usize {
             }
     };
     (1..rows.len().min(MAX_PREAMBLE_ROWS)).find(is_header).unwrap_or_default()
+}
+
+/// Whether a row is wider than the others only because of remarks, which an empty cell separates from the table.
+fn has_only_remarks(rows: &[Record<'_>], at: usize) -> bool {
+    let Some(row) = rows.get(at) else { return false };
+    let width = rows[0].filled();
+    width > 1
+        && row.cells.get(width).is_some_and(|cell| cell.is_empty())
+        && rows.iter().all(|other| other.line == row.line || other.filled() <= width)
 }
 
 /// Whether dates name the columns, as in a report with a column for each month.

@@ -143,7 +143,16 @@ fn are_labels(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
 
 /// Decides whether the first record is a header or data.
 pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRecord {
-    let texts: Vec<Cow<'_, str>> = first.cells.iter().map(|cell| cell.text()).collect();
+    let mut texts: Vec<Cow<'_, str>> = first.cells.iter().map(|cell| cell.text()).collect();
+    // Spreadsheets pad every line with empty cells.
+    let filled_width = |record: &Record<'_>| {
+        record.cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1)
+    };
+    let width = filled_width(first);
+    let rows_within = below.iter().filter(|record| filled_width(record) <= width).count();
+    if first.filled() > 1 && 2 * rows_within > below.len() {
+        texts.truncate(width);
+    }
     let names: Vec<&str> = texts.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
     // Allow two empty names: one for an index column and one for a trailing delimiter.
     if names.is_empty() || texts.len() - names.len() > 2 && names.len() < texts.len().div_ceil(2) {

@@ -104,7 +104,10 @@ fn errors_name_the_option_that_differs() {
         ("id;name\n1;Ada\n2;Bob\n", "the delimiter looks like ';', not ',': FIELD_DELIMITER = ';'"),
         ("id,name\r1,Ada\r2,Bob\r", r"carriage return only: RECORD_DELIMITER = '\r'"),
         ("[{\"a\":1}]", "the file looks like JSON: TYPE = JSON"),
-        ("id,name\n1,Ada\n", "the first line is a header: SKIP_HEADER = 1"),
+        (
+            "id,name\n1,Ada\n",
+            "PARSE_HEADER = TRUE loads by name, and this loads by position if the first line is a header: SKIP_HEADER = 1",
+        ),
     ] {
         let found = difference(&csv, &looked("a.csv", text)).unwrap_or_default();
         assert!(found.contains(expected), "{found}");

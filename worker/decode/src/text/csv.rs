@@ -9,6 +9,7 @@ use stevedore_types::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
+use crate::cells::{Cell, Cells};
 use crate::columns::{Builder, Marks};
 use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
@@ -85,6 +86,15 @@ impl CsvDecoder {
         {
             findings.add(Finding::ExtraFields, &format!("field {}", layout.width));
         }
+        if tokens.has_short_rows && layout.expected.is_none() && !spec.contract.table.is_empty() {
+            let text = "some rows have too few fields; unless they lack only the last ones, their values are in the wrong columns";
+            findings.add_note(Note::new(Code::SHORT_ROWS, text));
+        }
+        for (position, name) in &layout.presumed_empty {
+            if self.has_value(tokens, bytes, *position) {
+                findings.add(Finding::UnmatchedField, name);
+            }
+        }
         // Two stray quotes in a tab-separated dump can enclose whole rows and still form a valid record.
         if dialect.delimiter == b"\t"
             && dialect.quote.is_some()
@@ -97,6 +107,24 @@ impl CsvDecoder {
                 findings.add_line(Finding::RowsInQuotes, line);
             }
         }
+    }
+
+    /// Whether a well-formed record has a value at this position.
+    fn has_value(&self, tokens: &Tokens, bytes: &[u8], position: usize) -> bool {
+        let cells = CsvCells {
+            bytes,
+            tokens,
+            dialect: &self.dialect,
+            rules: &self.fields,
+            position,
+            is_string: true,
+        };
+        let is_valid = |row: &usize| tokens.problems.binary_search_by_key(row, |(row, _)| *row).is_err();
+        let mut scratch = Vec::new();
+        (0..tokens.rows()).filter(is_valid).any(|row| match cells.text(row, &mut scratch) {
+            Cell::Text(text) | Cell::Bad(text, _) => !text.is_empty(),
+            Cell::Null | Cell::Default => false,
+        })
     }
 
     /// Whether the last of the records lacks its end.
@@ -161,7 +189,8 @@ impl BlockDecoder for CsvDecoder {
         };
 
         if !bytes.is_empty() {
-            self.plan.spec.report_missing(|column| layout.positions[column].is_none());
+            self.plan.spec.report_missing(&layout.missing);
+            layout.notes.iter().for_each(|note| self.plan.spec.report_note(note.clone()));
         }
         self.report_repeated_header(&block);
         let width = layout.width;
@@ -202,6 +231,8 @@ impl BlockDecoder for CsvDecoder {
                             fault.advise(advice, Some("TRIM_SPACE = TRUE"));
                         } else if self.plan.spec.format.field_count > 0 {
                             fault.advise("if the source added or dropped a column, adapt the statement and FIELD_COUNT", None);
+                        } else if self.plan.spec.contract.is_strict() && self.places.is_some() && *found > expected {
+                            fault.advise(format!("if the last fields are left out on purpose, select the others and set FIELD_COUNT = {found}"), None);
                         }
                         fault
                     }

@@ -60,7 +60,7 @@ impl Output {
             directories.report(&block);
         }
         if let Some(footer) = &mut self.footer {
-            footer.push(&block.bytes);
+            footer.push(&block);
         }
         each(MemberBlock { block, member: self.member.clone() })
     }

@@ -59,9 +59,12 @@ impl JoinedRows {
     /// Whether one of the files may lack a column in all of its records, which only decoding it alone can tell.
     #[doc(hidden)]
     pub fn may_lack_columns(&self, spec: &DecodeSpec) -> bool {
+        let is_reported = |column: usize| match spec.of_table {
+            true => spec.expects_all_fields() && spec.is_expected(column),
+            false => spec.may_lack(column),
+        };
         spec.format.kind.is_json()
-            && spec.expects_all_fields()
-            && spec.expected_columns().any(|column| self.has_file_of_nulls(column))
+            && (0..spec.columns.len()).any(|column| is_reported(column) && self.has_file_of_nulls(column))
     }
 
     fn has_file_of_nulls(&self, column: usize) -> bool {

@@ -6,7 +6,8 @@
 //! be read.
 
 mod csv;
-mod footer_check;
+#[doc(hidden)]
+pub mod footer_check;
 mod input;
 mod joined;
 mod member_directories;

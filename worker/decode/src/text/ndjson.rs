@@ -9,6 +9,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
+use crate::binding::{PathSearch, Unbound};
 use crate::blocks::TextBlock;
 use crate::columns::Marks;
 use crate::errors::cut;
@@ -34,6 +35,8 @@ pub(crate) struct NdjsonDecoder {
     /// For each slot, whether its field is required.
     required: Vec<bool>,
     omitted: OmittedColumns,
+    /// The columns whose absence from a whole file is judged.
+    watched: Vec<usize>,
 }
 
 impl NdjsonDecoder {
@@ -65,12 +68,13 @@ impl NdjsonDecoder {
             }
             slots.push(slot);
         }
-        let names = Names::new(names, spec.case_sensitive);
+        let names = Names::new(names, spec.case_sensitive).with_aliases(&spec);
         Ok(Self {
             names: if spec.of_table { names.of_table() } else { names },
             slots,
             required,
             omitted: spec.omitted_columns(),
+            watched: (0..spec.columns.len()).filter(|column| spec.may_lack(*column)).collect(),
             plan: BatchPlan::new(spec)?,
         })
     }
@@ -98,8 +102,21 @@ impl NdjsonDecoder {
         has_any
     }
 
+    /// Reports the fields that were dropped from the accepted rows of a block, and the paths that it has.
+    fn report_unbound(&self, records: &Records<'_>, paths: PathSearch<'_>) {
+        let spec = &self.plan.spec;
+        let Some(findings) = &spec.findings else { return };
+        findings.add_sightings(paths.sightings);
+        for name in records.unmatched().filter(|name| !records.tell_unknown && !self.omitted.contains(name)) {
+            findings.add_unread_field(&name);
+            if !spec.contract.is_strict() {
+                spec.report_unmatched(&name, &self.omitted);
+            }
+        }
+    }
+
     /// The fault of a record that lacks a required field.
-    fn missing_field(&self, slot: usize) -> Fault {
+    fn missing_field(&self, slot: usize, records: &Records<'_>, absent: &[usize]) -> Fault {
         let spec = &self.plan.spec;
         let wants = |column: &usize| self.slots.get(*column) == Some(&Some(slot));
         let required =
@@ -109,6 +126,18 @@ impl NdjsonDecoder {
         let mut fault = self.plan.missing_field(self.names.name(slot), column);
         if self.plan.column_type(0) == Some(&SqlType::Variant) && spec.of_table && self.slots.len() == 1 {
             fault.advise("to load whole records, use COPY INTO … FROM (SELECT $1 FROM …)", None);
+        } else if spec.contract.is_strict() {
+            let fields = records.unmatched().map(String::from).collect();
+            let mut unbound = Unbound { columns: [absent, &[column]].concat(), fields, paths: Vec::new() };
+            unbound.columns.sort_unstable();
+            let is_in_other_records = (0..records.rows()).any(|row| records.value(row, slot).is_some());
+            let explanation = unbound.explain_required(spec).filter(|_| !is_in_other_records);
+            fault.advise(
+                explanation
+                    .as_deref()
+                    .unwrap_or("to set such records aside, use ON_ERROR = CONTINUE with REJECTS"),
+                None,
+            );
         }
         fault
     }
@@ -181,7 +210,9 @@ impl NdjsonDecoder {
         records.tell_unknown =
             expects_all || spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, block, self.names.len() * 4)?;
-        let mut absent: Vec<usize> = spec.expected_columns().collect();
+        let mut absent = self.watched.clone();
+        let mut paths = PathSearch::new(spec);
+        let mut missing_faults = HashMap::new();
         let (mut is_first_run, mut has_paths) = (true, false);
         loop {
             records.fill(rows_at_once.min(batches.remaining_rows()));
@@ -198,6 +229,7 @@ impl NdjsonDecoder {
             }
             decoded += records.rows();
             self.report_absent(&records, &mut absent, std::mem::take(&mut is_first_run));
+            paths.add(&records, bytes);
             has_paths = has_paths || self.report_paths(&records);
             if block.elements.is_none() && is_cut_off(&records, bytes) {
                 spec.report_cut_off();
@@ -212,7 +244,10 @@ impl NdjsonDecoder {
                     }
                     Problem::NotAnObject => Fault::malformed("expected an object"),
                     Problem::Null => null_record(),
-                    Problem::Missing(slot) => self.missing_field(*slot),
+                    Problem::Missing(slot) => missing_faults
+                        .entry(*slot)
+                        .or_insert_with(|| self.missing_field(*slot, &records, &absent))
+                        .clone(),
                 });
             }
             for (row, name) in records.unknown().iter().filter(|(_, name)| !self.omitted.contains(name)) {
@@ -249,7 +284,7 @@ impl NdjsonDecoder {
                 let scanned = elements.map_or(0, <[_]>::len) - records.elements_left();
                 let position = elements.map_or(records.position(), |all| all[scanned - 1].0 as usize);
                 if each(batches.finish(position)?)?.is_break() {
-                    report_unmatched(&records, spec, &self.omitted);
+                    self.report_unbound(&records, paths);
                     return Ok(block.rest(
                         position,
                         records.line(),
@@ -259,7 +294,7 @@ impl NdjsonDecoder {
                 }
             }
         }
-        report_unmatched(&records, spec, &self.omitted);
+        self.report_unbound(&records, paths);
         batches.finish_block(each)?;
         Ok(None)
     }
@@ -270,13 +305,6 @@ fn is_cut_off(records: &Records<'_>, bytes: &[u8]) -> bool {
     matches!(records.problems().last(), Some((row, Problem::Invalid { .. })) if row + 1 == records.rows())
         && records.position() >= bytes.len()
         && bytes.last() != Some(&b'\n')
-}
-
-/// Reports the fields that were dropped from accepted rows.
-fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec, omitted: &OmittedColumns) {
-    if !records.tell_unknown {
-        records.unmatched().for_each(|name| spec.report_unmatched(&name, omitted));
-    }
 }
 
 fn null_record() -> Fault {

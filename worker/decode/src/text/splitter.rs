@@ -47,7 +47,7 @@ pub(super) fn splitter(spec: &DecodeSpec, limits: TextLimits) -> Box<dyn Splitte
         ),
         _ => {
             let mut splitter = Box::new(BlockSplitter::new(format, limits));
-            splitter.report_to(spec.findings.clone());
+            splitter.report_to(spec.findings.clone(), &spec.selection);
             splitter
         }
     }

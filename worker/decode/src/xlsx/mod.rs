@@ -24,6 +24,7 @@ use self::workbook::{Workbook, label};
 use crate::blocks::{BlockSplitter, TextBlock};
 pub use crate::sniff::sheet::detect;
 use crate::spec::DecodeSpec;
+use crate::text::footer_check::FooterCheck;
 use crate::text::{EachMemberBlock, MemberBlock};
 
 /// Emits the rows of the sheet that `spec` selects. Returns notes for the user.
@@ -34,13 +35,17 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     let format = &spec.format;
     let above = FileFormat { skip_header: lines::skipped_rows(format), ..format.clone() };
     let mut splitter = BlockSplitter::new(&above, package.limits.text);
-    splitter.report_to(spec.findings.clone());
+    splitter.report_to(spec.findings.clone(), &spec.selection);
     splitter.count_input(package.file_bytes);
 
     let mut workbook = Workbook::open(package)?;
     let sheet = workbook.select(&format.sheet)?;
     let member: Arc<str> = label(&sheet).into();
-    let mut each = |block: TextBlock| each(MemberBlock { block, member: Some(Arc::clone(&member)) });
+    let mut footer = if spec.contract.is_strict() { FooterCheck::new(&Arc::new(spec.clone())) } else { None };
+    let mut each = |block: TextBlock| {
+        footer.iter_mut().for_each(|footer| footer.push(&block));
+        each(MemberBlock { block, member: Some(Arc::clone(&member)) })
+    };
     let layout = Layout::of(&mut workbook, &sheet, spec)?;
     let read = layout.write(&mut workbook, &mut |line| {
         splitter.push(line.as_bytes(), &mut each).map(ControlFlow::Continue)
@@ -48,6 +53,7 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     // If `each` failed, it fails again. The first error is the one to report.
     let remarks = read.inspect_err(|_| drop(splitter.rescue(&mut each)))?;
     splitter.finish(&mut each)?;
+    footer.into_iter().for_each(FooterCheck::finish);
 
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);

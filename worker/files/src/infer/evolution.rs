@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use stevedore_types::Result;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
 
@@ -20,7 +21,7 @@ use super::wider_types::WiderTypes;
 pub struct EvolvingTable {
     pub schema: TableSchema,
     pub has_rows: bool,
-    pub allows_unrelated_files: bool,
+    pub rules: LoadRules,
 }
 
 #[derive(Debug)]
@@ -60,15 +61,20 @@ impl<'a> Collector<'a> {
             .collect();
         let mut headers = Headers::default();
         headers.add_table(&names);
-        let types = table.map(|table| WiderTypes::of(&table.schema)).unwrap_or_default();
+        let types = table.map(WiderTypes::of).unwrap_or_default();
         let merge = Merge::new(false, case_sensitive);
         Self { table, format, names, merge, headers, waiting: Vec::new(), types, wider: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, file: &str, sample: FileSample) {
+    pub(super) fn add(&mut self, file: &str, mut sample: FileSample) {
+        for column in &mut sample.columns {
+            if let Some(name) = self.types.column_of_alias(&column.name) {
+                column.name = name.to_owned();
+            }
+        }
         let names = || sample.columns.iter().map(|column| column.name.as_str());
         match self.table {
-            Some(table) if table.allows_unrelated_files => self.accept(file, sample),
+            Some(table) if table.rules.allows_unrelated_files => self.accept(file, sample),
             Some(table) if table.has_rows => {
                 if names().any(|name| self.names.contains(&name.to_lowercase())) {
                     self.accept(file, sample);
@@ -107,6 +113,8 @@ impl<'a> Collector<'a> {
                 self.accept(&file, sample);
             }
         }
-        Ok(self.merge.found().chain(self.wider).collect())
+        // A strict table waits for a value that shows the type.
+        let is_strict = self.types.is_strict;
+        Ok(self.merge.found().filter(|column| column.ty.is_some() || !is_strict).chain(self.wider).collect())
     }
 }

@@ -157,7 +157,7 @@ pub async fn columns_for_table(
     resources: &WorkerResources,
 ) -> Result<Vec<FoundColumn>> {
     let mut collector = Collector::new(table, format, case_sensitive);
-    let types = table.map(|table| WiderTypes::of(&table.schema));
+    let types = table.map(WiderTypes::of);
     let mut left = sample.records;
     let mut files = files;
     while !files.is_empty() && left > 0 {
@@ -169,10 +169,11 @@ pub async fn columns_for_table(
         };
         let (now, later) = files.split_at(at_once.min(files.len()));
         files = later;
-        // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings.
+        // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings. A strict table
+        // holds such a file, and proposes the change.
         let depth = Depth {
             records: sample.records_per_file.min(left).max(1),
-            finds_times: false,
+            finds_times: types.as_ref().is_some_and(|types| types.is_strict),
             table: types.as_ref(),
         };
         let mut found = futures::stream::iter(now.to_vec())
@@ -181,8 +182,7 @@ pub async fn columns_for_table(
                 async move {
                     let found = match format.kind.is_delimited() {
                         true => {
-                            header_columns(&task, &store, &format, case_sensitive, depth.table, &resources)
-                                .await
+                            header_columns(&task, &store, &format, case_sensitive, depth, &resources).await
                         }
                         false => columns_of(&task, &store, &format, case_sensitive, depth, &resources).await,
                     };
@@ -254,7 +254,19 @@ async fn columns_of(
     if format.kind.is_text() {
         return text_columns(task, store, format, case_sensitive, depth, resources).await;
     }
-    let columns = file_columns(task, store, format, resources).await?;
+    let mut columns = file_columns(task, store, format, resources).await?;
+    let is_new_text = |name: &str, ty: &SqlType| {
+        *ty == SqlType::String && depth.table.is_some_and(|table| table.needs_type(name))
+    };
+    if format.kind == FormatKind::Parquet && columns.iter().any(|(name, ty, _)| is_new_text(name, ty)) {
+        // A column of only NULLs is reported as VARCHAR, although the writer knew no type.
+        let (metadata, _) = parquet_footer(task, store, resources).await?;
+        let leaves = metadata.file_metadata().schema_descr().columns().iter();
+        let untyped =
+            leaves.filter(|leaf| leaf.logical_type_ref() == Some(&parquet::basic::LogicalType::Unknown));
+        let untyped: Vec<String> = untyped.map(|leaf| leaf.path().string()).collect();
+        columns.retain(|(name, ty, _)| !(is_new_text(name, ty) && untyped.contains(name)));
+    }
     let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
     Ok(vec![FileSample {
         columns: columns.into_iter().map(column).collect(),
@@ -270,13 +282,20 @@ async fn header_columns(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    table: Option<&WiderTypes>,
+    depth: Depth<'_>,
     resources: &WorkerResources,
 ) -> Result<Vec<FileSample>> {
     let column = |name| FileColumn { name, ty: SqlType::String.into(), nullable: true };
-    if table.is_none_or(WiderTypes::is_empty) {
+    let table = depth.table;
+    if table.is_none_or(|table| table.is_empty() || table.is_strict) {
         let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
-        if !is_archive {
+        if table.is_some_and(|table| {
+            (table.is_strict && is_archive) || names.iter().any(|name| table.needs_type(name))
+        }) {
+            let samples = text_columns(task, store, format, case_sensitive, depth, resources).await?;
+            return Ok(samples.into_iter().map(|sample| FileSample { records: 0, ..sample }).collect());
+        }
+        if !is_archive && table.is_none_or(WiderTypes::is_empty) {
             let columns = names.into_iter().map(column).collect();
             return Ok(vec![FileSample { columns, records: 0, member: None, wider: Vec::new() }]);
         }

@@ -39,6 +39,8 @@ struct Sampler<'a> {
     unread: Option<String>,
     /// Only for schema evolution.
     wider: Option<WiderTypes>,
+    /// Schema evolution adds CSV columns as VARCHAR, unless the table is strict.
+    infers_fields: bool,
 }
 
 impl<'a> Sampler<'a> {
@@ -55,6 +57,7 @@ impl<'a> Sampler<'a> {
             is_at_header: !format.kind.is_json() && (format.parse_header || skips_one_line(format)),
             unread: None,
             wider: depth.table.cloned(),
+            infers_fields: depth.finds_times,
         }
     }
 
@@ -88,7 +91,6 @@ impl<'a> Sampler<'a> {
                 }
                 continue;
             }
-            // Schema evolution adds CSV columns as VARCHAR, so their types are not inferred.
             if let Some(wider) = &mut self.wider {
                 if indexes.is_empty() {
                     indexes = self.names.iter().map(|name| wider.index_of(name)).collect();
@@ -96,7 +98,9 @@ impl<'a> Sampler<'a> {
                 for (index, text) in indexes.iter().zip(texts).filter_map(|(index, text)| index.zip(text)) {
                     wider.add_value(index, text, &self.objects);
                 }
-                continue;
+                if !self.infers_fields {
+                    continue;
+                }
             }
             if self.fields.len() < texts.len() {
                 self.fields.resize_with(texts.len(), FieldTypes::default);

@@ -3,37 +3,68 @@
 //! Text declares no types, so only a value that does not fit widens a number: an integer to BIGINT, a DECIMAL to more digits.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use serde_json::value::RawValue;
+use stevedore_types::schema::Column;
 use stevedore_types::schema::evolution::{add_field, field_position, widen};
-use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType::{self, Array, Decimal, Map, Tuple};
 
+use super::evolution::EvolvingTable;
 use super::json::{Members, Objects};
 
 /// The columns of a table whose types can grow, with the types that they need so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WiderTypes {
     columns: Vec<(Column, SqlType)>,
-    /// By lowercase name.
+    /// By lowercase name or alias.
     indexes: HashMap<String, usize>,
+    /// The name of each column of the table, by its lowercase name and aliases.
+    names: Arc<HashMap<String, String>>,
+    /// Whether new columns get the types of their values in every format.
+    pub(super) is_strict: bool,
 }
 
 impl WiderTypes {
-    pub(super) fn of(table: &TableSchema) -> Self {
+    pub(super) fn of(table: &EvolvingTable) -> Self {
         let can_grow = |ty: &SqlType| {
             matches!(ty, Array(_) | Map(..) | Tuple(_) | Decimal(..) | SqlType::Float32)
                 || integer_range(ty).is_some()
         };
-        let columns = table.columns.iter().filter(|column| can_grow(&column.ty));
+        let keys = |column: &Column| {
+            let aliases = table.rules.aliases.of_column(&column.name);
+            Vec::from_iter(aliases.iter().chain([&column.name]).map(|name| name.to_lowercase()))
+        };
+        let names = table
+            .schema
+            .columns
+            .iter()
+            .flat_map(|column| keys(column).into_iter().map(|key| (key, column.name.clone())));
+        let columns = table.schema.columns.iter().filter(|column| can_grow(&column.ty));
+        let indexes = columns
+            .clone()
+            .enumerate()
+            .flat_map(|(index, column)| keys(column).into_iter().map(move |key| (key, index)));
         Self {
-            indexes: columns.clone().map(|column| column.name.to_lowercase()).zip(0..).collect(),
+            names: Arc::new(names.collect()),
+            is_strict: table.rules.is_strict(),
+            indexes: indexes.collect(),
             columns: columns.map(|column| (column.clone(), column.ty.clone())).collect(),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.columns.is_empty()
+    }
+
+    /// Whether a field becomes a new column of a strict table.
+    pub(super) fn needs_type(&self, field: &str) -> bool {
+        self.is_strict && !self.names.contains_key(&field.to_lowercase())
+    }
+
+    pub(super) fn column_of_alias(&self, field: &str) -> Option<&str> {
+        let key = field.to_lowercase();
+        self.names.get(&key).map(String::as_str).filter(|column| column.to_lowercase() != key)
     }
 
     pub(super) fn index_of(&self, name: &str) -> Option<usize> {

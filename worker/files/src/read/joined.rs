@@ -114,7 +114,7 @@ fn decode_text(
 ) -> Option<Decoded> {
     let (mut blocks, mut text_room) = (Vec::with_capacity(files.len()), room / (1 + DECODED_FACTOR as usize));
     for ((input, key), file) in inputs.into_iter().zip(files) {
-        let block = input.only_block(file)?;
+        let block = input.only_block(file).filter(|_| !spec.may_hold_file())?;
         spec.end_files(&[key]);
         text_room = text_room.checked_sub(block.bytes.len())?;
         blocks.push(block);

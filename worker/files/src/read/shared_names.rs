@@ -66,9 +66,10 @@ impl FileJob {
             .into_iter()
             .map(|index| &spec.columns[index])
             .filter_map(|column| match &column.source {
-                ColumnSource::Name(name) => Some(key(name)),
+                ColumnSource::Name(name) => Some(spec.contract.names_of(name).map(key)),
                 _ => None,
             })
+            .flatten()
             .collect();
         let mut raw = DecodeSpec::new(spec.format.clone(), Vec::new());
         raw.raw_records = true;

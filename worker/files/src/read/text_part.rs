@@ -13,6 +13,7 @@ use stevedore_decode::blocks::{
 };
 use stevedore_decode::limits::TextLimits;
 use stevedore_decode::spec::DecodeSpec;
+use stevedore_decode::text::footer_check::FooterCheck;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{PinnedFile, Store};
 use stevedore_types::file_format::FileFormat;
@@ -35,6 +36,8 @@ pub(super) struct PartSplitter {
     uncounted: u64,
     /// Where the next part starts, unless it must start exactly at a record.
     next_start: Option<u64>,
+    /// For the last part of a file in a strict table.
+    footer: Option<FooterCheck>,
 }
 
 impl PartSplitter {
@@ -58,6 +61,8 @@ impl PartSplitter {
         let Some(head) = head else { return Ok(None) };
         let splitter = BlockSplitter::for_part(format, limits, &head, range.clone(), task.lines_before);
         Ok(Some(Self {
+            footer: FooterCheck::new(spec)
+                .filter(|_| spec.contract.is_strict() && task.range_end >= task.size),
             uncounted: range.end.min(task.size).saturating_sub(range.start),
             next_start: (!has_quoted_line_breaks(format)).then_some(range.end.min(task.size)),
             splitter: match has_footer {
@@ -89,11 +94,19 @@ impl PartSplitter {
         let counted = self.uncounted.min(bytes.len() as u64);
         self.uncounted -= counted;
         self.splitter.count_input(counted);
-        self.splitter.push_shared(bytes, each)
+        self.splitter.push_shared(bytes, &mut |block| {
+            self.footer.iter_mut().for_each(|footer| footer.push(&block));
+            each(block)
+        })
     }
 
     pub(super) fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
-        self.splitter.finish(each)
+        self.splitter.finish(&mut |block| {
+            self.footer.iter_mut().for_each(|footer| footer.push(&block));
+            each(block)
+        })?;
+        self.footer.take().into_iter().for_each(FooterCheck::finish);
+        Ok(())
     }
 }
 

@@ -16,6 +16,9 @@ use super::Ready;
 
 pub(super) struct Evolving {
     pub(super) shared: SharedColumn,
+    /// See [`EvolutionScope::new`].
+    pub(super) new_columns: Vec<String>,
+    is_strict: bool,
     /// See [`EvolutionScope::unwritten`].
     unwritten: Vec<Column>,
     /// For the index of a file, an unwritten column in which it has a value.
@@ -29,13 +32,15 @@ impl Evolving {
         settings: &HashMap<String, String>,
     ) -> Result<Self> {
         let scope = EvolutionScope::of(&target.properties)?.filter(|_| source.evolves);
+        let rules = LoadRules::from_settings(settings)?;
         let shared = match &scope {
-            _ if LoadRules::from_settings(settings)?.allows_unrelated_files => SharedColumn::Optional,
+            _ if rules.allows_unrelated_files => SharedColumn::Optional,
             Some(scope) if scope.has_rows => SharedColumn::Besides(scope.new.iter().cloned().collect()),
             Some(_) => SharedColumn::Besides(Default::default()),
             None => SharedColumn::UnlessEvolving,
         };
-        Ok(Self { shared, unwritten: scope.unwrap_or_default().unwritten, dropped: Mutex::default() })
+        let EvolutionScope { new: new_columns, unwritten, .. } = scope.unwrap_or_default();
+        Ok(Self { shared, new_columns, is_strict: rules.is_strict(), unwritten, dropped: Mutex::default() })
     }
 
     /// The columns that are decoded.
@@ -50,6 +55,8 @@ impl Evolving {
                 ReadOptions { stored: None, joining: None, defaults: None, ..options }
             }
             SharedColumn::Besides(new) if !new.is_empty() => ReadOptions { joining: None, ..options },
+            // Each file is examined for a renamed field.
+            _ if self.is_strict && !self.new_columns.is_empty() => ReadOptions { joining: None, ..options },
             _ => options,
         }
     }

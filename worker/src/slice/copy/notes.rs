@@ -29,9 +29,19 @@ impl Input {
     fn should_have_records(&self, index: usize) -> bool {
         let task = &self.files[index];
         task.size > 0
+            && self.on_warning.reports(&Code::EMPTY_FILE)
             && task.range_end == 0
             && !self.transform.spec().format.skip_null_records
             && !self.transform.excludes_path(&self.names[index])
+    }
+
+    /// Whether a warning could skip one of several files whose rows are already mixed. For a strict table, the reader itself does not
+    /// join files that have a finding.
+    pub(super) fn may_skip_joined_files(&self) -> bool {
+        let has_listing_notes =
+            self.transforms.iter().any(|transforms| !transforms.source.listing_notes.is_empty());
+        let rule = &self.on_warning;
+        rule.skips_files() && (!rule.is_strict || has_listing_notes || rule.applies_to(&Code::EMPTY_FILE))
     }
 
     /// The note for which ON_WARNING stops a file that has ended.

@@ -29,6 +29,8 @@ pub(crate) struct ProposalRequest {
     pub(crate) mode: Mode,
     pub(crate) on_error: OnError,
     pub(crate) on_change: OnChange,
+    /// Whether a new table is strict.
+    pub(crate) strict: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -100,6 +102,7 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
         on_error: Some(on_error.to_owned()),
         on_change: (request.on_change == OnChange::Replace).then_some(file_identity::OnChange::Replace),
         rejects,
+        strict: request.strict,
         ..LoadRequest::new(files, table_name(&database, &table))
     };
     let server = user.planning_server().await?;

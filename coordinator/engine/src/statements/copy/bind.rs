@@ -12,19 +12,22 @@ use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::hive_partitions::PADDED_INTEGERS_SETTING;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::Column;
+use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
-use super::load_options::{effective_options, manifest_scope};
+use super::load_options::manifest_scope;
+use super::policy::Policy;
 use super::rescue::bind_rescued_column;
 use crate::access::Needs;
 use crate::core::Engine;
 use crate::external::ResolvedTable;
-use crate::formats::{copy_options_of, require_known_options, resolve_format, with_name_matching};
+use crate::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
 use crate::names::{qualified, target_columns};
 use crate::session::handle::StatementHandle;
 use crate::session::settings::group_of;
@@ -73,7 +76,9 @@ impl Engine {
         )?;
         let stage_options =
             stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
-        let options = effective_options(copy, stage_options);
+        let policy = Policy::of_table(&*view, &table)?;
+        let format = policy.format(declared_format(&*view, copy.file_format.as_ref(), stage.as_ref())?)?;
+        let options = policy.options(copy, stage_options, Some(&format));
         self.check_load_options(handle, copy, &table, &options).await?;
         if options.purge() && !copy.options.purge() {
             let mut needs = Needs::default();
@@ -93,7 +98,6 @@ impl Engine {
         }
         require_known_options(&self.replica, &options)?;
         source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
-        let format = resolve_format(&*view, copy.file_format.as_ref(), stage.as_ref())?;
         let format = with_name_matching(format, &options)?;
         let schema = self.tables.schema_of(&table).await?;
         let columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
@@ -124,6 +128,7 @@ impl Engine {
         if plan.lossless && legacy::is_legacy_table(&*view, table.id)? {
             plan.settings.insert(PADDED_INTEGERS_SETTING.to_owned(), String::new());
         }
+        self.bind_aliases(&mut plan, &table, &schema).await?;
         bind_rescued_column(&mut plan, copy, &schema)?;
         if plan.evolution.is_some() {
             // Its files may add columns.
@@ -140,6 +145,18 @@ impl Engine {
             plan,
             manifest: manifest_scope(copy),
         })
+    }
+
+    pub(super) async fn bind_aliases(
+        &self,
+        plan: &mut CopyPlan,
+        table: &ResolvedTable,
+        schema: &TableSchema,
+    ) -> Result<()> {
+        let aliases = Aliases::from_properties(self.tables.metadata_of(table).await?.properties(), schema);
+        let rules = LoadRules { aliases, ..plan.rules()? };
+        plan.settings = rules.added_to(std::mem::take(&mut plan.settings));
+        Ok(())
     }
 
     /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.

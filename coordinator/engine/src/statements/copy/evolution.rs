@@ -55,6 +55,10 @@ pub(crate) fn evolution_plan(
         ))
         .hint("omit the option"));
     }
+    // A type that fits only a sample would hold the file that has brought the column.
+    if options.rules().is_strict() && options.schema_evolution.is_none() {
+        return Ok(Some(EvolutionPlan::ALL_RECORDS));
+    }
     let sample = options.schema_evolution();
     Ok(Some(EvolutionPlan {
         sample_files: sample.files(),

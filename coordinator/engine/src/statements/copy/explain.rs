@@ -34,12 +34,13 @@ use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
-use super::load_options::{effective_options, manifest_scope};
+use super::load_options::manifest_scope;
+use super::policy::Policy;
 use super::rescue::bind_rescued_column;
 use crate::columns::statements::EXPLAIN_COPY;
 use crate::core::Engine;
 use crate::execution::Execution;
-use crate::formats::{copy_options_of, resolve_format, with_name_matching};
+use crate::formats::{copy_options_of, declared_format, with_name_matching};
 use crate::names::{qualified, target_columns};
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
@@ -139,9 +140,12 @@ impl Engine {
         let planned = report.check("location", planned);
         let stage = planned.as_ref().and_then(|(_, stage)| stage.as_ref());
         let stage_options = stage.map(|stage| copy_options_of(&stage.copy_options)).transpose();
-        let options =
-            effective_options(copy, report.check("stage", stage_options).flatten().unwrap_or_default());
-        let format = resolve_format(&*view, copy.file_format.as_ref(), stage);
+        let stage_options = report.check("stage", stage_options).flatten().unwrap_or_default();
+        let policy =
+            table.as_ref().map_or_else(|| Ok(Policy::default()), |table| Policy::of_table(&*view, table))?;
+        let format = declared_format(&*view, copy.file_format.as_ref(), stage)
+            .and_then(|format| policy.format(format));
+        let options = policy.options(copy, stage_options, format.as_ref().ok());
         let format =
             report.check("file format", format.and_then(|format| with_name_matching(format, &options)));
         let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy));
@@ -155,6 +159,13 @@ impl Engine {
         let is_said = planned.is_some() || copy.file_format.is_some();
         if let Some(format) = format.as_ref().filter(|_| is_said) {
             report.fact("file format", None, Some(format.kind.to_string()));
+            if options.rules().is_strict() {
+                let mut format = format.clone();
+                if format.parse_header && !format.is_explicit("PARSE_HEADER") {
+                    format.explicit.push("PARSE_HEADER".to_owned());
+                }
+                report.fact("strict", None, Some(format!("files are read with {format}")));
+            }
         }
         report.fact("on_error", None, Some(options.on_error_text()));
         for (name, value) in options.rule_pairs() {
@@ -197,6 +208,7 @@ impl Engine {
         let evolution = report.check("options", evolution_plan(&table, copy, &format, &options)).flatten();
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        report.check("table", self.bind_aliases(&mut plan, &table, schema).await);
         report.check("options", bind_rescued_column(&mut plan, copy, schema));
         report.check("options", self.check_load_options(handle, copy, &table, &options).await);
         let load_options =

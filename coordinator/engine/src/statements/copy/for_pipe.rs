@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use stevedore_bind::legacy;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_jobs::planner::screening::selection_digest;
-use stevedore_parser::ast::{CopyInto, LocationRef, OnError, Statement};
+use stevedore_jobs::planner::plan::EvolutionPlan;
+use stevedore_jobs::planner::screening::{fingerprint, selection_digest};
+use stevedore_parser::ast::{CopyInto, LocationRef, Statement};
 use stevedore_pipes::bound::{Binder, BoundPipe};
 use stevedore_pipes::settling::Settling;
 use stevedore_pipes::{intake, listing};
@@ -25,7 +26,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::core::Engine;
-use crate::formats::copy_options_of;
 use crate::session::handle::StatementHandle;
 use crate::session::settings::WAREHOUSE;
 
@@ -62,12 +62,22 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         bind_pipe(&self.engine, pipe).await
     }
 
-    async fn bind_job(&self, pipe: &Pipe, job: JobId) -> Result<(JobSpec, LoadOptions)> {
+    async fn bind_job(&self, pipe: &Pipe, job: JobId, is_retry: bool) -> Result<(JobSpec, LoadOptions)> {
         let engine = &*self.engine;
         let (copy, handle) =
             pipe_copy(engine, &StatementHandle { id: job.0, ..owners_handle(&engine.replica, pipe)? })
                 .await?;
-        let (spec, mut options) = engine.bind_copy(&handle, &copy).await?;
+        engine.wait_for_column_rewrite(&handle, &copy.table).await?;
+        let mut bound = engine.bind_copy_plan(&handle, &copy).await?;
+        // The same sample would miss the same field again.
+        if is_retry
+            && bound.plan.format.kind.is_json()
+            && bound.options.schema_evolution.is_none()
+            && engine.replica.level()? >= 4
+        {
+            bound.plan.evolution = bound.plan.evolution.map(|_| EvolutionPlan::ALL_RECORDS);
+        }
+        let (spec, mut options) = engine.copy_job(&handle, bound).await?;
         let table =
             spec.table.map(|id| catalog::table_by_id(&*engine.replica.local(), id)).transpose()?.flatten();
         if table.is_some_and(|table| (table.uuid, table.ledger_generation) != pipe.scope.ledger)
@@ -180,23 +190,8 @@ async fn pipe_copy(engine: &Engine, handle: &StatementHandle) -> Result<(Box<Cop
     else {
         return Err(Error::invalid("the statement of a pipe must be COPY INTO a table"));
     };
-    override_options(&engine.replica, &mut copy)?;
+    copy.options.is_of_pipe = true;
     Ok((copy, handle))
-}
-
-/// Overrides the options of the stage that a pipe cannot use.
-pub(crate) fn override_options(replica: &Replica, copy: &mut CopyInto) -> Result<()> {
-    let of_stage =
-        stage_of_copy(replica, copy)?.map(|stage| copy_options_of(&stage.copy_options)).transpose()?;
-    let options = copy.options.or(&of_stage.unwrap_or_default());
-    copy.options.skips_deliveries = options.skips_deliveries;
-    copy.options.on_error = Some(match options.on_error() {
-        OnError::Abort => OnError::SkipFile,
-        OnError::AbortAfter(errors) => OnError::SkipFileCount(errors),
-        other => other,
-    });
-    copy.options.force = Some(false);
-    Ok(())
 }
 
 pub(crate) async fn bind_pipe_copy(
@@ -215,10 +210,17 @@ pub(crate) async fn bind_pipe_copy(
         pattern: copy.pattern.clone(),
         marker_file: bound.options.marker_file.clone(),
     };
+    let rules = bound.plan.rules()?;
+    let mut strict_digest = None;
+    if rules.is_strict() {
+        let of_rows = fingerprint(&bound.plan, &*engine.tables.metadata_of(&bound.table).await?)?;
+        strict_digest = Some(format!("{of_rows} {}", bound.options));
+    }
     Ok(BoundPipe {
+        strict_digest,
         digest: selection_digest(&bound.plan, &source)?,
         transform: bound.plan.transform.map(|transform| transform.sql),
-        rules: bound.options.rules(),
+        rules,
         purges: bound.options.purge(),
         settling: Settling::new(&scope, bound.options.settle_time_ms),
         scope,

@@ -22,24 +22,6 @@ use crate::external::{ResolvedTable, external_name};
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 
-/// The statement's options, and those of its stage that apply to it.
-pub(super) fn effective_options(copy: &CopyInto, mut stage: CopyOptions) -> CopyOptions {
-    // An INSERT always adds rows.
-    stage.on_change.take_if(|_| copy.is_insert);
-    if copy.options.or(&stage).on_error() == OnError::Abort {
-        stage.rejects = None;
-    }
-    // A manifest is written after its files.
-    stage.marker_file.take_if(|_| copy.options.manifest());
-    // The stage's table does not depend on the session's database.
-    if let Some(rejects) = stage.rejects.as_mut().filter(|name| name.database.is_none()) {
-        rejects.database.clone_from(&copy.table.database);
-    }
-    let mut options = copy.options.or(&stage);
-    options.marker_file.take_if(|name| name.is_empty());
-    options
-}
-
 pub(super) fn manifest_scope(copy: &CopyInto) -> Option<ManifestScope> {
     copy.options.manifest().then(|| match copy.location() {
         LocationRef::Uri { .. } => ManifestScope::Bucket,

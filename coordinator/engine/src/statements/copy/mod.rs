@@ -6,6 +6,7 @@ mod explain;
 pub(crate) mod for_pipe;
 mod load_options;
 mod local_files;
+mod policy;
 mod rescue;
 mod result;
 mod validate;
@@ -64,8 +65,11 @@ impl Engine {
             .hint("run it through Flight SQL"));
         }
         self.wait_for_column_rewrite(handle, &copy.table).await?;
-        let BoundCopy { table_name, table, options, plan, manifest } =
-            self.bind_copy_plan(handle, copy).await?;
+        self.copy_job(handle, self.bind_copy_plan(handle, copy).await?).await
+    }
+
+    async fn copy_job(&self, handle: &StatementHandle, bound: BoundCopy) -> Result<(JobSpec, LoadOptions)> {
+        let BoundCopy { table_name, table, options, plan, manifest } = bound;
         let source = self.stores.resolve(&*self.replica.local(), &plan.source)?;
         if !source.declared_aliases().is_empty() {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;

@@ -16,6 +16,7 @@ use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTarget};
 use stevedore_state::redefine::TableAttributes;
 use stevedore_tables::committer::{Committer, PendingCommit, constraints};
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::aliases;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::{Error, Result};
 
@@ -114,6 +115,10 @@ impl CreateOrAlter<'_> {
         let (_, options) = definition(create, create.columns.clone())?;
         if external.is_some() {
             check_definition(create, &options)?;
+        }
+        engine.require_known_table_options(&options)?;
+        if !create.aliases()?.is_empty() {
+            engine.replica.require_level(aliases::LEVEL, "ALIASES")?;
         }
         let declared = Declared { target: &self.target, create, options, is_keyed: keyed.is_some() };
         let Difference { edits, mut changes } =

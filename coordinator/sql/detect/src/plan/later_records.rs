@@ -43,6 +43,33 @@ impl Planner<'_> {
         Ok(typed)
     }
 
+    /// Names the columns that are numbers in the first file, but text because of a file that detection has not seen.
+    pub(super) async fn note_later_text(&self, detected: &Detected, columns: &[Column]) {
+        let is_noted = |column: &Column| {
+            detected.notes.iter().any(|note| note.diagnostic.column.as_ref() == Some(&column.name))
+        };
+        let mut texts: Vec<&Column> =
+            columns.iter().filter(|column| column.ty == TEXT && !is_noted(column)).collect();
+        if texts.is_empty()
+            || !detected.format.kind.is_delimited()
+            || self.listing.files.len() <= detected.sample.len().max(1)
+        {
+            return;
+        }
+        let mut numbers =
+            self.infer(&detected.format, Depth::First { files: 1, records: 1_000 }).await.unwrap_or_default();
+        numbers.retain(|column| SqlType::parse(&column.ty).is_ok_and(|ty| ty.is_numeric()));
+        texts.retain(|column| numbers.iter().any(|number| number.name == column.name));
+        for Column { name, .. } in texts {
+            let text = format!(
+                "column '{name}' is text, although the first file has numbers; a later value may need THOUSANDS_SEPARATOR or NULL_IF"
+            );
+            self.findings()
+                .notes
+                .push(Note::new(Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_column(name), text));
+        }
+    }
+
     /// Whether [`Self::check_later_points`] can miss the points in the numbers of new columns.
     pub(super) fn may_hide_points(&self, columns: &[Column], is_sampled: bool) -> bool {
         self.request.types.is_some() || is_sampled && columns.iter().all(|column| column.ty != FRACTIONS)

@@ -13,6 +13,7 @@ mod request;
 mod sampling;
 mod server;
 mod statements;
+mod target;
 
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,8 +30,10 @@ use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::STRICT_LEVEL;
 use stevedore_types::{Error, Result};
 
+use self::target::Target;
 use crate::{Column, Detected, FormatOptions, Messages, Source, ambiguous, check_new_columns};
 
 /// The most files that are examined while a user waits.
@@ -95,9 +98,16 @@ impl<'a> Planner<'a> {
 
     async fn plan(&self) -> Result<Plan> {
         let Self { request, settings, .. } = self;
-        let other_options = self.copy_options()?;
         let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
         let known = if request.new_table { None } else { table_columns(self.server, &request.table).await? };
+        let target = if known.is_some() { Target::existing(self).await? } else { Target::to_create(request) };
+        let other_options = self.copy_options(&target)?;
+        if request.strict && !target.is_strict && self.is_reviewed() {
+            self.note(&format!(
+                "the table exists, and is not strict; ALTER TABLE {} SET STRICT = TRUE changes that",
+                request.table
+            ));
+        }
         let mut detected = self.detect(known.as_deref()).await?;
         self.check_column_order(&detected, known.as_deref().unwrap_or_default()).await?;
         let (new_columns, is_sampled) = match &known {
@@ -117,6 +127,7 @@ impl<'a> Planner<'a> {
         };
         let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
             && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
+        target.adapt_format(self, &mut detected);
         let Detected { format, to_remember, sample, .. } = detected;
 
         let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
@@ -125,12 +136,19 @@ impl<'a> Planner<'a> {
             .map(|format| format!("LOAD_FORMAT = {}", literal(&format.shown())));
         let mut table_options =
             Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
+        for (option, is_set) in [("STRICT", request.strict), ("ENABLE_SCHEMA_EVOLUTION", request.evolve)] {
+            if is_set {
+                table_options.push(format!("{option} = TRUE"));
+            }
+        }
         table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
 
         let mut row_options =
             vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
         // A new table has exactly the types of self-describing files, unless somebody edits them.
-        if format.kind.is_text() || known.is_some() || request.types.is_some() || self.is_reviewed() {
+        let may_round =
+            format.kind.is_text() || known.is_some() || request.types.is_some() || self.is_reviewed();
+        if may_round && !target.is_strict {
             row_options.push("LOSSLESS = TRUE".to_owned());
         }
         let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
@@ -149,7 +167,12 @@ impl<'a> Planner<'a> {
             row_options,
             other_options,
             may_have_manifest,
-            on_warning: settings.copy_options.on_warning.clone(),
+            on_warning: settings.copy_options.on_warning.clone().or_else(|| target.on_warning()),
+            is_strict: target.is_strict,
+            // A reviewed statement may also run for later files.
+            unites_columns: target.is_strict && known.is_none() && !self.is_reviewed(),
+            can_refuse_implicit_defaults: !target.is_strict && settings.feature_level >= Some(STRICT_LEVEL),
+            has_required_columns: target.has_required_columns,
             notes,
         })
     }
@@ -184,6 +207,7 @@ impl<'a> Planner<'a> {
             );
         }
         let mut columns = self.skip_later_headers(detected, columns, depth).await?;
+        self.note_later_text(detected, &columns).await;
         ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
         let columns = types.apply(columns)?;
         self.check_later_points(detected, &columns, depth).await?;
@@ -219,7 +243,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Overrides the stage's options where they would load a file twice.
-    fn copy_options(&self) -> Result<Vec<String>> {
+    fn copy_options(&self, target: &Target) -> Result<Vec<String>> {
         let (request, of_stage) = (self.request, &self.settings.copy_options);
         if self.settings.is_external && request.on_change == Some(OnChange::Replace) {
             return Err(Error::not_supported("replacing files in an external catalog"));
@@ -230,7 +254,8 @@ impl<'a> Planner<'a> {
         if !inherited.is_empty() {
             self.note(&format!("the stage's copy options also apply: {inherited}"));
         }
-        let on_change = request.on_change.or(of_stage.on_change.map(|_| OnChange::Skip));
+        let default = if target.is_strict { OnChange::Error } else { OnChange::Skip };
+        let on_change = request.on_change.or(of_stage.on_change.map(|_| default));
         let options = [
             request.rejects.as_ref().map(|table| format!("REJECTS = {table}")),
             on_change.map(|mode| format!("ON_CHANGE = {}", mode.as_str().to_uppercase())),

@@ -36,6 +36,10 @@ pub struct LoadRequest {
     /// The SQL name of the rejects table.
     pub rejects: Option<String>,
     pub force: bool,
+    /// Whether a new table gets STRICT.
+    pub strict: bool,
+    /// Whether a new table gets ENABLE_SCHEMA_EVOLUTION.
+    pub evolve: bool,
     /// Plans as if the table did not exist.
     pub new_table: bool,
     /// Infers the types from all records, however large the files are.
@@ -59,6 +63,8 @@ impl LoadRequest {
             on_change: None,
             rejects: None,
             force: false,
+            strict: false,
+            evolve: false,
             new_table: false,
             all_records: false,
             max_files: MAX_FILES,
@@ -104,6 +110,8 @@ impl LoadRequest {
             on_change: text("on_change").map(on_change).transpose()?,
             rejects: text("rejects"),
             force: flag("force") == Some(true),
+            strict: flag("strict") == Some(true),
+            evolve: flag("evolve") == Some(true),
             new_table: flag("new_table") == Some(true),
             all_records: flag("all_records") == Some(true),
             max_files: max_files.map_or(MAX_FILES, |count| usize::try_from(count).unwrap_or(usize::MAX)),
@@ -132,6 +140,9 @@ impl LoadRequest {
         let flags = [
             ("has_header", (self.header != Header::Auto).then_some(self.header == Header::Yes)),
             ("force", Some(self.force)),
+            // Older servers do not know these two.
+            ("strict", self.strict.then_some(true)),
+            ("evolve", self.evolve.then_some(true)),
             ("new_table", Some(self.new_table)),
             ("all_records", Some(self.all_records)),
         ];

@@ -5,6 +5,7 @@ use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::{self, literal};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Note;
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 
 use super::Files;
@@ -62,6 +63,18 @@ pub struct Plan {
     /// That of the stage, unless [`Self::with_rules`] overrides it.
     #[serde(default)]
     pub(super) on_warning: Option<OnWarning>,
+    /// Whether the table is strict, and so has its own rule for missing fields.
+    #[serde(default)]
+    pub is_strict: bool,
+    /// Whether a new strict table gets the columns of all its first files, so that a missing one is only a warning.
+    #[serde(default)]
+    pub(super) unites_columns: bool,
+    /// Whether the server knows IMPLICIT_DEFAULTS, and the table does not already imply it.
+    #[serde(default)]
+    pub(super) can_refuse_implicit_defaults: bool,
+    /// Whether a NOT NULL column has no DEFAULT.
+    #[serde(default)]
+    pub has_required_columns: bool,
 }
 
 impl Plan {
@@ -69,7 +82,13 @@ impl Plan {
     #[must_use]
     pub fn with_rules(mut self, options: &CopyOptions) -> Self {
         self.row_options.extend(options.rule_pairs().map(|(name, value)| format!("{name} = {value}")));
-        self.on_warning = options.on_warning.clone().or(self.on_warning);
+        self.on_warning = match (options.on_warning.clone(), self.on_warning) {
+            // An exception must not stop a load that the strict default accepts.
+            (Some(OnWarning { except, .. }), Some(default)) if default.is_strict && !except.is_empty() => {
+                Some(OnWarning { except, ..default })
+            }
+            (stated, default) => stated.or(default),
+        };
         if let (Some(columns), Some(name)) = (&mut self.new_columns, &options.rescued_data_column) {
             columns.push(Column { name: name.clone(), ty: "VARIANT".to_owned() });
             self.rejects_late_fields = false;
@@ -82,6 +101,15 @@ impl Plan {
     pub fn check_warnings(&self) -> Result<()> {
         let Some(on_warning) = &self.on_warning else { return Ok(()) };
         let Some(note) = on_warning.first_of(&self.notes) else { return Ok(()) };
+        let option = note.diagnostic.option.as_deref().and_then(|option| option.split(' ').next());
+        if let Some(option) = option.filter(|_| on_warning.is_strict) {
+            let default = FileFormat::defaults(self.format.kind).option_text(option);
+            let guess = self.format.get(option).unwrap_or(&default);
+            let hint = format!(
+                "a strict table accepts no guess, so nothing was loaded; to confirm this one, use {option} = {guess}"
+            );
+            return Err(on_warning.abort_error(note).hint(hint));
+        }
         Err(on_warning
             .abort_error(note)
             .hint("nothing was loaded; state the format, or list only the codes that matter in ON_WARNING"))
@@ -121,16 +149,30 @@ impl Plan {
     /// A COPY that reads and rejects the same rows, with other options.
     pub fn copy_with(&self, files: &Files, other_options: &[String], layout: Layout) -> String {
         let format = match self.rejects_late_fields {
-            true => self.format.clone().or("ERROR_ON_UNKNOWN_FIELD", "TRUE").in_sql(),
+            true => self.format.clone().or("ERROR_ON_UNKNOWN_FIELD", "TRUE"),
             false if self.rejects_ambiguous_numbers => {
-                self.format.clone().or("ERROR_ON_AMBIGUOUS_NUMBER", "TRUE").in_sql()
+                self.format.clone().or("ERROR_ON_AMBIGUOUS_NUMBER", "TRUE")
             }
-            false => self.format.in_sql(),
+            false => self.format.clone(),
         };
+        let format = if self.is_strict { format.shown() } else { format.in_sql() };
+        let mut row_options = self.row_options.clone();
+        let has_default_rule =
+            self.on_warning.as_ref().is_some_and(|rule| rule.is_strict && rule.except.is_empty());
+        if self.unites_columns && has_default_rule {
+            let skips_files = row_options.iter().any(|option| option.to_uppercase().contains("SKIP_FILE"));
+            let action = if skips_files { "SKIP_FILE" } else { "ABORT" };
+            let of_rows = if self.format.allows_ragged_rows() { ", extra_fields, short_rows" } else { "" };
+            row_options.push(format!("ON_WARNING = {action} EXCEPT (missing_columns{of_rows})"));
+        }
+        let asks_for_defaults = self.format.listed().to_uppercase().contains("FIELD_DEFAULT");
+        if self.has_required_columns && self.can_refuse_implicit_defaults && !asks_for_defaults {
+            row_options.push("IMPLICIT_DEFAULTS = FALSE".to_owned());
+        }
         let format =
             options(&format).unwrap_or_default().into_iter().map(|(name, value)| format!("{name} = {value}"));
         let head = format!("{} = {}", self.copy_head(files, layout), layout.list(format, ""));
-        layout.clauses(&[&[head], self.row_options.as_slice(), other_options].concat())
+        layout.clauses(&[&[head], row_options.as_slice(), other_options].concat())
     }
 }
 

@@ -120,6 +120,14 @@ pub struct CopyOptions {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_unrelated_files: Option<bool>,
+    /// IMPLICIT_DEFAULTS: FIELD_DEFAULT gives a NOT NULL column without a DEFAULT the zero of its type.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub implicit_defaults: Option<bool>,
+    /// Set when the statement of a pipe is bound.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_of_pipe: bool,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -151,6 +159,8 @@ impl CopyOptions {
             on_warning,
             rescued_data_column,
             allow_unrelated_files,
+            implicit_defaults,
+            is_of_pipe,
             warnings,
         } = self;
         Self {
@@ -179,6 +189,8 @@ impl CopyOptions {
                 .or(fallback.rescued_data_column.as_ref())
                 .cloned(),
             allow_unrelated_files: allow_unrelated_files.or(fallback.allow_unrelated_files),
+            implicit_defaults: implicit_defaults.or(fallback.implicit_defaults),
+            is_of_pipe: *is_of_pipe,
             warnings: warnings.iter().chain(&fallback.warnings).cloned().collect(),
         }
     }
@@ -201,6 +213,8 @@ impl CopyOptions {
             rescued_data_column: self.rescued_data_column.clone().filter(|name| !name.is_empty()),
             allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
             skips_deliveries: self.skips_deliveries,
+            only_declared_defaults: self.implicit_defaults == Some(false),
+            ..LoadRules::default()
         }
     }
 
@@ -212,6 +226,7 @@ impl CopyOptions {
             ("ON_WARNING", self.on_warning.as_ref().map(OnWarning::to_string)),
             ("RESCUED_DATA_COLUMN", self.rescued_data_column.as_deref().map(column)),
             ("ALLOW_UNRELATED_FILES", self.allow_unrelated_files.map(|v| v.to_string())),
+            ("IMPLICIT_DEFAULTS", self.implicit_defaults.map(|v| v.to_string())),
         ]
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)))

@@ -3,8 +3,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::schema::Column;
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -41,6 +42,8 @@ pub struct CreateTable {
 
 /// The released [`CreateTable`] cannot gain a field, so each constraint is stored as JSON in an option of this name.
 const CHECK: &str = "check";
+/// Likewise, the aliases of all columns.
+const ALIASES: &str = "aliases";
 
 #[doc(hidden)]
 impl CreateTable {
@@ -60,29 +63,58 @@ impl CreateTable {
             .map_err(|e| Error::internal(format!("a constraint cannot be read: {e}")))
     }
 
-    /// The options without the constraints.
+    pub fn add_aliases(&mut self, aliases: &Aliases) {
+        if !aliases.is_empty() {
+            self.options.push((ALIASES.to_owned(), serde_json::json!(aliases).to_string()));
+        }
+    }
+
+    pub fn aliases(&self) -> Result<Aliases> {
+        let Some((_, json)) = self.options.iter().find(|(name, _)| name == ALIASES) else {
+            return Ok(Aliases::default());
+        };
+        serde_json::from_str(json).map_err(|e| Error::internal(format!("the aliases cannot be read: {e}")))
+    }
+
+    /// Whether a boolean option, named in lower case, is true.
+    pub fn is_enabled(&self, option: &str) -> bool {
+        self.options.iter().any(|(name, value)| name == option && value == "true")
+    }
+
+    /// The options without the constraints and aliases.
     pub fn table_options(&self) -> Vec<(String, String)> {
-        self.options.iter().filter(|(name, _)| name != CHECK).cloned().collect()
+        self.options.iter().filter(|(name, _)| name != CHECK && name != ALIASES).cloned().collect()
     }
 }
 
-/// What ALTER TABLE does to the CHECK constraints.
+/// What ALTER TABLE does to the CHECK constraints and aliases, which the released statements cannot express.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConstraintChange {
     Add(Check),
-    AddColumn { column: Column, if_not_exists: bool, checks: Vec<Check> },
+    AddColumn { column: Column, if_not_exists: bool, checks: Vec<Check>, aliases: Aliases },
+    ModifyColumns { changes: Vec<ColumnChange>, aliases: Aliases },
     Drop { name: String, if_exists: bool },
 }
 
 impl ConstraintChange {
+    /// Whether it adds a constraint.
     pub fn adds(&self) -> bool {
-        !matches!(self, Self::Drop { .. })
+        match self {
+            Self::Add(_) => true,
+            Self::AddColumn { checks, .. } => !checks.is_empty(),
+            Self::ModifyColumns { .. } | Self::Drop { .. } => false,
+        }
+    }
+
+    pub fn has_aliases(&self) -> bool {
+        matches!(self, Self::AddColumn { aliases, .. } | Self::ModifyColumns { aliases, .. } if !aliases.is_empty())
     }
 
     pub(super) fn statement_name(&self) -> &'static str {
         match self {
             Self::Add(_) => "ALTER TABLE ADD CONSTRAINT",
             Self::AddColumn { .. } => "ALTER TABLE ADD COLUMN",
+            Self::ModifyColumns { .. } => "ALTER TABLE MODIFY COLUMN",
             Self::Drop { .. } => "ALTER TABLE DROP CONSTRAINT",
         }
     }

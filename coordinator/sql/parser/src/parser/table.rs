@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
@@ -17,7 +18,7 @@ use crate::syntax::{Parser, read_type, type_extent};
 pub(super) const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
                              CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA, WRITE_MODE, DELETE_MODE, UPDATE_MODE, \
-                             MERGE_MODE, DEFER_REWRITES";
+                             MERGE_MODE, DEFER_REWRITES, STRICT";
 
 const OTHER_CONSTRAINTS: &str = "constraints other than [CONSTRAINT name] CHECK (…)";
 
@@ -128,6 +129,7 @@ impl<'a> Parser<'a> {
     fn column_definitions(&mut self, create: &mut CreateTable) -> Result<Option<String>> {
         self.expect_sym("(")?;
         let (mut unsupported, mut names, mut checks) = (None, HashSet::new(), Vec::new());
+        let mut aliases = Aliases::default();
         loop {
             if let Some(check) = self.check_constraint()? {
                 checks.push(check);
@@ -136,7 +138,7 @@ impl<'a> Parser<'a> {
                 self.skip_to_comma()?;
             } else {
                 let token = self.peek();
-                let (column, missing) = self.column_definition(&mut checks)?;
+                let (column, missing) = self.column_definition(&mut checks, &mut aliases)?;
                 unsupported = unsupported.or(missing);
                 if !names.insert(column.name.to_ascii_lowercase()) {
                     let error = Error::invalid(format!("duplicate column '{}'", column.name));
@@ -153,6 +155,7 @@ impl<'a> Parser<'a> {
         }
         self.pos += 1;
         create.add_checks(&checks);
+        create.add_aliases(&aliases);
         Ok(unsupported)
     }
 
@@ -188,9 +191,13 @@ impl<'a> Parser<'a> {
         Err(self.expected("')'"))
     }
 
-    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)]`, the attributes in any order.
-    fn column_definition(&mut self, checks: &mut Vec<Check>) -> Result<(Column, Option<String>)> {
-        let (attributes, unsupported) = self.column_attributes(checks)?;
+    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)] [ALIASES (…)]`, the attributes in any order.
+    fn column_definition(
+        &mut self,
+        checks: &mut Vec<Check>,
+        aliases: &mut Aliases,
+    ) -> Result<(Column, Option<String>)> {
+        let (attributes, unsupported) = self.column_attributes(checks, aliases)?;
         let ColumnChange { name, ty, nullable, default, comment } = attributes;
         let Some(ty) = ty else {
             return Err(self.expected(&format!("the type of column '{name}'")));
@@ -200,9 +207,13 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a column definition in which only the name is required.
-    fn column_attributes(&mut self, checks: &mut Vec<Check>) -> Result<(ColumnChange, Option<String>)> {
+    fn column_attributes(
+        &mut self,
+        checks: &mut Vec<Check>,
+        aliases: &mut Aliases,
+    ) -> Result<(ColumnChange, Option<String>)> {
         let name = self.name("the name of a column")?.text;
-        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT", "CHECK"];
+        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT", "CHECK", "ALIASES"];
         let has_type = !attributes.iter().any(|word| self.is_kw(word));
         let mut ty = None;
         if has_type {
@@ -214,6 +225,7 @@ impl<'a> Parser<'a> {
             ty = Some(read);
         }
         let (mut nullable, mut default, mut comment) = (None, None, None);
+        let mut other_names = None;
         let mut unsupported = None;
         loop {
             let token = self.peek();
@@ -236,6 +248,12 @@ impl<'a> Parser<'a> {
                 self.once(&mut comment, text, "COMMENT", token)?;
             } else if let Some(check) = self.check_constraint()? {
                 checks.push(check);
+            } else if self.eat_kw("ALIASES") {
+                let names = self.list_of(|parser| parser.string("the name of a field in single quotes"))?;
+                if names.iter().any(String::is_empty) {
+                    return Err(self.at_token(Error::invalid("an alias cannot be empty"), token));
+                }
+                self.once(&mut other_names, names, "ALIASES", token)?;
             } else if self.eat_kw("CHECK") {
                 return Err(self.expected("a condition in parentheses"));
             } else if ["AUTOINCREMENT", "AUTO_INCREMENT", "IDENTITY", "UNIQUE", "PRIMARY", "REFERENCES"]
@@ -250,6 +268,9 @@ impl<'a> Parser<'a> {
             } else {
                 break;
             }
+        }
+        if let Some(names) = other_names {
+            aliases.set(&name, names);
         }
         Ok((ColumnChange { name, ty, nullable, default, comment }, unsupported))
     }
@@ -360,6 +381,7 @@ impl<'a> Parser<'a> {
             | "ENABLE_SCHEMA_EVOLUTION"
             | "RECOMPRESS"
             | "COMPRESS_METADATA"
+            | "STRICT"
             | "DEFER_REWRITES" => {
                 let on = value.as_bool(&name).map_err(|e| self.at_token(e, value_token))?;
                 Ok(Some((name.to_ascii_lowercase(), on.to_string())))
@@ -428,7 +450,8 @@ impl<'a> Parser<'a> {
                 return Ok(Statement::AlterTableAddField { table, if_exists, if_not_exists, field });
             }
             let mut checks = Vec::new();
-            let (column, unsupported) = self.column_definition(&mut checks)?;
+            let mut aliases = Aliases::default();
+            let (column, unsupported) = self.column_definition(&mut checks, &mut aliases)?;
             if let Some(what) = unsupported {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(what));
@@ -439,8 +462,11 @@ impl<'a> Parser<'a> {
             if !self.at_end() {
                 return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT or the end of the statement"));
             }
-            if !checks.is_empty() {
-                return constraints(table, ConstraintChange::AddColumn { column, if_not_exists, checks });
+            if !checks.is_empty() || !aliases.is_empty() {
+                return constraints(
+                    table,
+                    ConstraintChange::AddColumn { column, if_not_exists, checks, aliases },
+                );
             }
             return Ok(Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column });
         }
@@ -485,6 +511,11 @@ impl<'a> Parser<'a> {
             }
             return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
         }
+        if self.is_kw("SET") && self.is_kw_at(1, "STRICT") {
+            self.pos += 1;
+            let options = Vec::from_iter(self.table_option(&[])?);
+            return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
+        }
         for (words, what) in [
             (&["DROP", "CLUSTER"][..], "DROP CLUSTER KEY"),
             (&["SET", "COMMENT"], "SET COMMENT"),
@@ -519,9 +550,10 @@ impl<'a> Parser<'a> {
             return Ok(None);
         }
         let (token, mut checks) = (self.peek(), Vec::new());
+        let mut aliases = Aliases::default();
         let (Column { name, ty, nullable, default, comment, .. }, other) =
-            self.column_definition(&mut checks)?;
-        if !nullable || !checks.is_empty() || default.or(comment).or(other).is_some() {
+            self.column_definition(&mut checks, &mut aliases)?;
+        if !nullable || !checks.is_empty() || !aliases.is_empty() || default.or(comment).or(other).is_some() {
             return Err(self.at_token(Error::invalid("a nested field takes only a type"), token));
         }
         Ok(Some(NewField { column: parents.remove(0), parents, name, ty }))
@@ -530,11 +562,12 @@ impl<'a> Parser<'a> {
     /// After MODIFY: `[COLUMN] name [TYPE] [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'], …`.
     fn modify_columns(&mut self, table: ObjectRef, if_exists: bool) -> Result<Statement> {
         let mut changes: Vec<ColumnChange> = Vec::new();
+        let mut aliases = Aliases::default();
         loop {
             self.eat_kw("COLUMN");
             let token = self.peek();
             let mut checks = Vec::new();
-            let (change, unsupported) = self.column_attributes(&mut checks)?;
+            let (change, unsupported) = self.column_attributes(&mut checks, &mut aliases)?;
             if !checks.is_empty() {
                 let error =
                     Error::not_supported("CHECK in MODIFY COLUMN").hint("use ALTER TABLE … ADD CHECK (…)");
@@ -550,9 +583,14 @@ impl<'a> Parser<'a> {
             }
             changes.push(change);
             if !self.eat_sym(",") {
-                return Ok(Statement::AlterTableModifyColumns { table, if_exists, changes });
+                break;
             }
         }
+        if aliases.is_empty() {
+            return Ok(Statement::AlterTableModifyColumns { table, if_exists, changes });
+        }
+        let change = Box::new(ConstraintChange::ModifyColumns { changes, aliases });
+        Ok(Statement::AlterTableConstraints { table, if_exists, change })
     }
 
     /// `RENAME TABLE [IF EXISTS] a TO b`.
@@ -607,6 +645,7 @@ fn default_extent(tokens: &[Token]) -> usize {
                     || word.eq_ignore_ascii_case("NULL")
                     || (word.eq_ignore_ascii_case("NOT") && next_is_null)
                     || word.eq_ignore_ascii_case("CHECK")
+                    || word.eq_ignore_ascii_case("ALIASES")
                     || word.eq_ignore_ascii_case("CONSTRAINT")
                     || word.eq_ignore_ascii_case("FIRST")
                     || word.eq_ignore_ascii_case("AFTER")

@@ -82,6 +82,8 @@ fn signature(function: &str) -> Signature {
                 ("rejects", Holds::Table),
                 ("force", Holds::Bool),
                 ("new_table", Holds::Bool),
+                ("strict", Holds::Bool),
+                ("evolve", Holds::Bool),
                 ("all_records", Holds::Bool),
                 ("max_file_count", Holds::Count),
                 ("client", Holds::Text),

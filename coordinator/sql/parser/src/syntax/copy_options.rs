@@ -23,7 +23,7 @@ const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 const COPY_OPTIONS: &str = "FILES, PATTERN, FILE_FORMAT, CONNECTION, VALIDATION_MODE, ON_ERROR, FORCE, PURGE, MAX_FILES, \
                             RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, MATCH_BY_COLUMN_NAME, DISABLE_VARIANT_CHECK, LOSSLESS, \
                             SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, REJECTS, REJECTS_LIMIT, SETTLE_TIME, MARKER_FILE, \
-                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES";
+                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES, IMPLICIT_DEFAULTS";
 
 /// Options of Databend and Snowflake, and the values with which they describe what always happens here.
 const IMPLIED: &[(&str, &str)] = &[
@@ -113,6 +113,7 @@ impl<'a> Parser<'a> {
             }
             "ON_ERROR"
             | "ALLOW_UNRELATED_FILES"
+            | "IMPLICIT_DEFAULTS"
             | "FORCE"
             | "PURGE"
             | "MAX_FILES"
@@ -137,6 +138,9 @@ impl<'a> Parser<'a> {
                 let text = value.as_text(name).map_err(wrong)?;
                 options.skips_deliveries = text.eq_ignore_ascii_case(SKIP_DELIVERY);
                 self.once(&mut options.on_error, on_error(text).map_err(wrong)?, name, token)
+            }
+            "IMPLICIT_DEFAULTS" => {
+                self.once(&mut options.implicit_defaults, value.as_bool(name).map_err(wrong)?, name, token)
             }
             "ALLOW_UNRELATED_FILES" => self.once(
                 &mut options.allow_unrelated_files,
@@ -189,7 +193,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `CONTINUE | SKIP_FILE | ABORT [(code, …)]`.
+    /// `CONTINUE | SKIP_FILE | ABORT [[EXCEPT] (code, …)]`.
     fn on_warning(&mut self) -> Result<OnWarning> {
         let actions = [
             ("CONTINUE", WarningAction::Continue),
@@ -199,14 +203,17 @@ impl<'a> Parser<'a> {
         let action = self.choice("ON_WARNING", &actions)?;
         let token = self.peek();
         let mut codes = Vec::new();
-        if self.is_sym("(") {
+        let has_except = self.eat_kw("EXCEPT");
+        if has_except || self.is_sym("(") {
             codes = self.list_of(|parser| parser.name_or_string("the code of a warning"))?;
             if codes.is_empty() {
                 let error = Error::invalid("the list of codes of ON_WARNING is empty");
                 return Err(self.at_token(error.hint("omit the list to cover all warnings"), token));
             }
         }
-        OnWarning::new(action, &codes).map_err(|error| self.at_token(error, token))
+        let rule =
+            if has_except { OnWarning::all_except(action, &codes) } else { OnWarning::new(action, &codes) };
+        rule.map_err(|error| self.at_token(error, token))
     }
 
     fn name_or_string(&mut self, what: &str) -> Result<String> {

@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
         self.list_of(|parser| parser.string("a string"))
     }
 
-    pub(super) fn list_of(&mut self, item: impl Fn(&mut Self) -> Result<String>) -> Result<Vec<String>> {
+    pub(crate) fn list_of(&mut self, item: impl Fn(&mut Self) -> Result<String>) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut list = Vec::new();
         while !self.is_sym(")") {

@@ -1,0 +1,154 @@
+//! Finds the replacements that are probably not meant as corrections: they undo a DELETE, or have the rows of other keys.
+
+use std::collections::{BTreeSet, HashMap};
+
+use arrow::array::RecordBatch;
+use arrow::util::display::array_value_to_string;
+use stevedore_cluster::replica::Replica;
+use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
+use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::ledger::LoadId;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{ErrorKind, Result, quote};
+
+use super::removal_plan::{RemovalPlan, Targets};
+use super::row_counts::RowCounter;
+use crate::planner::row_sample::RowSampler;
+
+/// The rows at the start of a new version whose keys are compared.
+const SAMPLED_ROWS: u64 = 1_000;
+/// A correction shares at least one in this many keys with the version that it replaces.
+const KEYS_PER_SHARED_KEY: u64 = 10;
+/// Each comparison takes two requests to a worker, so there is a limit unless the result can stop the load.
+const MAX_FILES_FOR_WARNINGS: usize = 10;
+const PAGE: usize = 1_000;
+
+fn note_about(code: Code, file: &str, problem: &str) -> Note {
+    Note::new(Diagnostic::from(code).with_file(file), problem)
+}
+
+/// A note for each replaced load of which the table no longer has all rows.
+pub(crate) fn undone_deletes(targets: &Targets, plan: &RemovalPlan) -> Vec<Note> {
+    let notes = plan.loads.iter().filter_map(|removed| {
+        let (name, load) = targets.loads.get(&removed.id).filter(|(_, load)| load.is_live())?;
+        let deleted = load.by.rows.checked_sub(removed.deleted).filter(|rows| *rows > 0)?;
+        let problem =
+            format!("the new version may bring back rows that were deleted from the earlier one ({deleted})");
+        Some(note_about(Code::UNDONE_DELETE, name, &problem))
+    });
+    notes.collect()
+}
+
+/// A note for each file that shares almost no keys with its earlier version. A keyed table of the loaded table defines the key.
+///
+/// `successors` name files that replace others of their delivery. Rows may move between the files of a delivery, so one related
+/// file is enough there.
+pub(crate) async fn unrelated_versions(
+    sampler: &RowSampler<'_>,
+    job: &Job,
+    targets: &Targets,
+    plan: &RemovalPlan,
+    successors: &BTreeSet<&str>,
+) -> Result<Vec<Note>> {
+    let replica = &sampler.context.replica;
+    let key = key_columns(sampler, targets)?;
+    let mut notes = Vec::new();
+    if key.is_empty() {
+        return Ok(notes);
+    }
+    let options = jobs::load_options(&*replica.local(), job.id)?;
+    let has_deliveries = options.marker_file.is_some() || options.manifest.is_some();
+    let can_stop = sampler.plan.rules()?.on_warning.applies_to(&Code::UNRELATED_CORRECTION);
+    let mut by_name: HashMap<&str, EarlierRows> = HashMap::new();
+    let mut all = EarlierRows::default();
+    for load in plan.loads.iter().filter(|load| load.deleted > 0) {
+        for rows in [by_name.entry(&load.name).or_default(), &mut all] {
+            rows.loads.push(load.id);
+            rows.count += load.deleted;
+        }
+    }
+    let counter = RowCounter::new(sampler.context, &job.group, &targets.table);
+    let files = loaded_files(replica, job, |name| by_name.contains_key(name) || successors.contains(name))?;
+    for file in files.into_iter().take(if can_stop { usize::MAX } else { MAX_FILES_FOR_WARNINGS }) {
+        let earlier = by_name.get(file.name.as_str()).filter(|_| !has_deliveries).unwrap_or(&all);
+        let sample = match sampler
+            .first_rows(&FileEntry { path: file.path, version: file.version }, SAMPLED_ROWS)
+            .await
+        {
+            // ON_ERROR has tolerated a bad row, or the file has changed again.
+            Err(error) if error.kind() != ErrorKind::Unavailable => continue,
+            sample => sample?,
+        };
+        let comparable = sample.iter().map(|batch| batch.num_rows() as u64).sum::<u64>().min(earlier.count);
+        let Some(condition) = has_sampled_key(&key, &sample).filter(|_| comparable > 0) else { continue };
+        if counter.count_where(&condition, &earlier.loads).await? * KEYS_PER_SHARED_KEY < comparable {
+            let problem = "it shares almost no keys with the rows that it replaces; if it is a new delivery, use ON_CHANGE = APPEND";
+            notes.push(note_about(Code::UNRELATED_CORRECTION, &file.name, problem));
+        } else if has_deliveries {
+            return Ok(Vec::new());
+        }
+    }
+    Ok(notes)
+}
+
+fn loaded_files(replica: &Replica, job: &Job, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<FileStatus>> {
+    let mut files = Vec::new();
+    let mut after = None;
+    loop {
+        let page = jobs::file_statuses(&*replica.local(), job, after, PAGE)?;
+        let Some(last) = page.last() else { return Ok(files) };
+        after = Some(last.file);
+        files.extend(
+            page.into_iter().filter(|file| file.status != FileStatusKind::Failed && is_wanted(&file.name)),
+        );
+    }
+}
+
+#[derive(Default)]
+struct EarlierRows {
+    loads: Vec<LoadId>,
+    count: u64,
+}
+
+/// Those that can be written as literals.
+fn key_columns(sampler: &RowSampler<'_>, targets: &Targets) -> Result<Vec<Column>> {
+    let followers = keyed_tables_of(&*sampler.context.replica.local(), targets.table.id)?;
+    let Some(keyed) = followers.iter().find(|keyed| !keyed.definition.with_ties) else {
+        return Ok(Vec::new());
+    };
+    let mut columns = TableSchema::from_metadata(sampler.metadata)?.columns;
+    columns.retain(|column| {
+        let has_literals = column.ty.is_numeric()
+            || matches!(column.ty, SqlType::String | SqlType::Date | SqlType::Timestamp);
+        has_literals && keyed.definition.key.contains(&column.id)
+    });
+    Ok(columns)
+}
+
+/// A condition for the rows in which each key column has one of the sampled values.
+fn has_sampled_key(key: &[Column], sample: &[RecordBatch]) -> Option<String> {
+    let mut conditions = Vec::new();
+    for column in key {
+        let mut literals = BTreeSet::new();
+        for batch in sample {
+            let values = batch.column_by_name(&column.name)?;
+            for row in 0..values.len() {
+                let text = array_value_to_string(values, row).ok()?;
+                literals.insert(if values.is_null(row) {
+                    "NULL".to_owned()
+                } else {
+                    format!("'{}'", text.replace('\'', "''"))
+                });
+            }
+        }
+        conditions.push(format!(
+            "{} IN ({})",
+            quote::name(&column.name.to_lowercase()),
+            Vec::from_iter(literals).join(", ")
+        ));
+    }
+    Some(conditions.join(" AND "))
+}

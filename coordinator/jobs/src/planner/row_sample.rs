@@ -1,0 +1,48 @@
+//! Asks a worker for the first rows that a COPY would load from a file.
+
+use arrow::array::RecordBatch;
+use futures::TryStreamExt;
+use iceberg::spec::TableMetadata;
+use stevedore_state::jobs::{ErrorMode, JobSpec, OnError};
+use stevedore_tables::context::Context;
+use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::Result;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::load_rules::WarningAction;
+
+use super::copy_questions::{CopyQuestion, copy_check};
+use super::plan::CopyPlan;
+
+pub(crate) struct RowSampler<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) spec: &'a JobSpec,
+    pub(crate) plan: &'a CopyPlan,
+    pub(crate) source: &'a ResolvedSource,
+    pub(crate) metadata: &'a TableMetadata,
+}
+
+impl RowSampler<'_> {
+    /// The rows have the table's current columns. A bad row among them is an error, and warnings are ignored.
+    pub(crate) async fn first_rows(&self, file: &FileEntry, limit: u64) -> Result<Vec<RecordBatch>> {
+        let mut rules = self.plan.rules()?;
+        rules.on_warning.action = WarningAction::Continue;
+        let plan = CopyPlan {
+            evolution: None,
+            on_error: OnError { mode: ErrorMode::Abort, limit: 0 },
+            settings: rules.added_to(self.plan.settings.clone()),
+            ..self.plan.clone()
+        };
+        let files = std::slice::from_ref(file);
+        let request = copy_check(
+            self.source,
+            self.metadata,
+            &self.spec.table_name,
+            &plan,
+            files,
+            &[],
+            CopyQuestion::Rows(Some(limit)),
+        )?;
+        let (_, batches) = self.context.directory.run(&self.spec.group, &request).await?;
+        batches.try_collect().await
+    }
+}

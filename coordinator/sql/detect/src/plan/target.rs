@@ -1,0 +1,84 @@
+//! What the definition of the table changes about a plan.
+
+use stevedore_parser::Statement;
+use stevedore_types::Result;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::load_rules::{OnWarning, WarningAction};
+
+use super::{LoadRequest, Planner, table_definition};
+use crate::{Detected, FormatOptions, Header, remembered};
+
+#[derive(Default)]
+pub(super) struct Target {
+    is_new: bool,
+    pub(super) is_strict: bool,
+    /// Whether a NOT NULL column has no DEFAULT.
+    pub(super) has_required_columns: bool,
+    remembered: Option<FormatOptions>,
+}
+
+impl Target {
+    pub(super) fn to_create(request: &LoadRequest) -> Self {
+        Self { is_new: true, is_strict: request.strict, ..Self::default() }
+    }
+
+    pub(super) async fn existing(planner: &Planner<'_>) -> Result<Self> {
+        let definition = table_definition(planner.server, &planner.request.table).await?;
+        let Ok(Statement::CreateTable(create)) = stevedore_parser::parse(&definition) else {
+            return Ok(Self::default());
+        };
+        let is_strict = create.is_enabled("strict");
+        Ok(Self {
+            is_new: false,
+            is_strict,
+            has_required_columns: create
+                .columns
+                .iter()
+                .any(|column| !column.nullable && column.default.is_none()),
+            remembered: if is_strict { remembered::read(&definition)? } else { None },
+        })
+    }
+
+    /// A strict table loads by position only if the user says so, or if its first files had no header.
+    pub(super) fn adapt_format(&self, planner: &Planner<'_>, detected: &mut Detected) {
+        if !self.is_strict {
+            return;
+        }
+        let mut format = detected.format.clone();
+        if format.kind.is_delimited() && format.kind != FormatKind::FixedWidth && !format.has_header() {
+            let stated = [&planner.request.format_options, &planner.settings.file_format];
+            let stated =
+                stated.into_iter().filter_map(|text| FormatOptions::parse(text, Some(format.kind)).ok()?);
+            let is_positional = self.is_new
+                || planner.request.header == Header::No
+                || stated
+                    .chain(self.remembered.clone())
+                    .any(|known| known.has_option("PARSE_HEADER") && !known.has_header());
+            format =
+                if is_positional { format.with_header(Header::No) } else { format.without("PARSE_HEADER") };
+        }
+        match &self.remembered {
+            Some(remembered) => format = remembered::overriding(format, remembered),
+            None => {
+                detected.to_remember = Some(remembered::with_layout(detected.to_remember.take(), &format))
+            }
+        }
+        detected.format = format;
+    }
+
+    /// The default for the warnings of detection, which the server never sees.
+    pub(super) fn on_warning(&self) -> Option<OnWarning> {
+        let mut codes =
+            vec![Code::AMBIGUOUS_DATES, Code::AMBIGUOUS_NUMBERS, Code::FILES_DIFFER, Code::POSSIBLE_TOTAL];
+        if self.is_new {
+            codes.push(Code::HEADER_GUESS);
+        }
+        self.is_strict.then(|| OnWarning {
+            action: WarningAction::Abort,
+            codes,
+            is_strict: true,
+            ..OnWarning::default()
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Strict tables under a pipe.
+
+use stevedore_integration_tests::site::Site;
+
+use super::{NONE, assert_contains};
+
+async fn strict_site() -> Site {
+    let site = Site::start().await;
+    site.run("ALTER TABLE t SET STRICT = TRUE").await;
+    site
+}
+
+async fn reason(site: &Site) -> String {
+    site.run("SELECT reason FROM system.pipe_files").await[0]["reason"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
+    let site = strict_site().await;
+    for id in 10..40 {
+        let field = if id == 25 { "w" } else { "v" };
+        site.put(&format!("{id}.json"), format!("{{\"id\": {id}, \"{field}\": \"x\"}}\n"));
+    }
+    site.pipe("FILE_FORMAT = (TYPE = NDJSON) PURGE = TRUE").await;
+    assert_eq!(site.pipe_files().await, ["25.json: failed"]);
+    assert!(site.has_file("25.json"));
+    site.advance_until("the alert arrives", async || site.alerts().concat().contains("ALIASES ('w')")).await;
+
+    site.restart().await;
+    site.run("ALTER TABLE t MODIFY COLUMN v ALIASES ('w')").await;
+    site.settle().await;
+    assert_eq!(site.pipe_files().await, NONE);
+    assert_eq!(site.run("SELECT count(v) AS n FROM t").await[0]["n"], "30");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_that_undoes_a_delete_is_held_alone() {
+    let site = strict_site().await;
+    site.put("a.csv", "id,v\n1,x\n2,x\n");
+    site.pipe("ON_CHANGE = REPLACE").await;
+    site.run("DELETE FROM t WHERE id = 2").await;
+    site.put("a.csv", "id,v\n1,y\n2,x\n");
+    site.put("b.csv", "id,v\n3,x\n");
+    site.settle().await;
+    assert_eq!(site.ids().await, [1, 3]);
+
+    let remedy = "REVERT FILE 'a.csv' IN default.t FORGET";
+    assert_contains(reason(&site).await, remedy);
+    site.run(remedy).await;
+    site.run("ALTER PIPE p RETRY").await;
+    site.settle().await;
+    assert_eq!(site.ids().await, [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rerun_is_held_until_on_change_replaces_its_delivery() {
+    let site = strict_site().await;
+    let write_delivery = |run: &str, ids: [u32; 2]| {
+        for id in ids {
+            site.put(&format!("day/{run}-{id}.csv"), format!("id,v\n{id},x\n"));
+        }
+        site.put("day/_SUCCESS", "");
+    };
+    write_delivery("first", [1, 2]);
+    site.pipe("MARKER_FILE = '_SUCCESS'").await;
+    site.back_up().await;
+    site.run("REMOVE @s/day/").await;
+    write_delivery("second", [1, 3]);
+    site.settle().await;
+    assert_eq!(site.ids().await, [1, 2]);
+    assert_contains(reason(&site).await, "rewritten_delivery");
+
+    site.pipe("MARKER_FILE = '_SUCCESS' ON_CHANGE = REPLACE").await;
+    assert_eq!(site.ids().await, [1, 3]);
+    site.restore().await;
+    assert_eq!(site.verify().await, ["day/second-1.csv: ok", "day/second-3.csv: ok"]);
+}

@@ -1,0 +1,114 @@
+//! A model test of strict tables, whose producer drifts.
+//!
+//! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a remedy that
+//! then loads it. A harmless variation must load without a warning.
+
+mod feed;
+mod producer;
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+use stevedore_integration_tests::settings::{number, seed};
+
+use self::feed::{Feed, Route, Select, Setup, Violation};
+use self::producer::{Drift, Format};
+
+const FORMATS: [Format; 4] = [Format::Csv, Format::Ndjson, Format::Parquet, Format::Xlsx];
+const WAYS: [(Route, Select); 8] = [
+    (Route::Copy, Select::None),
+    (Route::Pipe, Select::Star),
+    (Route::Upload, Select::None),
+    (Route::Task, Select::Listed),
+    (Route::Pipe, Select::None),
+    (Route::Copy, Select::Star),
+    (Route::Pipe, Select::Listed),
+    (Route::Copy, Select::Listed),
+];
+
+/// Any 32 consecutive seeds have every format in every way.
+fn draw(seed: u64) -> (Setup, Vec<Drift>) {
+    use Drift::*;
+    let mut random = StdRng::seed_from_u64(seed);
+    let (route, select) = WAYS[seed as usize % WAYS.len()];
+    let setup = Setup {
+        format: FORMATS[(seed as usize + seed as usize / WAYS.len()) % FORMATS.len()],
+        route,
+        select,
+        evolves: select == Select::None && random.random(),
+        has_markers: route != Route::Upload && random.random(),
+        lenient_options: None,
+    };
+    let mut drifts = vec![
+        Reorder,
+        UpperCase,
+        WindowsText,
+        QuoteNumbers,
+        AddField,
+        DropField,
+        MoreDigits,
+        ErrorPage,
+        EmptyDay,
+        Copy,
+    ];
+    drifts.extend(["id", "net", "net"].map(Rename));
+    if setup.format == Format::Csv {
+        drifts.extend([DecimalComma, Semicolons]);
+    }
+    if setup.has_markers {
+        drifts.push(Rerun);
+    }
+    drifts.shuffle(&mut random);
+    (setup, drifts)
+}
+
+async fn run(setup: Setup, drifts: &[Drift]) -> Result<(), (Drift, Violation)> {
+    let mut feed = Feed::start(setup).await;
+    for drift in [&Drift::Nothing].into_iter().chain(drifts) {
+        feed.deliver(*drift).await.map_err(|violation| (*drift, violation))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_strict_table_loads_the_truth_or_holds_the_file() {
+    let mut failed = Vec::new();
+    for seed in seed()..seed() + number("STEVEDORE_MODEL_SEEDS", WAYS.len() as u64) {
+        let (setup, drifts) = draw(seed);
+        if let Err((drift, violation)) = Box::pin(run(setup, &drifts)).await {
+            println!("seed {seed}, {setup:?}, {drifts:?}\n  at {drift:?}: {violation:?}");
+            failed.push(seed);
+        }
+    }
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
+    for (format, select, options, drift) in [
+        (Format::Parquet, Select::Star, "", Drift::Reorder),
+        (Format::Ndjson, Select::Listed, "MISSING_FIELD_AS = NULL", Drift::Rename("net")),
+        (
+            Format::Csv,
+            Select::None,
+            "PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT",
+            Drift::Rename("id"),
+        ),
+    ] {
+        let setup = Setup {
+            format,
+            route: Route::Copy,
+            select,
+            evolves: false,
+            has_markers: false,
+            lenient_options: Some(options),
+        };
+        let result = Box::pin(run(setup, &[drift])).await;
+        assert!(
+            matches!(result, Err((step, Violation::WrongRows(_))) if step == drift),
+            "{setup:?}: {result:?}"
+        );
+    }
+}

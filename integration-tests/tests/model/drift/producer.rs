@@ -1,0 +1,182 @@
+//! A producer that knows its true rows, and changes how it writes them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
+use arrow::compute::cast;
+use arrow::datatypes::DataType;
+use stevedore_integration_tests::files;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Csv,
+    Ndjson,
+    Parquet,
+    Xlsx,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drift {
+    Nothing,
+    Reorder,
+    UpperCase,
+    /// A byte order mark, CRLF and a blank line.
+    WindowsText,
+    QuoteNumbers,
+    Rename(&'static str),
+    AddField,
+    DropField,
+    MoreDigits,
+    DecimalComma,
+    Semicolons,
+    ErrorPage,
+    EmptyDay,
+    Copy,
+    /// The last directory is written again, with other rows and another file name.
+    Rerun,
+}
+
+/// The values by column.
+pub type TrueRow = BTreeMap<&'static str, String>;
+
+struct Field {
+    column: &'static str,
+    name: String,
+}
+
+pub struct Producer {
+    format: Format,
+    fields: Vec<Field>,
+    quotes_numbers: bool,
+    next_id: u32,
+}
+
+impl Producer {
+    pub fn new(format: Format) -> Self {
+        let fields = ["id", "net", "tax", "note"].map(|column| Field { column, name: column.to_owned() });
+        Self { format, fields: fields.into(), quotes_numbers: false, next_id: 1 }
+    }
+
+    /// The next file, and the rows that it means. Changes to names and types last.
+    pub fn write(&mut self, drift: Drift) -> (Vec<u8>, Vec<TrueRow>) {
+        match drift {
+            Drift::ErrorPage => {
+                return (b"<html>\n<body>503 Service Unavailable</body>\n</html>\n".to_vec(), Vec::new());
+            }
+            Drift::Reorder => self.fields.swap(1, 2),
+            Drift::UpperCase => self.fields.iter_mut().for_each(|field| field.name.make_ascii_uppercase()),
+            Drift::QuoteNumbers => self.quotes_numbers = true,
+            Drift::Rename(column) => {
+                self.fields.iter_mut().find(|field| field.column == column).unwrap().name += " new"
+            }
+            Drift::AddField => self.fields.push(Field { column: "extra", name: "extra".to_owned() }),
+            Drift::DropField => self.fields.retain(|field| field.column != "note"),
+            _ => {}
+        }
+        let count = if drift == Drift::EmptyDay { 0 } else { 3 };
+        let rows: Vec<TrueRow> = (0..count).map(|_| self.next_row(drift)).collect();
+        let content = match self.format {
+            Format::Csv => text(self.csv_lines(&rows, drift), drift),
+            Format::Ndjson => text(rows.iter().map(|row| self.json_line(row)).collect(), drift),
+            Format::Parquet => self.parquet(&rows),
+            Format::Xlsx => self.workbook(&rows),
+        };
+        (content, rows)
+    }
+
+    fn next_row(&mut self, drift: Drift) -> TrueRow {
+        let id = self.next_id;
+        self.next_id += 1;
+        let value = |column| match column {
+            "net" if drift == Drift::MoreDigits => format!("{id}.0625"),
+            "net" => format!("{}.25", id * 100),
+            "tax" => format!("{id}.5"),
+            "note" => format!("order {id}"),
+            _ => id.to_string(),
+        };
+        self.fields.iter().map(|field| (field.column, value(field.column))).collect()
+    }
+
+    fn is_text(&self, field: &Field) -> bool {
+        self.quotes_numbers || field.column == "note"
+    }
+
+    fn csv_lines(&self, rows: &[TrueRow], drift: Drift) -> Vec<String> {
+        let delimiter = if drift == Drift::Semicolons { ";" } else { "," };
+        let line =
+            |cell: &dyn Fn(&Field) -> String| Vec::from_iter(self.fields.iter().map(cell)).join(delimiter);
+        let value = |row: &TrueRow, field: &Field| match &row[field.column] {
+            value if drift == Drift::DecimalComma => format!("{:?}", value.replace('.', ",")),
+            value if self.quotes_numbers => format!("{value:?}"),
+            value => value.clone(),
+        };
+        let header = line(&|field| field.name.clone());
+        [header].into_iter().chain(rows.iter().map(|row| line(&|field| value(row, field)))).collect()
+    }
+
+    fn json_line(&self, row: &TrueRow) -> String {
+        let members = self.fields.iter().map(|field| match self.is_text(field) {
+            true => format!("{:?}: {:?}", field.name, row[field.column]),
+            false => format!("{:?}: {}", field.name, row[field.column]),
+        });
+        format!("{{{}}}", Vec::from_iter(members).join(", "))
+    }
+
+    fn parquet(&self, rows: &[TrueRow]) -> Vec<u8> {
+        let columns = self.fields.iter().map(|field| {
+            let values: ArrayRef =
+                Arc::new(StringArray::from_iter_values(rows.iter().map(|row| &row[field.column])));
+            let ty = match field.column {
+                _ if self.is_text(field) => DataType::Utf8,
+                "net" | "tax" => DataType::Float64,
+                _ => DataType::Int64,
+            };
+            (&field.name, cast(&values, &ty).unwrap())
+        });
+        files::parquet_of(&RecordBatch::try_from_iter(columns).unwrap())
+    }
+
+    fn workbook(&self, rows: &[TrueRow]) -> Vec<u8> {
+        const RELATIONSHIPS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+        let string = |text: &str| format!("<c t=\"inlineStr\"><is><t>{text}</t></is></c>");
+        let line = |cell: &dyn Fn(&Field) -> String| {
+            format!("<row>{}</row>", String::from_iter(self.fields.iter().map(cell)))
+        };
+        let mut lines = line(&|field| string(&field.name));
+        for row in rows {
+            lines += &line(&|field| {
+                if self.is_text(field) {
+                    string(&row[field.column])
+                } else {
+                    format!("<c><v>{}</v></c>", row[field.column])
+                }
+            });
+        }
+        let link = |kind: &str, target: &str| {
+            format!(
+                "<Relationships><Relationship Id=\"r1\" Type=\"{RELATIONSHIPS}/{kind}\" Target=\"{target}\"/></Relationships>"
+            )
+        };
+        let workbook = format!(
+            "<workbook xmlns:r=\"{RELATIONSHIPS}\"><sheets><sheet name=\"s\" sheetId=\"1\" r:id=\"r1\"/></sheets></workbook>"
+        );
+        files::zip(&[
+            ("[Content_Types].xml", b"<Types/>"),
+            ("_rels/.rels", link("officeDocument", "xl/workbook.xml").as_bytes()),
+            ("xl/workbook.xml", workbook.as_bytes()),
+            ("xl/_rels/workbook.xml.rels", link("worksheet", "worksheets/sheet1.xml").as_bytes()),
+            (
+                "xl/worksheets/sheet1.xml",
+                format!("<worksheet><sheetData>{lines}</sheetData></worksheet>").as_bytes(),
+            ),
+        ])
+    }
+}
+
+fn text(lines: Vec<String>, drift: Drift) -> Vec<u8> {
+    match drift {
+        Drift::WindowsText => format!("\u{feff}{}\r\n\r\n", lines.join("\r\n")).into_bytes(),
+        _ => (lines.join("\n") + "\n").into_bytes(),
+    }
+}

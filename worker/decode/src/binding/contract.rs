@@ -1,0 +1,104 @@
+//! What a table expects of the files that are loaded into it.
+
+use std::collections::HashMap;
+
+use stevedore_types::load_rules::LoadRules;
+use stevedore_types::quote;
+use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
+
+/// Whether a file must supply a column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Need {
+    /// NOT NULL without a DEFAULT.
+    Required,
+    /// Nullable without a DEFAULT.
+    Expected,
+    /// It has a constant DEFAULT, or schema evolution has added it.
+    Optional,
+    /// Schema evolution adds it in this load. Columns are numbered in the order in which files have brought them.
+    New(usize),
+    /// Its DEFAULT is a call such as `now()`, so files are not meant to have it.
+    Generated,
+}
+
+/// The default is that of a query, which has no table.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Contract {
+    /// The table's name in SQL, for remedies.
+    pub table: String,
+    pub rules: LoadRules,
+    /// By name in lower case.
+    columns: HashMap<String, (Column, Need)>,
+}
+
+impl Contract {
+    /// `name` is `database.table`. `new_columns` are those of `schema` that the table does not have yet.
+    pub fn new(
+        name: &str,
+        schema: &TableSchema,
+        properties: &HashMap<String, String>,
+        new_columns: &[String],
+        rules: LoadRules,
+    ) -> Self {
+        let numbers: HashMap<&String, usize> = new_columns.iter().zip(0..).collect();
+        let need_of = |column: &Column| match (numbers.get(&column.name), &column.default) {
+            (Some(number), _) => Need::New(*number),
+            (None, Some(sql))
+                if (sql.contains("()") && !sql.starts_with('\''))
+                    || sql.to_lowercase().starts_with("current_") =>
+            {
+                Need::Generated
+            }
+            (None, Some(_)) => Need::Optional,
+            (None, None) if !column.nullable => Need::Required,
+            (None, None) if properties.contains_key(&inferred_type_property(column.id)) => Need::Optional,
+            (None, None) => Need::Expected,
+        };
+        let columns = schema
+            .columns
+            .iter()
+            .map(|column| (column.name.to_lowercase(), (column.clone(), need_of(column))));
+        Self { table: quote::qualified(name.split('.')), rules, columns: columns.collect() }
+    }
+
+    pub fn is_strict(&self) -> bool {
+        self.rules.is_strict()
+    }
+
+    /// The names that the field of a column may have, in order of precedence.
+    pub fn names_of<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a str> {
+        std::iter::once(column).chain(self.rules.aliases.of_column(column).iter().map(String::as_str))
+    }
+
+    pub fn column(&self, name: &str) -> Option<&Column> {
+        self.entry(name).map(|(column, _)| column)
+    }
+
+    /// A field that is not a column, but that a WHERE reads, is expected too.
+    pub(crate) fn need(&self, name: &str) -> Need {
+        self.entry(name).map_or(Need::Expected, |(_, need)| *need)
+    }
+
+    pub(crate) fn is_optional(&self, name: &str) -> bool {
+        self.need(name) >= Need::Optional
+    }
+
+    /// The statement that gives a column these attributes.
+    pub fn modify_column(&self, name: &str, attributes: &str) -> String {
+        let table = &self.table;
+        match self.entry(name) {
+            Some((column, Need::New(_))) => {
+                format!(
+                    "ALTER TABLE {table} ADD COLUMN {} {} {attributes}",
+                    quote::identifier(name),
+                    column.ty
+                )
+            }
+            _ => format!("ALTER TABLE {table} MODIFY COLUMN {} {attributes}", quote::identifier(name)),
+        }
+    }
+
+    fn entry(&self, name: &str) -> Option<&(Column, Need)> {
+        self.columns.get(name).or_else(|| self.columns.get(&name.to_lowercase()))
+    }
+}

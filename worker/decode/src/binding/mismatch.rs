@@ -1,0 +1,294 @@
+//! Judges the columns and fields that found no partner, and describes each finding with the statement that resolves it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::quote;
+use stevedore_types::schema::aliases;
+use stevedore_types::sql_type::SqlType;
+
+use super::{Need, Read, Sighting};
+use crate::errors::some_names;
+use crate::spec::DecodeSpec;
+
+/// On each side, when the two names of a renamed field are guessed.
+const MAX_COMPARED_NAMES: usize = 50;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unbound {
+    /// The indexes of the requested columns that the file lacks, in order.
+    pub(crate) columns: Vec<usize>,
+    /// The fields that no requested column takes.
+    pub(crate) fields: Vec<String>,
+    /// One for each read of the SELECT, or none.
+    pub(crate) paths: Vec<Sighting>,
+}
+
+/// No list is empty, except `unread`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Mismatch {
+    ProbableRename { missing: Vec<String>, new: Vec<String> },
+    MissingColumns(Vec<String>),
+    UnknownFields(Vec<String>),
+    MissingRead { read: Read, unread: Vec<String> },
+}
+
+impl Unbound {
+    pub(crate) fn mismatches(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
+        let mut found = Vec::new();
+        if spec.of_table {
+            let missing: Vec<&str> = self.lacking(spec).map(|column| spec.field_name(column)).collect();
+            let unknown = self.unknown_fields(spec);
+            found.extend(self.probable_rename(&missing, &unknown, spec));
+            let least_tolerated =
+                if tolerates_missing_fields(spec) { Need::Expected } else { Need::Optional };
+            let needed: Vec<String> = missing
+                .into_iter()
+                .filter(|name| spec.contract.need(name) < least_tolerated)
+                .map(str::to_owned)
+                .collect();
+            if !needed.is_empty() {
+                found.push(Mismatch::MissingColumns(needed));
+            }
+            if !unknown.is_empty() && !spec.rescues {
+                found.push(Mismatch::UnknownFields(unknown));
+            }
+        }
+        found.extend(self.missing_read(spec));
+        found
+    }
+
+    /// The warnings of a load. Tables that are not strict get those about missing columns and unknown fields from
+    /// [`crate::findings`], in the released wording, and need no third one about the same names.
+    pub(crate) fn notes(&self, spec: &DecodeSpec) -> Vec<Note> {
+        let stops_rename = spec.contract.rules.on_warning.applies_to(&Code::PROBABLE_RENAME);
+        let mut found = self.mismatches(spec);
+        if !spec.contract.is_strict() {
+            let has_missing_columns = self.columns.iter().any(|column| spec.is_expected(*column));
+            found.retain(|mismatch| match mismatch {
+                Mismatch::ProbableRename { .. } => stops_rename || (spec.evolves && !has_missing_columns),
+                Mismatch::MissingColumns(_) | Mismatch::UnknownFields(_) => false,
+                Mismatch::MissingRead { .. } => true,
+            });
+        } else if stops_rename
+            && matches!(found.first(), Some(Mismatch::ProbableRename { .. }))
+            && !spec.format.kind.is_json()
+        {
+            // It explains the others. In JSON, another part of the file may disprove it.
+            found.truncate(1);
+        }
+        found.iter().map(|mismatch| mismatch.note(spec)).collect()
+    }
+
+    /// The cause and remedy for a missing NOT NULL column, if the load never invents a value.
+    pub(crate) fn explain_required(&self, spec: &DecodeSpec) -> Option<String> {
+        let mismatches = spec.contract.rules.only_declared_defaults.then(|| self.mismatches(spec))?;
+        let mismatch = mismatches.iter().find(|mismatch| !matches!(mismatch, Mismatch::UnknownFields(_)))?;
+        Some(mismatch.note(spec).text)
+    }
+
+    /// The missing columns that no directory supplies.
+    fn lacking(&self, spec: &DecodeSpec) -> impl Iterator<Item = usize> {
+        self.columns
+            .iter()
+            .copied()
+            .filter(|column| !spec.said_elsewhere.contains(&spec.columns[*column].name))
+    }
+
+    /// Without the fields of the columns that the statement omits on purpose.
+    fn unknown_fields(&self, spec: &DecodeSpec) -> Vec<String> {
+        if self.fields.is_empty() {
+            return Vec::new();
+        }
+        let omitted = spec.omitted_columns();
+        self.fields.iter().filter(|field| !omitted.contains(field)).cloned().collect()
+    }
+
+    fn probable_rename(&self, missing: &[&str], unknown: &[String], spec: &DecodeSpec) -> Option<Mismatch> {
+        let contract = &spec.contract;
+        let mut missing = missing.to_vec();
+        missing.retain(|name| contract.column(name).is_some() && contract.need(name) != Need::Generated);
+        missing.sort_by_key(|name| contract.need(name));
+        let oldest = contract.need(missing.first()?);
+        // As if the files of a load had arrived one by one, a new column can only be the new name of an earlier one.
+        let present =
+            (0..spec.matched_columns().len()).filter(|column| self.columns.binary_search(column).is_err());
+        let added: Vec<&str> = present
+            .map(|column| spec.field_name(column))
+            .filter(|name| matches!(contract.need(name), need @ Need::New(_) if need > oldest))
+            .collect();
+        if unknown.is_empty() {
+            let newest = added.iter().map(|name| contract.need(name)).max()?;
+            missing.retain(|name| contract.need(name) < newest);
+        }
+        Some(Mismatch::ProbableRename {
+            missing: missing.into_iter().map(str::to_owned).collect(),
+            new: unknown.iter().cloned().chain(added.into_iter().rev().map(str::to_owned)).collect(),
+        })
+    }
+
+    /// Nothing records which fields earlier files had, so any unread field beside a missing one may be its new name.
+    fn missing_read(&self, spec: &DecodeSpec) -> Option<Mismatch> {
+        if self.columns.is_empty() && self.paths.is_empty() {
+            return None;
+        }
+        let lacking: BTreeMap<&str, usize> =
+            self.lacking(spec).map(|column| (spec.field_name(column), column)).collect();
+        let mut satisfied = HashSet::new();
+        let mut candidates = Vec::new();
+        for (index, read) in spec.selection.reads.iter().enumerate().filter(|(_, read)| read.group.is_some())
+        {
+            let column = read.as_column().map(|name| lacking.get(name).filter(|_| !spec.of_table));
+            let unread: Vec<&String> = match (column, self.paths.get(index)) {
+                (Some(Some(_)), _) => self.fields.iter().take(MAX_COMPARED_NAMES).collect(),
+                (None, Some(Sighting { is_present: false, is_absent: true, unread })) => {
+                    unread.iter().collect()
+                }
+                (None, Some(Sighting { is_present: false, .. })) => continue,
+                _ => {
+                    satisfied.insert(read.group);
+                    continue;
+                }
+            };
+            let column = column.flatten().map(|column| &spec.columns[*column]);
+            let may_lack = match column {
+                Some(column) if column.has_default || !column.nullable => column.has_default,
+                _ => tolerates_missing_fields(spec),
+            };
+            if !unread.is_empty() || !may_lack {
+                candidates.push((read, unread));
+            }
+        }
+        let (read, unread) = candidates.into_iter().find(|(read, _)| !satisfied.contains(&read.group))?;
+        Some(Mismatch::MissingRead { read: read.clone(), unread: unread.into_iter().cloned().collect() })
+    }
+}
+
+/// Whether a nullable column without a DEFAULT may be missing.
+fn tolerates_missing_fields(spec: &DecodeSpec) -> bool {
+    spec.format.kind.is_json() || spec.format.missing_field_as != MissingFieldAs::Error
+}
+
+impl Mismatch {
+    pub(crate) fn note(&self, spec: &DecodeSpec) -> Note {
+        let about = |code, name: &str, text| Note::new(Diagnostic::from(code).with_column(name), text);
+        match self {
+            Self::ProbableRename { missing, new } => {
+                let (column, field) = closest_pair(missing, new);
+                let mut remedies = [
+                    format!(
+                        "if '{field}' is the new name of '{column}', run {}",
+                        add_alias(column, field, spec)
+                    ),
+                    format!("if '{field}' is a new column, {}", add_column(field, spec)),
+                ];
+                // An optional field is often missing by chance.
+                let need = spec.contract.need(column);
+                let is_optional =
+                    need >= Need::Optional || (need == Need::Expected && spec.format.kind.is_json());
+                if is_optional && letter_pairs(column).is_disjoint(&letter_pairs(field)) {
+                    remedies.reverse();
+                }
+                let text = format!(
+                    "the file lacks {} and adds {}; {}",
+                    list(missing),
+                    list(new),
+                    remedies.join("; ")
+                );
+                about(Code::PROBABLE_RENAME, column, text)
+            }
+            Self::MissingColumns(names) => {
+                let text = format!("the file lacks {}; {}", list(names), allow_missing(&names[0], spec));
+                about(Code::MISSING_COLUMNS, &names[0], text)
+            }
+            Self::UnknownFields(names) => {
+                let text = format!(
+                    "the table has no column for {}; to load '{}', {}",
+                    list(names),
+                    names[0],
+                    add_column(&names[0], spec)
+                );
+                about(Code::UNMATCHED_FIELDS, &names[0], text)
+            }
+            Self::MissingRead { read, unread } => about(
+                Code::MISSING_SELECTED_FIELDS,
+                &read.to_string(),
+                describe_missing_read(read, unread, spec),
+            ),
+        }
+    }
+}
+
+fn describe_missing_read(read: &Read, unread: &[String], spec: &DecodeSpec) -> String {
+    let mut text = format!("the file lacks '{read}', which the SELECT reads");
+    if !unread.is_empty() {
+        let missing = [read.to_string()];
+        let (name, field) = closest_pair(&missing, unread);
+        let remedy = match read.as_column().and_then(|name| spec.contract.column(name)) {
+            Some(_) => format!("run {}", add_alias(name, field, spec)),
+            None => "select both with coalesce".to_owned(),
+        };
+        text += &format!("; if '{field}' is its new name, {remedy}");
+    }
+    if let Some(target) = &read.target {
+        text += &format!("; {}", allow_missing(target, spec));
+    }
+    text
+}
+
+fn list(names: &[String]) -> String {
+    /// The remedies that follow must fit in a stored message.
+    const SHOWN: usize = 5;
+    let quoted: Vec<String> = names.iter().take(SHOWN).map(|name| format!("'{name}'")).collect();
+    let shown = some_names(quoted.iter().map(String::as_str));
+    if names.len() > SHOWN { format!("{shown} ({} in all)", names.len()) } else { shown }
+}
+
+fn add_alias(column: &str, field: &str, spec: &DecodeSpec) -> String {
+    let mut names = spec.contract.rules.aliases.of_column(column).to_vec();
+    names.push(field.to_owned());
+    spec.contract.modify_column(column, &aliases::clause(&names))
+}
+
+/// With the DEFAULT, earlier files still load.
+fn add_column(field: &str, spec: &DecodeSpec) -> String {
+    let inferred = spec.contract.column(field).map(|column| &column.ty);
+    let mut text = format!(
+        "run ALTER TABLE {} ADD COLUMN {} {} DEFAULT NULL",
+        spec.contract.table,
+        quote::identifier(field),
+        inferred.unwrap_or(&SqlType::String)
+    );
+    if inferred.is_none() {
+        text += " (or another type)";
+    }
+    if spec.selection.has_fixed_columns {
+        text += ", and name it in a column list of the COPY";
+    }
+    text
+}
+
+fn allow_missing(name: &str, spec: &DecodeSpec) -> String {
+    let Some(column) = spec.contract.column(name) else { return "the SELECT reads it".to_owned() };
+    let attributes = if column.nullable { "DEFAULT NULL" } else { "NULL DEFAULT NULL" };
+    format!("if '{name}' is optional, run {}", spec.contract.modify_column(&column.name, attributes))
+}
+
+/// The two names that share the most pairs of adjacent letters, or else the first of each list.
+fn closest_pair<'a>(old: &'a [String], new: &'a [String]) -> (&'a str, &'a str) {
+    let with_pairs = |names: &'a [String]| -> Vec<(&'a str, HashSet<[char; 2]>)> {
+        names.iter().take(MAX_COMPARED_NAMES).map(|name| (name.as_str(), letter_pairs(name))).collect()
+    };
+    let old = with_pairs(old);
+    let new = with_pairs(new);
+    let candidates = old.iter().flat_map(|old| new.iter().map(move |new| (old, new)));
+    let closest = candidates.min_by_key(|((_, old), (_, new))| Reverse(old.intersection(new).count()));
+    closest.map(|((old, _), (new, _))| (*old, *new)).unwrap_or_default()
+}
+
+fn letter_pairs(name: &str) -> HashSet<[char; 2]> {
+    let letters: Vec<char> = name.to_lowercase().chars().filter(|c| c.is_alphanumeric()).collect();
+    letters.windows(2).map(|pair| [pair[0], pair[1]]).collect()
+}

@@ -1,0 +1,115 @@
+//! Matches the fields of a file to the columns of a table and to what a SELECT reads, for every format.
+//!
+//! A header or a schema is bound before its rows are read. JSON has neither, so its decoder collects the same [`Unbound`] names,
+//! which are judged when the file ends. The result is a list of mismatches. This module only describes them: ON_WARNING
+//! decides whether the file loads.
+
+mod contract;
+mod mismatch;
+mod paths;
+mod selection;
+#[cfg(test)]
+mod tests;
+
+use stevedore_types::{Error, Result};
+
+pub use self::contract::Contract;
+pub(crate) use self::contract::Need;
+pub(crate) use self::mismatch::Unbound;
+pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
+pub use self::selection::{Read, Selection, Step};
+use crate::errors::some_names;
+use crate::names::NameIndex;
+use crate::spec::{ColumnSource, DecodeSpec};
+
+/// Where the requested columns are among the fields of a header or schema.
+#[derive(Debug)]
+pub(crate) struct Binding {
+    /// For each requested column. `None` if the file lacks it, and for the whole row.
+    pub(crate) positions: Vec<Option<usize>>,
+    /// The positions of the fields that no column takes.
+    pub(crate) unread: Vec<usize>,
+}
+
+impl Binding {
+    /// A column's own name takes precedence over its aliases.
+    ///
+    /// # Errors
+    /// Bad data if the file has none of the table's columns, lacks a required one, or has several fields for one.
+    pub(crate) fn new(fields: &[&str], index: &NameIndex<'_>, spec: &DecodeSpec) -> Result<Self> {
+        let mut positions = Vec::with_capacity(spec.columns.len());
+        for column in spec.matched_columns() {
+            positions.push(match &column.source {
+                ColumnSource::Name(name) => find_field(name, fields, index, spec)?,
+                ColumnSource::Position(position) => Some(*position),
+                ColumnSource::WholeRow => None,
+            });
+        }
+        let mut is_read = vec![false; fields.len()];
+        for position in positions.iter().flatten().filter(|position| **position < fields.len()) {
+            is_read[*position] = true;
+        }
+        let unread = (0..fields.len()).filter(|position| !is_read[*position]).collect();
+        let binding = Self { positions, unread };
+        if !fields.is_empty() && spec.is_unrelated(|column| !binding.lacks(column, spec)) {
+            return Err(spec.nothing_shared(fields.iter().copied()));
+        }
+        binding.check_required(fields, spec)?;
+        Ok(binding)
+    }
+
+    fn lacks(&self, column: usize, spec: &DecodeSpec) -> bool {
+        self.positions[column].is_none() && spec.columns[column].source != ColumnSource::WholeRow
+    }
+
+    pub(crate) fn unbound(&self, fields: &[&str], spec: &DecodeSpec) -> Unbound {
+        Unbound {
+            columns: (0..self.positions.len()).filter(|column| self.lacks(*column, spec)).collect(),
+            fields: self.unread.iter().map(|position| fields[*position].to_owned()).collect(),
+            paths: Vec::new(),
+        }
+    }
+
+    fn check_required(&self, fields: &[&str], spec: &DecodeSpec) -> Result<()> {
+        let is_missing =
+            |column: &usize| self.lacks(*column, spec) && spec.is_required(&spec.columns[*column]);
+        let Some(column) = (0..self.positions.len()).find(is_missing) else { return Ok(()) };
+        let name = spec.field_name(column);
+        // A single unknown field suggests another delimiter or an error page, and no change to the table.
+        let is_unsplit = spec.format.kind.is_delimited() && fields.len() == 1 && self.unread.len() == 1;
+        if spec.contract.is_strict() && is_unsplit {
+            return Err(spec.nothing_shared(fields.iter().copied()));
+        }
+        if let Some(explanation) = self.unbound(fields, spec).explain_required(spec) {
+            return Err(Error::bad_data(format!("column '{name}' needs a value, but {explanation}")));
+        }
+        let values = if spec.format.kind.is_delimited() { "NULL or FIELD_DEFAULT" } else { "FIELD_DEFAULT" };
+        let mut hint = format!("use MISSING_FIELD_AS = {values} to fill in missing columns");
+        if spec.of_table && !self.unread.is_empty() {
+            hint = format!(
+                "if it was renamed, add its new name with ALTER TABLE … MODIFY COLUMN … ALIASES ('…'); otherwise {hint}"
+            );
+        }
+        let message =
+            format!("column '{name}' is not in the file, which has: {}", some_names(fields.iter().copied()));
+        Err(Error::bad_data(message).hint(hint))
+    }
+}
+
+fn find_field(
+    name: &str,
+    fields: &[&str],
+    index: &NameIndex<'_>,
+    spec: &DecodeSpec,
+) -> Result<Option<usize>> {
+    let mut matches = spec.contract.names_of(name).map(|name| index.find(name, spec.case_sensitive));
+    match matches.find(|positions| !positions.is_empty()).unwrap_or_default() {
+        [] => Ok(None),
+        [position] => Ok(Some(*position)),
+        several => {
+            let names = some_names(several.iter().map(|position| fields[*position]));
+            Err(Error::bad_data(format!("column '{name}' is ambiguous in the file, which has: {names}"))
+                .hint("use COLUMN_MATCH_MODE = CASE_SENSITIVE to distinguish names by case"))
+        }
+    }
+}
