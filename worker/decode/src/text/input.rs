@@ -64,6 +64,12 @@ impl Output {
         }
         each(MemberBlock { block, member: self.member.clone() })
     }
+
+    fn check_footer(&mut self) {
+        if let Some(footer) = self.footer.take() {
+            footer.finish();
+        }
+    }
 }
 
 impl Text {
@@ -88,9 +94,7 @@ impl Text {
         if is_last {
             self.transcoder.finish(&mut |text| self.splitter.push(text, each))?;
             self.splitter.finish(each)?;
-            if let Some(footer) = self.output.footer.take() {
-                footer.finish();
-            }
+            self.output.check_footer();
         }
         Ok(())
     }
@@ -99,7 +103,9 @@ impl Text {
     fn push_shared(&mut self, bytes: &Bytes, is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
         match self.transcoder.pass(bytes).filter(|_| !bytes.is_empty()) {
             Some(text) if is_last => {
-                self.splitter.finish_with(&text, &mut |block| self.output.emit(block, each))
+                self.splitter.finish_with(&text, &mut |block| self.output.emit(block, each))?;
+                self.output.check_footer();
+                Ok(())
             }
             Some(text) => self.splitter.push_shared(&text, &mut |block| self.output.emit(block, each)),
             None => self.push(bytes, is_last, each),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::{self, literal};
 use stevedore_types::Result;
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 
@@ -101,7 +101,10 @@ impl Plan {
     pub fn check_warnings(&self) -> Result<()> {
         let Some(on_warning) = &self.on_warning else { return Ok(()) };
         let Some(note) = on_warning.first_of(&self.notes) else { return Ok(()) };
-        let option = note.diagnostic.option.as_deref().and_then(|option| option.split(' ').next());
+        let option = match &note.diagnostic.option {
+            Some(suggested) => suggested.split(' ').next(),
+            None => (note.diagnostic.code == Code::AMBIGUOUS_NUMBERS).then_some("DECIMAL_SEPARATOR"),
+        };
         if let Some(option) = option.filter(|_| on_warning.is_strict) {
             let default = FileFormat::defaults(self.format.kind).option_text(option);
             let guess = self.format.get(option).unwrap_or(&default);
