@@ -76,6 +76,8 @@ def load(
     allow_unrelated_files: bool = False,
     no_create: bool = False,
     dry_run: bool = False,
+    strict: bool = False,
+    evolve: bool = False,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -104,6 +106,8 @@ def load(
         allow_unrelated_files=allow_unrelated_files,
         no_create=no_create,
         dry_run=dry_run,
+        strict=strict,
+        evolve=evolve,
     )
 
 

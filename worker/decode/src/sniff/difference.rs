@@ -115,7 +115,7 @@ fn cause(option: &str, used: &FileFormat, found: &FileFormat) -> Option<String> 
         "HEADER_PREFIX" => format!("the header begins with {}", found.header_prefix),
         "SKIP_HEADER" if used.parse_header => format!("the header is on line {}", found.skip_header + 1),
         "SKIP_HEADER" if found.skip_header == 1 => {
-            "PARSE_HEADER = TRUE loads by name, and this loads by position if the first line is a header"
+            "the first line is a header (PARSE_HEADER matches its names; skipping it loads by position)"
                 .to_owned()
         }
         "SKIP_HEADER" => format!("the first {} lines are not data", found.skip_header),

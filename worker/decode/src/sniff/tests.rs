@@ -106,7 +106,7 @@ fn errors_name_the_option_that_differs() {
         ("[{\"a\":1}]", "the file looks like JSON: TYPE = JSON"),
         (
             "id,name\n1,Ada\n",
-            "PARSE_HEADER = TRUE loads by name, and this loads by position if the first line is a header: SKIP_HEADER = 1",
+            "the first line is a header (PARSE_HEADER matches its names; skipping it loads by position): SKIP_HEADER = 1",
         ),
     ] {
         let found = difference(&csv, &looked("a.csv", text)).unwrap_or_default();
