@@ -13,6 +13,9 @@ import pytest
 
 from stevedore_server import Server, binary, free_port, run
 
+# The main process of pytest-xdist cannot import StevedoreWarning, and would fail to report one.
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
 
 @pytest.fixture
 def module(monkeypatch, tmp_path):
