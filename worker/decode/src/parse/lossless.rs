@@ -49,7 +49,8 @@ pub(crate) fn is_code(text: &[u8]) -> bool {
 }
 
 /// Whether a numeric string is written as an ordinary number and not as a code.
-fn is_plain(text: &[u8]) -> bool {
+#[inline(always)]
+pub(super) fn is_plain(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     !text.starts_with(b"+") && !matches!(digits, [b'0', b'0'..=b'9', ..]) && text != b"-0"
 }
@@ -83,15 +84,19 @@ pub(crate) fn float_keeps<T: Float + Into<f64>>(text: &[u8], value: T, inferred:
     (is_plain(text) || text == b"-0") && float_is(value, text, inferred)
 }
 
+/// The number of significant digits that a FLOAT or DOUBLE always reproduces.
+#[inline(always)]
+pub(super) fn safe_digits<T: Float>() -> usize {
+    if size_of::<T>() == size_of::<f64>() { f64::DIGITS as usize } else { f32::DIGITS as usize }
+}
+
 /// Whether a FLOAT or DOUBLE reproduces `number` when printed with the same number of digits. Declaring a FLOAT accepts rounded
 /// fractions, so they count as a change only if the type was `inferred`.
 #[inline]
 pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: bool) -> bool {
     let is_double = size_of::<T>() == size_of::<f64>();
-    let (safe_digits, least) = match is_double {
-        true => (f64::DIGITS as usize, f64::MIN_POSITIVE),
-        false => (f32::DIGITS as usize, f64::from(f32::MIN_POSITIVE)),
-    };
+    let safe_digits = safe_digits::<T>();
+    let least = if is_double { f64::MIN_POSITIVE } else { f64::from(f32::MIN_POSITIVE) };
     let wide: f64 = value.into();
     let is_normal = wide.abs() >= least;
     if number.len() <= safe_digits && is_normal

@@ -121,12 +121,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::parse::datetime::Zone;
+    use crate::parse::epoch_unit::Epochs;
     use crate::parse::parse_boolean;
-    use crate::parse::values::{DecimalText, FloatText, IntegerText, ValueText};
+    use crate::parse::values::{DecimalText, FloatText, IntegerText, TimestampText, ValueText};
 
     fn is_as_parsed(parser: &impl ValueText, field: Padded<'_>) -> bool {
         // Compare as strings, because 0 and -0 compare equal.
-        format!("{:?}", parser.parse_padded(field)) == format!("{:?}", parser.parse(field.bytes()))
+        let parsed = format!("{:?}", parser.parse(field.bytes()));
+        let is_kept = |value| format!("Ok({value:?})") == parsed && parser.keeps(field.bytes(), value);
+        format!("{:?}", parser.parse_padded(field)) == parsed && parser.parse_exact(field).is_none_or(is_kept)
     }
 
     proptest! {
@@ -148,6 +152,15 @@ mod tests {
             let decimal = DecimalText { precision: scale + 6, scale };
             prop_assert!(is_as_parsed(&decimal, field));
             prop_assert!(boolean(field).is_none_or(|value| parse_boolean(field.bytes()) == Ok(value)));
+        }
+
+        #[test]
+        fn exact_timestamps_lose_nothing(
+            text in r"2026-03-29[ T]0[1-3]:30:0[0-9]([.,][0-9]{1,9})?(Z|\+01:00)?",
+            zone in prop::sample::select(vec!["UTC", "+08:00", "Europe/Berlin"]),
+        ) {
+            let parser = TimestampText { zone: Zone::parse(zone)?, epochs: Epochs::default() };
+            prop_assert!(is_as_parsed(&parser, Padded::from(text.as_bytes())));
         }
     }
 

@@ -21,7 +21,8 @@ use super::datetime::{DateParts, Zone, has_nanoseconds, has_time, parse_date, pa
 use super::decimal::{Digits, parse_decimal, scaled_fraction};
 use super::epoch_unit::Epochs;
 use super::lossless::{
-    CHANGED, CUT_NANOSECONDS, decimal_keeps, float_keeps, integer_keeps, is_float_noise, would_change,
+    CHANGED, CUT_NANOSECONDS, decimal_keeps, float_keeps, integer_keeps, is_float_noise, is_plain,
+    safe_digits, would_change,
 };
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
 use super::number::{Float, Integer, parse_float, parse_integer};
@@ -44,6 +45,12 @@ pub(crate) trait ValueText: Send {
     #[inline(always)]
     fn parse_padded(&self, text: Padded<'_>) -> Result<Native<Self>, Reason> {
         self.parse(text.bytes())
+    }
+
+    /// Returns the value of a short string that the type certainly keeps, so that LOSSLESS need not read it again.
+    #[inline(always)]
+    fn parse_exact(&self, _text: Padded<'_>) -> Option<Native<Self>> {
+        None
     }
 
     /// Whether the value represents the string without loss.
@@ -178,6 +185,11 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
         short::integer(text).and_then(Integer::from_i64).map_or_else(|| self.parse(text.bytes()), Ok)
     }
 
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<T::Native> {
+        short::integer(text).filter(|_| is_plain(text.bytes())).and_then(Integer::from_i64)
+    }
+
     fn keeps(&self, text: &[u8], _: T::Native) -> bool {
         integer_keeps(text)
     }
@@ -214,6 +226,13 @@ impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T
         }
     }
 
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<T::Native> {
+        let is_kept = text.bytes().len() <= safe_digits::<T::Native>() && is_plain(text.bytes());
+        let number = short::fraction(text).filter(|_| is_kept)?;
+        Some(Float::exact(number.mantissa, number.places, number.negative))
+    }
+
     fn keeps(&self, text: &[u8], value: T::Native) -> bool {
         text == self.nan || float_keeps(text, value, self.inferred)
     }
@@ -239,6 +258,12 @@ impl ValueText for DecimalText {
         value.map_or_else(|| self.parse(text.bytes()), Ok)
     }
 
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<i128> {
+        let number = short::fraction(text).filter(|_| is_plain(text.bytes()))?;
+        scaled_fraction(number, self.precision, self.scale)
+    }
+
     fn keeps(&self, text: &[u8], _: i128) -> bool {
         decimal_keeps(text, u32::from(self.scale))
     }
@@ -254,6 +279,7 @@ impl ValueText for DateText {
         parse_date(text)
     }
 
+    #[inline]
     fn keeps(&self, text: &[u8], _: i32) -> bool {
         !has_time(text)
     }
@@ -271,6 +297,16 @@ impl ValueText for TimestampText {
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<i64, Reason> {
         parse_timestamp_with(text, self.zone, &self.epochs)
+    }
+
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<i64> {
+        const MAX_LENGTH: usize = "YYYY-MM-DD hh:mm:ss.ffffff".len();
+        let text = text.bytes();
+        let is_short_iso = text.len() <= MAX_LENGTH
+            && matches!(text, [_, _, _, _, b'-', _, _, b'-', _, _, _, _, _, b':', _, _, b':', ..]);
+        // A named zone skips some local times.
+        if is_short_iso && !matches!(self.zone, Zone::Named(_)) { self.parse(text).ok() } else { None }
     }
 
     fn keeps(&self, text: &[u8], _: i64) -> bool {
@@ -328,6 +364,9 @@ impl<P: ValueText> ValueText for Lossless<P> {
 
     #[inline]
     fn parse_padded(&self, text: Padded<'_>) -> Result<Native<P>, Reason> {
+        if let Some(value) = self.parser.parse_exact(text) {
+            return Ok(value);
+        }
         let value = self.parser.parse_padded(text)?;
         if self.keeps(text.bytes(), value) { Ok(value) } else { Err(CHANGED) }
     }
