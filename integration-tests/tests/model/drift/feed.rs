@@ -152,7 +152,10 @@ impl Feed {
             AddField => has_all_columns && (self.setup.evolves || self.setup.select == Select::Listed),
             DropField => self.setup.format == Format::Ndjson && self.setup.select != Select::Listed,
             _ => {
-                matches!(drift, Nothing | Reorder | UpperCase | WindowsText | QuoteNumbers | EmptyDay | Rerun)
+                matches!(
+                    drift,
+                    Nothing | Reorder | UpperCase | WindowsText | QuoteNumbers | Gzip | EmptyDay | Rerun
+                )
             }
         }
     }

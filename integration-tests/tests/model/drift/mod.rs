@@ -55,6 +55,9 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     if setup.format == Format::Csv {
         drifts.extend([DecimalComma, Semicolons]);
     }
+    if setup.format != Format::Xlsx {
+        drifts.push(Gzip);
+    }
     if setup.has_markers {
         drifts.push(Rerun);
     }

@@ -24,6 +24,8 @@ pub enum Drift {
     /// A byte order mark, CRLF and a blank line.
     WindowsText,
     QuoteNumbers,
+    /// The file is compressed under its usual name.
+    Gzip,
     Rename(&'static str),
     AddField,
     DropField,
@@ -82,7 +84,7 @@ impl Producer {
             Format::Parquet => self.parquet(&rows),
             Format::Xlsx => self.workbook(&rows),
         };
-        (content, rows)
+        (if drift == Drift::Gzip { files::gzip(&content) } else { content }, rows)
     }
 
     fn next_row(&mut self, drift: Drift) -> TrueRow {
