@@ -52,6 +52,7 @@ use crate::parameter_types;
 use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
 use crate::planning::column_lists::ColumnLists;
+use crate::planning::fields::OrderNotes;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{CATALOG, Edit, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, run};
@@ -162,6 +163,9 @@ impl PlannedQuery {
     #[doc(hidden)]
     pub fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
         self.state.config_mut().set_extension(Arc::clone(progress));
+        if let Some(notes) = self.state.config().get_extension::<OrderNotes>() {
+            notes.0.get_or_init(|| Arc::clone(progress));
+        }
         self
     }
 

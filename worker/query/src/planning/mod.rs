@@ -138,6 +138,7 @@ pub(crate) async fn analyze(
         state.config_mut().set_extension(Arc::new(extremes::Wanted));
     }
     let schema = natural_schema(&spelling.output(plan.schema(), &result_aliases));
+    state.config_mut().set_extension(Arc::new(fields::OrderNotes::default()));
     let (plan, formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
     Ok((state, plan, schema, formats))
 }

@@ -8,6 +8,7 @@ mod conversions;
 mod edits;
 mod number_cells;
 mod origin;
+mod text_order;
 
 use std::sync::Arc;
 
@@ -24,6 +25,8 @@ use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use self::conversions::Conversions;
 pub use self::origin::Origin;
 use self::origin::Scope;
+pub(crate) use self::text_order::OrderNotes;
+use self::text_order::TextOrder;
 use super::recursive_cte::is_work_table;
 use super::rewriting::rewrite_expressions;
 use crate::flatten::FlattenNode;
@@ -83,6 +86,10 @@ impl Pass<'_> {
         let plan =
             rewrite_expressions(plan.data, &|expr| expr.transform_up(|expr| conversions.rewrite(expr)))?.data;
         let origins = self.outputs(&plan, &scope)?;
+        let plan = match self.state.config().get_extension::<OrderNotes>() {
+            Some(notes) => TextOrder { scope: &scope, notes }.watch_plan(plan)?,
+            None => plan,
+        };
         Ok((number_cells::order_by_value(plan, &conversions)?, origins))
     }
 
