@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, TryStreamExt};
 use stevedore_coordinator::api::sessions::ClientSession;
+use stevedore_coordinator::engine::SessionChange;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_sql::ast;
 use stevedore_sql::script::{error_in_script, split_script_with_positions};
@@ -16,11 +17,16 @@ use crate::user::User;
 
 /// How long the rows beyond the limit are read, to reach the notes that follow them.
 const WAIT_FOR_NOTES: Duration = Duration::from_secs(1);
+const UNUSED_CHANGE: &str =
+    "a USE or SET at the end of a script has no effect, because each run has a new session";
+const UNUSED_CHANGE_HINT: &str = "run it together with the statements that need it";
 
 pub(crate) struct Script {
     user: User,
     limit: Limit,
     session_id: String,
+    /// How many of the latest statements have only changed the session.
+    unused_changes: usize,
     /// Whether a final COPY INTO is only started.
     submits_load: bool,
     /// The job of that COPY.
@@ -37,6 +43,7 @@ impl Script {
             user: user.clone(),
             limit: Limit::new(max_rows),
             session_id: Uuid::new_v4().simple().to_string(),
+            unused_changes: 0,
             submits_load: false,
             load: None,
             results: Vec::new(),
@@ -70,10 +77,26 @@ impl Script {
             )
             .hint("run BEGIN, the statements and COMMIT together"));
         }
+        self.report_unused_changes()
+    }
+
+    /// Fails only if the script did nothing else, because a client may repeat a script that fails.
+    fn report_unused_changes(&mut self) -> Result<()> {
+        if self.unused_changes == 0 {
+            return Ok(());
+        }
+        if self.unused_changes == self.results.len() {
+            self.results.clear();
+            return Err(Error::invalid(UNUSED_CHANGE).hint(UNUSED_CHANGE_HINT));
+        }
+        if let Some(last) = self.results.last_mut() {
+            last.notes.push(format!("{UNUSED_CHANGE}: {UNUSED_CHANGE_HINT}"));
+        }
         Ok(())
     }
 
     async fn run_statement(&mut self, session: &mut ClientSession, sql: String, is_last: bool) -> Result<()> {
+        let earlier_changes = std::mem::take(&mut self.unused_changes);
         let backend = &self.user.backend;
         let transaction = backend.engine().transaction_of_session(&session.id).await?;
         // The engine reports and audits a statement that does not parse.
@@ -105,6 +128,9 @@ impl Script {
         rows.notes.extend(backend.notes(&handle).await);
         if let Some(change) = &execution.session_change {
             session.change(change);
+            if !matches!(change, SessionChange::SignedIn(_)) {
+                self.unused_changes = earlier_changes + 1;
+            }
         }
         self.results.push(rows);
         Ok(())

@@ -138,6 +138,13 @@ def test_a_transaction_ends_with_its_request(console, api):
     assert console.ids(name) == [1]
 
 
+def test_a_use_or_set_that_no_statement_follows_is_reported(api):
+    for sql in ("USE system", "USE system; SET timezone = 'Asia/Tokyo'"):
+        assert "has no effect" in api.error("POST", "statements", sql=sql)["message"]
+    results = api.post("statements", sql="USE system; SELECT 1; USE default")["results"]
+    assert [len(result["notes"]) for result in results] == [0, 0, 1]
+
+
 @pytest.mark.parametrize(
     ("method", "path", "options", "status", "text"),
     [
