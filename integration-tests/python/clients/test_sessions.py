@@ -68,6 +68,14 @@ def test_a_client_that_drops_its_session_gets_an_error(server: Server, database:
         client.execute(CURRENT_DATABASE)
 
 
+def test_adbc_without_a_session_cannot_change_it(server: Server, database: str) -> None:
+    behind_proxy = {"adbc.flight.sql.authorization_header": "Basic YTpi"}
+    with dbapi.connect(server.address, behind_proxy, autocommit=True) as client:
+        for sql in (f"USE {database}", "SET timezone = 'Asia/Tokyo'"):
+            assert "USE or SET requires a session" in error_of(client, sql)
+            assert run(client, CURRENT_DATABASE) == [{"name": "default"}]
+
+
 @pytest.mark.parametrize("header", ["database", "schema"])
 def test_headers_apply_until_a_statement_overrides_them(server: Server, database: str, header: str) -> None:
     client = FlightSqlClient(

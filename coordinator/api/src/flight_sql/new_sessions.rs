@@ -1,7 +1,7 @@
 //! Assigns a session to a call that has none, and helps its client to keep it.
 //!
-//! Every such client is offered a cookie, and ADBC also a token. If a client changes its session and then returns with neither,
-//! its next statement fails.
+//! Every such client is offered a cookie, and ADBC also a token. A change to the session is refused if the client is known to
+//! keep neither. If that shows only when it returns, its next statement fails.
 
 use stevedore_cluster::security::sign_in::{Caller, Credential, SESSION_LIFE_MS};
 use stevedore_status::status_of;
@@ -77,19 +77,27 @@ impl FlightSql {
         mut response: Response<T>,
     ) -> std::result::Result<Response<T>, Status> {
         let key = SessionKey::new(call.caller.user(), &call.id);
+        let has_changed_new_session = call.new_cookie.is_some()
+            && self.store.changed_here(key).await.is_some_and(|state| state.affects_statements());
+        let token = self.new_token(&call, key).await.map_err(status_of)?;
+        // ADBC makes a call when it connects, so it has already ignored a cookie.
+        if has_changed_new_session && call.driver == Driver::Adbc && token.is_none() {
+            self.store.delete(key).await.map_err(status_of)?;
+            return Err(status_of(needs_session("USE or SET")));
+        }
         if let Some(cookie) = &call.new_cookie {
             append_header(
                 response.metadata_mut(),
                 "set-cookie",
                 &format!("{SESSION_COOKIE}={cookie}; Path=/"),
             );
-            if self.store.changed_here(key).await.is_some_and(|state| state.affects_statements()) {
+            if has_changed_new_session {
                 self.unclaimed_changes.insert(call.connection.clone(), ()).await;
             }
         } else if self.unclaimed_changes.contains_key(&call.connection) {
             self.unclaimed_changes.invalidate(&call.connection).await;
         }
-        if let Some(token) = self.new_token(&call, key).await.map_err(status_of)? {
+        if let Some(token) = token {
             append_header(response.metadata_mut(), "authorization", &format!("Bearer {token}"));
         }
         Ok(response)
