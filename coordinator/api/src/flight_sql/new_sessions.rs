@@ -3,7 +3,7 @@
 //! Every such client is offered a cookie, and ADBC also a token. A change to the session is refused if the client is known to
 //! keep neither. If that shows only when it returns, its next statement fails.
 
-use stevedore_cluster::security::sign_in::{Caller, Credential, SESSION_LIFE_MS};
+use stevedore_cluster::security::sign_in::{Caller, Credential, SESSION_LIFE_MS, SessionToken};
 use stevedore_status::status_of;
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
@@ -119,7 +119,10 @@ impl FlightSql {
         self.sessions.update(&call.id, |session| first_user = session.first_user.take());
         if let Some(user) = first_user {
             // The user has been created, so the call must not fail.
-            return Ok(self.move_to_token(key, &user, Credential::Password).await.ok());
+            let session = self.move_to_new_session(key, &user, Credential::Password).await;
+            return Ok(session
+                .and_then(|session| self.sign_in.token_lasting(&session, SESSION_LIFE_MS))
+                .ok());
         }
         if call.new_cookie.is_none() || call.driver != Driver::Adbc {
             return Ok(None);
@@ -128,21 +131,29 @@ impl FlightSql {
             Caller::Anybody if !call.has_authorization => Ok(Some(call.id.clone())),
             // A proxy may require the header that the token would replace.
             Caller::Anybody | Caller::User { credential: Credential::Issuer(_), .. } => Ok(None),
-            // A session token expires when it is idle, so it replaces the credential only if there is state to keep.
-            Caller::User { name, credential, .. } => match self.store.changed_here(key).await {
-                Some(_) => self.move_to_token(key, name, credential.clone()).await.map(Some),
-                None => Ok(None),
-            },
+            // A session token depends on the sealing key, so it replaces the credential only if there is state to keep.
+            Caller::User { name, credential, .. } => {
+                if self.store.changed_here(key).await.is_none() {
+                    return Ok(None);
+                }
+                let session = self.move_to_new_session(key, name, credential.clone()).await?;
+                self.sign_in.token_replacing_credential(&session).map(Some)
+            }
         }
     }
 
-    /// Signs a user in to a session that takes over the state of another, and returns its token.
-    async fn move_to_token(&self, from: SessionKey, user: &str, credential: Credential) -> Result<String> {
+    /// Signs a user in to a session that takes over the state of another.
+    async fn move_to_new_session(
+        &self,
+        from: SessionKey,
+        user: &str,
+        credential: Credential,
+    ) -> Result<SessionToken> {
         let state = self.store.change(from, |_| {}).await?;
         let session = self.sign_in.new_session(user, credential).await?;
         let to = SessionKey::new(Some(user), &session.id.simple().to_string());
         self.store.change(to, |new| new.clone_from(&state)).await?;
         self.store.delete(from).await?;
-        self.sign_in.token_lasting(&session, SESSION_LIFE_MS)
+        Ok(session)
     }
 }

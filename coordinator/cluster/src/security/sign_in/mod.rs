@@ -259,6 +259,15 @@ impl SignIn {
         self.tokens.seal(&session.with_lifetime(life_ms, self.replica.now_ms()))
     }
 
+    /// Issues a session token for a client that discards its credential for it, and so cannot sign in again.
+    ///
+    /// # Errors
+    /// Internal if the cipher fails.
+    #[doc(hidden)]
+    pub fn token_replacing_credential(&self, session: &SessionToken) -> Result<String> {
+        self.tokens.seal(&session.without_idle_limit())
+    }
+
     /// Creates a session, without encrypting its token yet.
     ///
     /// # Errors

@@ -40,10 +40,14 @@ pub fn is_session_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
+/// Passwords and access tokens set no limit here, because each call checks that they are still valid.
+fn latest_end(credential: &Credential) -> UnixMillis {
+    credential.issued().map_or(UnixMillis::MAX, |issued| issued.ends_on_ms)
+}
+
 /// The expiry time of a token that is issued now.
 fn end(credential: &Credential, now_ms: UnixMillis) -> UnixMillis {
-    let latest = credential.issued().map_or(UnixMillis::MAX, |issued| issued.ends_on_ms);
-    latest.min(now_ms + LIFE_MS)
+    latest_end(credential).min(now_ms + LIFE_MS)
 }
 
 impl SessionToken {
@@ -57,9 +61,14 @@ impl SessionToken {
         Self { ends_on_ms: end(&self.credential, now_ms).min(now_ms + life_ms), ..self.clone() }
     }
 
+    /// The same session with a token that is valid for as long as its credential, even if it is not used.
+    pub(super) fn without_idle_limit(&self) -> Self {
+        Self { ends_on_ms: latest_end(&self.credential), ..self.clone() }
+    }
+
     /// Renews the token if half of its lifetime has passed, or the sealing key has changed.
     pub(super) fn renewed(&self, now_ms: UnixMillis) -> Option<Self> {
-        let ends_on_ms = end(&self.credential, now_ms);
+        let ends_on_ms = end(&self.credential, now_ms).max(self.ends_on_ms);
         let is_half_over = self.ends_on_ms - now_ms < LIFE_MS / 2 && ends_on_ms > self.ends_on_ms;
         let is_due = self.is_of_older_key || is_half_over;
         is_due.then(|| Self { ends_on_ms, is_of_older_key: false, ..self.clone() })
@@ -211,6 +220,16 @@ mod tests {
         let renewed = limited.renewed(LIFE_MS - 1).unwrap();
         assert_eq!(renewed.ends_on_ms, LIFE_MS + 5);
         assert_eq!(renewed.renewed(LIFE_MS), None);
+    }
+
+    #[test]
+    fn token_without_idle_limit_stays_valid_and_keeps_that_under_a_new_key() {
+        let tokens = tokens();
+        let token = tokens.seal(&session(10).without_idle_limit()).unwrap();
+        let opened = tokens.open(&token, None, 30 * LIFE_MS).unwrap();
+        assert_eq!(opened.renewed(30 * LIFE_MS), None);
+        let of_older_key = SessionToken { is_of_older_key: true, ..opened.clone() };
+        assert_eq!(of_older_key.renewed(30 * LIFE_MS), Some(opened));
     }
 
     #[test]
