@@ -14,8 +14,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::FlightSql;
-use super::driver::Driver;
-use super::new_sessions::{ASSIGNED_SESSION, needs_session, sessionless_connection};
+use super::new_sessions::{ASSIGNED_SESSION, accepts_token, needs_session, sessionless_connection};
 use crate::session_store::{DriverTransaction, SessionKey, SessionState};
 use crate::sessions::session_id;
 
@@ -45,8 +44,8 @@ impl FlightSql {
                 DriverTransaction::Open(id) => self.requested.insert(connection.to_owned(), id).await,
                 DriverTransaction::Ended => self.requested.invalidate(connection).await,
             }
-            // Only ADBC is about to adopt the session.
-            if Driver::from_headers(metadata) != Driver::Adbc || transaction == DriverTransaction::Ended {
+            // Nobody would read or delete the record of a session that its client does not adopt.
+            if !accepts_token(metadata, caller) || transaction == DriverTransaction::Ended {
                 return Ok(());
             }
         }

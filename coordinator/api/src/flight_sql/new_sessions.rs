@@ -25,7 +25,7 @@ pub(super) struct CallSession {
     caller: Caller,
     connection: String,
     driver: Driver,
-    has_authorization: bool,
+    accepts_token: bool,
     /// The value of the cookie, if the session was assigned.
     new_cookie: Option<String>,
 }
@@ -33,6 +33,16 @@ pub(super) struct CallSession {
 /// The connection of a call whose client specified no session.
 pub(super) fn sessionless_connection(metadata: &MetadataMap) -> Option<&str> {
     metadata.get(ASSIGNED_SESSION)?.to_str().ok()
+}
+
+/// Whether a client without a session can be given a token, which replaces its `authorization` header.
+pub(super) fn accepts_token(metadata: &MetadataMap, caller: &Caller) -> bool {
+    // A proxy may require a header that the cluster did not issue.
+    let has_foreign_header = match caller {
+        Caller::Anybody => metadata.contains_key("authorization"),
+        Caller::User { credential, .. } => matches!(credential, Credential::Issuer(_)),
+    };
+    !has_foreign_header && Driver::from_headers(metadata) == Driver::Adbc
 }
 
 pub(super) fn needs_session(what: &str) -> Error {
@@ -62,7 +72,7 @@ pub(super) fn assign_session<T>(request: &mut Request<T>) -> CallSession {
     CallSession {
         id: session_id(metadata, &caller).unwrap_or_default(),
         driver: Driver::from_headers(metadata),
-        has_authorization: metadata.contains_key("authorization"),
+        accepts_token: accepts_token(metadata, &caller),
         caller,
         connection,
         new_cookie,
@@ -124,13 +134,11 @@ impl FlightSql {
                 .and_then(|session| self.sign_in.token_lasting(&session, SESSION_LIFE_MS))
                 .ok());
         }
-        if call.new_cookie.is_none() || call.driver != Driver::Adbc {
+        if call.new_cookie.is_none() || !call.accepts_token {
             return Ok(None);
         }
         match &call.caller {
-            Caller::Anybody if !call.has_authorization => Ok(Some(call.id.clone())),
-            // A proxy may require the header that the token would replace.
-            Caller::Anybody | Caller::User { credential: Credential::Issuer(_), .. } => Ok(None),
+            Caller::Anybody => Ok(Some(call.id.clone())),
             // A session token depends on the sealing key, so it replaces the credential only if there is state to keep.
             Caller::User { name, credential, .. } => {
                 if self.store.changed_here(key).await.is_none() {
@@ -155,5 +163,31 @@ impl FlightSql {
         self.store.change(to, |new| new.clone_from(&state)).await?;
         self.store.delete(from).await?;
         Ok(session)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::metadata::MetadataValue;
+
+    use super::*;
+
+    #[test]
+    fn only_adbc_without_a_foreign_header_accepts_a_token() {
+        let adbc = "ADBC Flight SQL Driver v1.13.0";
+        let user = Caller::User { name: "ada".to_owned(), session: None, credential: Credential::Password };
+        for (agent, header, caller, expected) in [
+            (adbc, None, &Caller::Anybody, true),
+            (adbc, Some("Basic YTpi"), &Caller::Anybody, false),
+            (adbc, Some("Basic YTpi"), &user, true),
+            ("tonic/0.14.2", None, &Caller::Anybody, false),
+        ] {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("user-agent", MetadataValue::from_static(agent));
+            if let Some(header) = header {
+                metadata.insert("authorization", MetadataValue::from_static(header));
+            }
+            assert_eq!(accepts_token(&metadata, caller), expected, "{agent} {header:?}");
+        }
     }
 }
