@@ -27,10 +27,10 @@ use tokio::runtime::Handle;
 
 use super::filtered::Filtering;
 use super::open::{open, part_of, version_of};
-use super::parquet_source::ParquetSource;
+use super::parquet_source::{ParquetFooter, ParquetSource, unknown_footer_size};
 use super::passthrough::{Fetch, encoded_row_group};
 use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
-use super::resources::{CpuPool, ReadPriority};
+use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
 /// The largest file that is held in memory because its store cannot pin ranges.
@@ -91,7 +91,7 @@ impl Ranges {
                 Footer::Need(bytes) => tail = bytes.min(size),
             }
         }
-        Err(Error::bad_data("not a Parquet file: cannot determine the footer size"))
+        Err(unknown_footer_size())
     }
 }
 
@@ -117,7 +117,7 @@ pub async fn parquet_columns(
     format: &FileFormat,
     resources: &WorkerResources,
 ) -> Result<Vec<(String, SqlType, bool)>> {
-    let metadata = open_at_once(task, store, resources).await?.metadata;
+    let metadata = open_footer(task, store, resources).await?.metadata;
     let format = format.clone();
     resources.cpu.run(move || file_schema(&metadata, &format)).await
 }
@@ -131,20 +131,14 @@ pub async fn parquet_footer(
     store: &Store,
     resources: &WorkerResources,
 ) -> Result<(Arc<ParquetMetaData>, u64)> {
-    let ParquetSource { ranges, size, metadata, .. } = open_at_once(task, store, resources).await?;
-    // The file ends with the footer length and the magic number.
-    let length = ranges.read_one(size.saturating_sub(8)..size.saturating_sub(4)).await?;
-    let length = <[u8; 4]>::try_from(length.as_ref())
-        .map_err(|_| Error::bad_data("not a Parquet file: cannot determine the footer size"))?;
-    Ok((metadata, u64::from(u32::from_le_bytes(length))))
+    let footer = open_footer(task, store, resources).await?;
+    let length = footer.read_length().await?;
+    Ok((footer.metadata, length))
 }
 
-/// Does not wait for memory, which the caller's own reads may hold.
-async fn open_at_once(task: &FileTask, store: &Store, resources: &WorkerResources) -> Result<ParquetSource> {
+async fn open_footer(task: &FileTask, store: &Store, resources: &WorkerResources) -> Result<ParquetFooter> {
     let file = store.open(&task.path, &version_of(task)).await?;
-    let priority = Arc::new(ReadPriority::default());
-    priority.prioritize();
-    ParquetSource::open(Ranges::of(file).await?, task.size, resources, &priority).await
+    ParquetFooter::open(Ranges::of(file).await?, task.size, resources).await
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {

@@ -1,9 +1,12 @@
-//! Row groups larger than the memory budget, and filtered rows.
+//! Row groups larger than the memory budget, filtered rows, and files that are compressed as a whole.
 
-use arrow::array::BooleanArray;
+use arrow::array::{ArrayRef, BooleanArray};
 use stevedore_decode::parquet::PartBounds;
 
 use super::*;
+use crate::read::columnar::Ranges;
+use crate::read::parquet_source::ParquetSource;
+use crate::read::resources::ReadPriority;
 
 /// A filter for a minimum value of `b`, which also counts the rows that it sees.
 #[derive(Debug)]
@@ -217,4 +220,53 @@ async fn an_index_that_is_wrong_costs_no_rows() {
             assert!(seen >= 6_000 && total == 100_000, "{seen} of {total}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_compressed_file_reserves_all_of_its_content() {
+    let zeros: ArrayRef = Arc::new(Int64Array::from(vec![0_i64; 200_000]));
+    let batch = RecordBatch::try_from_iter([("a", zeros)]).unwrap();
+    let properties = WriterProperties::builder().set_dictionary_enabled(false).build();
+    let mut content = Vec::new();
+    let mut writer = ArrowWriter::try_new(&mut content, batch.schema(), Some(properties)).unwrap();
+    writer.write(&batch).unwrap();
+    writer.close().unwrap();
+    let compressed = Bytes::from(gzip(&content));
+    assert!(content.len() > 100 * compressed.len());
+    let size = compressed.len() as u64;
+    let ranges = Ranges::Memory(compressed);
+    let priority = Arc::new(ReadPriority::default());
+
+    let ample = resources(64 << 20);
+    let source = ParquetSource::open(ranges.clone(), size, &ample, &priority).await.unwrap();
+    assert_eq!(source.size, content.len() as u64);
+    assert!(ample.memory.used() >= source.size);
+    drop(source);
+    assert_eq!(ample.memory.used(), 0);
+
+    let scarce = resources(1 << 20);
+    let error = ParquetSource::open(ranges, size, &scarce, &priority).await.err().unwrap();
+    assert!(is_fault_of_file(&error) && error.to_string().contains("held in memory"), "{error}");
+}
+
+#[tokio::test]
+async fn a_compressed_file_has_the_footer_and_the_rows_of_its_content() {
+    let store = Store::in_memory();
+    let content = file(4000, 4);
+    let compressed = put(&store, 0, "a.parquet.gz", gzip(&content)).await;
+    let plain = put(&store, 1, "a.parquet", content).await;
+    let resources = resources(64 << 20);
+    let (_, plain_length) = parquet_footer(&plain, &store, &resources).await.unwrap();
+    assert!(plain_length > stevedore_decode::parquet::TAIL_BYTES);
+    let (metadata, length) = parquet_footer(&compressed, &store, &resources).await.unwrap();
+    assert_eq!((metadata.num_row_groups(), length), (1000, plain_length));
+
+    let middle = compressed.size / 4;
+    let parts = [(0, middle), (middle, compressed.size)].map(|(range_start, range_end)| FileTask {
+        range_start,
+        range_end,
+        ..compressed.clone()
+    });
+    let seen = read_all(parts.to_vec(), &store, spec(FormatKind::Parquet), resources).await;
+    assert!(seen.iter().flat_map(|part| part.values.iter().copied()).eq(0..4000));
 }
