@@ -153,8 +153,6 @@ impl Engine {
             Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
             _ => self.note_of_task(statement).await?,
         };
-        let of_streams =
-            statements::stream_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
         let of_tasks =
             statements::task_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
         let of_pipes = statements::pipe_notes::notes(self, handle, statement).boxed().await;
@@ -164,7 +162,6 @@ impl Engine {
         Ok(tuned
             .into_iter()
             .chain(own)
-            .chain(of_streams)
             .chain(of_tasks)
             .chain(of_pipes)
             .chain(of_names)
@@ -265,6 +262,9 @@ impl Engine {
         if let Some(schema) = SharedSchema::from_statement(handle, &statement) {
             notes.push(schema.check(&*self.replica.read().await?)?);
         }
+        let stream_notes = statements::stream_notes::notes(self, handle, &statement).boxed().await;
+        // The statement itself reports a missing table.
+        notes.extend(stream_notes.unwrap_or_default());
         // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));

@@ -8,6 +8,7 @@ use stevedore_state::tasks::{self, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 
+use super::stream_notes;
 use super::tasks::altered;
 use crate::access::missing_objects;
 use crate::class::{Class, Joins};
@@ -89,8 +90,11 @@ fn of_statements(
     let statements =
         scripting::compile(body, &[])?.constant_statements.into_iter().map(|(_, statement)| statement);
     for statement in condition.into_iter().chain(statements) {
+        let mut found = stream_notes::notes_for_task(view, session, &statement)?;
         for error in missing_objects(view, session, &statement) {
-            let note = format!("the task will fail while {}", error.message());
+            found.push(format!("the task will fail while {}", error.message()));
+        }
+        for note in found {
             if !notes.contains(&note) {
                 notes.push(note);
             }
