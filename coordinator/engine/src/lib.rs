@@ -263,8 +263,10 @@ impl Engine {
             notes.push(schema.check(&*self.replica.read().await?)?);
         }
         let stream_notes = statements::stream_notes::notes(self, handle, &statement).boxed().await;
-        // The statement itself reports a missing table.
+        let pipe_note = statements::pipe_notes::unknown_rows_note(self, handle, &statement).boxed().await;
+        // The statement itself reports what is wrong with it.
         notes.extend(stream_notes.unwrap_or_default());
+        notes.extend(pipe_note.unwrap_or_default());
         // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));

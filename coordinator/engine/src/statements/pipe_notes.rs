@@ -6,6 +6,7 @@ use stevedore_pipes::bound::BoundPipe;
 use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
 use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Note};
 
 use super::copy::for_pipe::{bind_pipe, bind_pipe_copy};
 use crate::core::Engine;
@@ -20,6 +21,30 @@ pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: 
     };
     // The statement itself reports what is wrong with it.
     notes.unwrap_or_default()
+}
+
+/// Must be called before the statement runs, because it applies only to a pipe that does not exist yet.
+pub(crate) async fn unknown_rows_note(
+    engine: &Engine,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Result<Option<Note>> {
+    let Statement::Pipe(PipeStatement::Create(create)) = statement.without_or_alter() else {
+        return Ok(None);
+    };
+    let exists = visible_pipes(engine, handle).await?.iter().any(|pipe| pipe.name == create.name);
+    if exists || create.options.contains(&PipeOption::StartWith { only_new_files: true }) {
+        return Ok(None);
+    }
+    let new = bind_new_pipe(engine, handle, create).await?;
+    let text = adoption::note_for_unknown_rows(&*engine.replica.local(), &new)?;
+    Ok(text.map(|text| Note::new(Code::POSSIBLE_DUPLICATE, text)))
+}
+
+async fn bind_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<BoundPipe> {
+    let mut copy = create.copy.clone();
+    copy.options.is_of_pipe = true;
+    bind_pipe_copy(engine, handle, &copy).await
 }
 
 async fn visible_pipes(engine: &Engine, handle: &StatementHandle) -> Result<Vec<Pipe>> {
@@ -40,14 +65,11 @@ async fn of_truncate(engine: &Engine, handle: &StatementHandle, table: &ObjectRe
 
 async fn of_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<Vec<String>> {
     let (mut others, mut notes) = (visible_pipes(engine, handle).await?, Vec::new());
-    let is_new = others.iter().all(|other| other.name != create.name);
     others.retain(|other| other.name != create.name);
-    let mut copy = create.copy.clone();
-    copy.options.is_of_pipe = true;
-    let new = bind_pipe_copy(engine, handle, &copy).await?;
-    if is_new && !create.options.contains(&PipeOption::StartWith { only_new_files: true }) {
-        notes.extend(adoption::note_for_unknown_rows(&*engine.replica.local(), &new)?);
+    if others.is_empty() {
+        return Ok(notes);
     }
+    let new = bind_new_pipe(engine, handle, create).await?;
     for other in others.iter().filter(|other| share_files(&other.scope, &new.scope)) {
         if let Some(what) = bind_pipe(engine, other).await.ok().and_then(|bound| conflict(&bound, &new)) {
             notes.push(format!("pipe '{}' reads the same files {what}", other.name));
