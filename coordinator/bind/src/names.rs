@@ -13,6 +13,7 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{external_catalogs, transactions};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result, quote};
 
 use crate::columns::system::{columns_of, is_virtual_database};
@@ -53,7 +54,7 @@ pub fn no_database(name: &str) -> Error {
     Error::not_found(format!("database '{name}' does not exist"))
         .diagnosed(Code::MISSING_DATABASE)
         .about(name)
-        .hint("SHOW DATABASES lists them")
+        .hint(Kind::Database.hint_for(name).unwrap_or("SHOW DATABASES lists them"))
 }
 
 /// Looks up a table by name, as the handle's transaction sees it.

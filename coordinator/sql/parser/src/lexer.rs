@@ -5,7 +5,7 @@
 //! whether more input could fix it.
 
 use stevedore_types::Error;
-use stevedore_types::spellings::GLOBAL_NAMES;
+use stevedore_types::spellings::{GLOBAL_NAMES, NO_TABLE_STAGES};
 
 /// The kind and value of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -471,7 +471,12 @@ impl<'a> Lexer<'a> {
             |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || matches!(c, ';' | '(' | ')' | ','));
         if at.name.is_empty() || !(ends(self.peek()) || self.peek() == Some('/')) {
             let error = Error::invalid("expected a stage name after @, as in @stage, @stage/path or @~/path");
-            return Err((if self.peek() == Some('.') { error.hint(GLOBAL_NAMES) } else { error }, false));
+            let error = match self.peek() {
+                Some('.') => error.hint(GLOBAL_NAMES),
+                Some('%') => error.hint(NO_TABLE_STAGES),
+                _ => error,
+            };
+            return Err((error, false));
         }
         if self.peek() == Some('/') {
             self.bump();
