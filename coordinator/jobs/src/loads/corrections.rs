@@ -46,9 +46,10 @@ pub(crate) fn undone_deletes(targets: &Targets, plan: &RemovalPlan) -> Vec<Note>
 }
 
 /// A note for each file that shares almost no keys with its earlier version. A keyed table of the loaded table defines the key.
+/// Without one, a column whose values all differ stands in for it, if the table is strict or ON_WARNING names the code.
 ///
 /// `successors` name files that replace others of their delivery. Rows may move between the files of a delivery, so one related
-/// file is enough there. They are also compared without a keyed table, because not even their names suggest a correction.
+/// file is enough there.
 pub(crate) async fn unrelated_versions(
     sampler: &RowSampler<'_>,
     job: &Job,
@@ -57,12 +58,14 @@ pub(crate) async fn unrelated_versions(
     successors: &BTreeSet<&str>,
 ) -> Result<Vec<Note>> {
     let replica = &sampler.context.replica;
+    let rules = sampler.plan.rules()?;
+    let can_stop = rules.on_warning.applies_to(&Code::UNRELATED_CORRECTION);
     let followers = keyed_tables_of(&*replica.local(), targets.table.id)?;
     let mut columns = TableSchema::from_metadata(sampler.metadata)?.columns;
     columns.retain(has_literals);
     match followers.iter().find(|keyed| !keyed.definition.with_ties) {
         Some(keyed) => columns.retain(|column| keyed.definition.key.contains(&column.id)),
-        None if followers.is_empty() && !successors.is_empty() => {}
+        None if followers.is_empty() && (rules.is_strict() || can_stop) => columns.retain(may_be_key),
         None => columns.clear(),
     }
     let mut notes = Vec::new();
@@ -71,7 +74,6 @@ pub(crate) async fn unrelated_versions(
     }
     let options = jobs::load_options(&*replica.local(), job.id)?;
     let has_deliveries = options.marker_file.is_some() || options.manifest.is_some();
-    let can_stop = sampler.plan.rules()?.on_warning.applies_to(&Code::UNRELATED_CORRECTION);
     let mut by_name: HashMap<&str, EarlierRows> = HashMap::new();
     let mut all = EarlierRows::default();
     for load in plan.loads.iter().filter(|load| load.deleted > 0) {
@@ -132,6 +134,13 @@ fn has_literals(column: &Column) -> bool {
     column.ty.is_numeric() || matches!(column.ty, SqlType::String | SqlType::Date | SqlType::Timestamp)
 }
 
+/// A correction may well change every amount, and a DEFAULT such as `uuid()` gives each load other values.
+fn may_be_key(column: &Column) -> bool {
+    let is_fractional = matches!(column.ty, SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..));
+    let is_generated = column.default.as_ref().is_some_and(|sql| sql.contains("()"));
+    !is_fractional && !is_generated
+}
+
 /// A condition for the rows in which each key column has one of the sampled values.
 fn has_sampled_key(key: &[Column], sample: &[RecordBatch]) -> Option<String> {
     let conditions = key.iter().map(|column| Some(is_among(column, distinct_literals(column, sample)?)));
@@ -141,11 +150,7 @@ fn has_sampled_key(key: &[Column], sample: &[RecordBatch]) -> Option<String> {
 /// A condition for the rows that have a sampled value in any of the first columns whose sampled values all differ.
 fn has_probable_key(columns: &[Column], sample: &[RecordBatch]) -> Option<String> {
     let rows: usize = sample.iter().map(RecordBatch::num_rows).sum();
-    // A rerun may well correct every amount.
-    let candidates = columns.iter().filter(|column| {
-        !matches!(column.ty, SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..))
-    });
-    let conditions = candidates.filter_map(|column| {
+    let conditions = columns.iter().filter_map(|column| {
         let literals = distinct_literals(column, sample)?;
         (literals.len() >= rows.max(MIN_DISTINCT_VALUES)).then(|| is_among(column, literals))
     });
