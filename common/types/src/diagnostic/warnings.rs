@@ -46,6 +46,7 @@ const OF_LEVEL_4: &[Code] = &[
     Code::SHORT_ROWS,
     Code::TEXT_COMPARISON,
     Code::UNDONE_DELETE,
+    Code::UNFINISHED_FILE,
     Code::UNRELATED_CORRECTION,
 ];
 
@@ -180,7 +181,11 @@ impl OnWarning {
         if !self.codes.is_empty() {
             return self.codes.contains(code);
         }
-        code.is_warning() && (self.is_strict || !OF_LEVEL_4.contains(code))
+        if self.is_strict {
+            // A skipped temporary file is harmless, and a selected one is held as an unfinished file.
+            return code.is_warning() && *code != Code::TEMPORARY_NAME;
+        }
+        code.is_warning() && !OF_LEVEL_4.contains(code)
     }
 
     pub fn skips_files(&self) -> bool {

@@ -20,7 +20,7 @@ use stevedore_tables::committer::options::is_strict;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
-use stevedore_types::location::signatures;
+use stevedore_types::location::{is_temporary, signatures};
 use stevedore_types::quote::literal;
 use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::storage_type::StorageType;
@@ -40,6 +40,9 @@ pub const NOW_EMPTY: &str =
 
 /// It does not suggest ON_CHANGE = REPLACE, which would also remove the purged deliveries of the name.
 pub const CHANGED_UNDER_PURGE: &str = "skipped, although changed since the last load (it loads after REVERT FILE … OF JOB has removed the rows of that load)";
+
+const UNFINISHED: &str =
+    "its name suggests that it is still being written; if it is complete, rename it or list it in FILES";
 
 /// A digest of everything, other than a file's content, that determines whether its rows are rejected.
 ///
@@ -384,6 +387,14 @@ impl<'a> Screening<'a> {
         }
     }
 
+    /// Whether the statement or a manifest names this very file. A PATTERN may match more than its author expects.
+    fn is_named(&self, path: &str) -> Result<bool> {
+        Ok(path == self.source.prefix
+            || self.options.manifest.is_some()
+            || self.source.store.root().storage_type().is_http()
+            || self.source.list_options()?.files.is_some())
+    }
+
     fn screen_new(&mut self, file: &FileEntry, notes: &mut Vec<Note>) -> Result<Option<SkipReason>> {
         let ledger = self.verdicts.ledger();
         if let Some(fingerprint) = &self.fingerprint
@@ -401,6 +412,9 @@ impl<'a> Screening<'a> {
         {
             self.tallies.signed_again.add(&file.path);
             notes.push(Note::new(Code::POSSIBLE_DUPLICATE, SIGNED_AGAIN));
+        }
+        if is_temporary(&file.path) && !self.is_named(&file.path)? {
+            notes.push(Note::new(Code::UNFINISHED_FILE, UNFINISHED));
         }
         if let Some(replaced) = &self.replaced
             && replaced.of(&*self.replica.local(), &file.path, &file.version)?.status == VersionStatus::Loaded
