@@ -111,6 +111,8 @@ struct Found {
     /// One for each read of the SELECT, or none.
     paths: Vec<Sighting>,
     edges: Edges,
+    /// The skipped lines at the end of the latest file or member.
+    footer: Vec<u8>,
     /// The TUPLE fields that are read from JSON objects, by path.
     fields: BTreeMap<String, Presence>,
     /// Whether any record has one of the paths that are selected from `$1`; `None` before the first record.
@@ -254,6 +256,14 @@ impl Findings {
         self.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
                 "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
                  load again with FORCE = TRUE ON_CHANGE = REPLACE")));
+    }
+
+    pub(crate) fn set_footer(&self, footer: Vec<u8>) {
+        lock(&self.found).footer = footer;
+    }
+
+    pub(crate) fn take_footer(&self) -> Vec<u8> {
+        std::mem::take(&mut lock(&self.found).footer)
     }
 
     /// Reports a file whose records are loaded whole into one column.

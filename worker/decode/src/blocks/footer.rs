@@ -95,6 +95,9 @@ impl Footer {
         {
             findings.add_note(note);
         }
+        if let Some(findings) = &self.findings {
+            findings.set_footer(footer);
+        }
         self.release(each)
     }
 

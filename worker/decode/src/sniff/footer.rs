@@ -51,6 +51,31 @@ fn last_records<'a>(format: &FileFormat, text: &'a str) -> Vec<Record<'a>> {
     if found.is_unclosed { Vec::new() } else { found.records }
 }
 
+fn records_of_tail<'a>(format: &FileFormat, tail: &'a str, is_whole_table: bool) -> Vec<Record<'a>> {
+    if is_whole_table { records(format, tail, true, usize::MAX).records } else { last_records(format, tail) }
+}
+
+/// Returns a line of the skipped `footer` that looks like the rows in `tail`, and that FOOTER_PATTERN does not match.
+pub(crate) fn skipped_row(
+    format: &FileFormat,
+    tail: &str,
+    footer: &str,
+    is_whole_table: bool,
+) -> Option<String> {
+    if !format.has_fields() {
+        return None;
+    }
+    let format = FileFormat { skip_header: 0, ..format.clone() };
+    let table = records_of_tail(&format, tail, is_whole_table);
+    let (top, rows) = table.split_first()?;
+    let body = Body { top, rows, is_whole_table };
+    let pattern = footer_regex(&format.footer_pattern).ok().flatten();
+    let is_stated = |line: &str| pattern.as_ref().is_some_and(|pattern| pattern.is_match(line.as_bytes()));
+    let skipped = records(&format, footer, true, MAX_LINES).records;
+    let row = skipped.iter().find(|record| !is_stated(record.text) && body.is_continued_by(record))?;
+    Some(cut(row.text.trim()).into_owned())
+}
+
 /// If `tail` ends with a possible footer, returns a line of it and the option that skips it.
 pub(crate) fn unskipped_footer(
     format: &FileFormat,
@@ -63,11 +88,7 @@ pub(crate) fn unskipped_footer(
         .take(MAX_LINES)
         .find(|line| has_footer_label(line) || line.starts_with([',', ';', '|', '\t']))?;
     let mut format = FileFormat { skip_header: 0, ..format.clone() };
-    let table = if is_whole_table {
-        records(&format, tail, true, usize::MAX).records
-    } else {
-        last_records(&format, tail)
-    };
+    let table = records_of_tail(&format, tail, is_whole_table);
     let lines = detect(&mut format, &table, is_whole_table, &mut Vec::new());
     let (first, option) = match table[table.len() - lines..].iter().find(|record| !is_spacer(record)) {
         Some(first) => (first, option_text(&format, "FOOTER_PATTERN")),
@@ -228,6 +249,21 @@ impl Body<'_> {
         };
         lines().any(is_excluded)
             && lines().all(|record| is_excluded(record) || is_remark(record) || is_below_total(record))
+    }
+
+    /// Whether the record has the shape of the rows, and nothing suggests a footer.
+    fn is_continued_by(&self, record: &Record<'_>) -> bool {
+        let width = self.rows.last().unwrap_or(self.top).cells.len();
+        let is_usual = |column: usize| match self.rows {
+            [] => record.class(column) != Class::Empty,
+            rows => rows.iter().any(|row| row.class(column) == record.class(column)),
+        };
+        if record.cells.len() != width || !(0..width).all(is_usual) || is_spacer(record) {
+            return false;
+        }
+        let is_remark = width == 1 && has_words(record);
+        let is_total = self.may_end_with(record) || (!self.is_whole_table && self.adds_up_to(record));
+        !is_remark && !is_total && !has_footer_label(record.text)
     }
 
     /// Whether the record's label or its numbers suggest a total.

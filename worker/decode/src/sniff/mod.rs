@@ -36,8 +36,8 @@ mod xml;
 
 use content::{Content, Text};
 pub use difference::difference;
-pub(crate) use footer::unskipped_footer;
 pub use footer::{TAIL_BYTES, detect_footer};
+pub(crate) use footer::{skipped_row, unskipped_footer};
 pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;
 use stevedore_types::Result;

@@ -1,12 +1,12 @@
 //! Reports a footer that is read as rows. Detection cannot see the end of a large file that is compressed or in UTF-16. For a strict
-//! table, files of any size are checked.
+//! table, files of any size are checked, and a row that SKIP_FOOTER skips is reported too.
 
 use std::sync::Arc;
 
 use stevedore_types::diagnostic::{Code, Note};
 
 use crate::blocks::TextBlock;
-use crate::sniff::{HEAD_BYTES, TAIL_BYTES, unskipped_footer};
+use crate::sniff::{HEAD_BYTES, TAIL_BYTES, skipped_row, unskipped_footer};
 use crate::spec::DecodeSpec;
 
 /// Keeps the end of one file or member.
@@ -19,11 +19,12 @@ pub struct FooterCheck {
 }
 
 impl FooterCheck {
-    /// Returns `None` if there is nowhere to report to, or the format says how files end.
+    /// Returns `None` if there is nowhere to report to, or nothing to check.
     pub fn new(spec: &Arc<DecodeSpec>) -> Option<Self> {
         let is_stated =
             || ["SKIP_FOOTER", "FOOTER_PATTERN"].iter().any(|option| spec.format.is_explicit(option));
-        (spec.findings.is_some() && spec.format.kind.is_delimited() && !is_stated()).then(|| Self {
+        let has_check = || checks_skipped_lines(spec) || !is_stated();
+        (spec.findings.is_some() && spec.format.kind.is_delimited() && has_check()).then(|| Self {
             spec: Arc::clone(spec),
             size: 0,
             tail: Vec::new(),
@@ -50,18 +51,32 @@ impl FooterCheck {
     }
 
     pub fn finish(self) {
+        let Some(findings) = &self.spec.findings else { return };
+        let format = &self.spec.format;
+        let tail = String::from_utf8_lossy(&self.tail);
         let is_whole_table = self.spec.contract.is_strict() && self.tail.len() < TAIL_BYTES;
-        if let Some(findings) = &self.spec.findings
-            && let Some((line, option)) =
-                unskipped_footer(&self.spec.format, &String::from_utf8_lossy(&self.tail), is_whole_table)
-        {
-            if !self.spec.contract.is_strict() {
-                return findings.add_unskipped_footer(&line, &option);
+        if checks_skipped_lines(&self.spec) {
+            let footer = findings.take_footer();
+            if let Some(line) = skipped_row(format, &tail, &String::from_utf8_lossy(&footer), is_whole_table)
+            {
+                let text = format!(
+                    "SKIP_FOOTER skips the line '{line}', which looks like a row; FOOTER_PATTERN skips only the lines that match"
+                );
+                findings.add_note(Note::new(Code::SKIPPED_ROWS, text));
             }
-            let text = format!(
-                "the line '{line}' may be a total; to skip it, use {option}, and to load it, SKIP_FOOTER = 0"
-            );
-            findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, text));
+            return;
         }
+        let Some((line, option)) = unskipped_footer(format, &tail, is_whole_table) else { return };
+        if !self.spec.contract.is_strict() {
+            return findings.add_unskipped_footer(&line, &option);
+        }
+        let text = format!(
+            "the line '{line}' may be a total; to skip it, use {option}, and to load it, SKIP_FOOTER = 0"
+        );
+        findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, text));
     }
+}
+
+fn checks_skipped_lines(spec: &DecodeSpec) -> bool {
+    spec.contract.is_strict() && spec.format.skip_footer > 0
 }
