@@ -65,6 +65,10 @@ impl Contract {
         self.rules.is_strict()
     }
 
+    pub(crate) fn is_of_query(&self) -> bool {
+        self.table.is_empty()
+    }
+
     /// The names that the field of a column may have, in order of precedence.
     pub fn names_of<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a str> {
         std::iter::once(column).chain(self.rules.aliases.of_column(column).iter().map(String::as_str))

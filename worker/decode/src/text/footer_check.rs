@@ -1,5 +1,5 @@
 //! Reports a footer that is read as rows. Detection cannot see the end of a large file that is compressed or in UTF-16. For a strict
-//! table, files of any size are checked, and a row that SKIP_FOOTER skips is reported too.
+//! table or a query, files of any size are checked. A strict table also reports a row that SKIP_FOOTER skips.
 
 use std::sync::Arc;
 
@@ -31,19 +31,24 @@ impl FooterCheck {
         })
     }
 
+    /// A query detects its format from the first file alone.
+    fn checks_any_size(&self) -> bool {
+        self.spec.contract.is_strict() || self.spec.contract.is_of_query()
+    }
+
     pub fn count(&mut self, bytes: usize) {
         self.size = self.size.saturating_add(bytes);
     }
 
     pub fn push(&mut self, block: &TextBlock) {
-        if self.spec.contract.is_strict()
+        if self.checks_any_size()
             && self.tail.is_empty()
             && let Some(names) = block.header.as_ref().and_then(|header| header.texts.last())
         {
             self.tail = [names, self.spec.format.record_delimiter.as_bytes()].concat();
         }
         let block = &block.bytes;
-        if self.size > HEAD_BYTES || self.spec.contract.is_strict() {
+        if self.size > HEAD_BYTES || self.checks_any_size() {
             let end = &block[block.len().saturating_sub(TAIL_BYTES)..];
             self.tail.drain(..(self.tail.len() + end.len()).saturating_sub(TAIL_BYTES));
             self.tail.extend_from_slice(end);
@@ -54,7 +59,7 @@ impl FooterCheck {
         let Some(findings) = &self.spec.findings else { return };
         let format = &self.spec.format;
         let tail = String::from_utf8_lossy(&self.tail);
-        let is_whole_table = self.spec.contract.is_strict() && self.tail.len() < TAIL_BYTES;
+        let is_whole_table = self.checks_any_size() && self.tail.len() < TAIL_BYTES;
         if checks_skipped_lines(&self.spec) {
             let footer = findings.take_footer();
             if let Some(line) = skipped_row(format, &tail, &String::from_utf8_lossy(&footer), is_whole_table)
@@ -67,11 +72,11 @@ impl FooterCheck {
             return;
         }
         let Some((line, option)) = unskipped_footer(format, &tail, is_whole_table) else { return };
-        if !self.spec.contract.is_strict() {
+        if !self.checks_any_size() {
             return findings.add_unskipped_footer(&line, &option);
         }
         let text = format!(
-            "the line '{line}' may be a total; to skip it, use {option}, and to load it, SKIP_FOOTER = 0"
+            "the line '{line}' may be a total; to skip it, use {option}, and to keep it, SKIP_FOOTER = 0"
         );
         findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, text));
     }

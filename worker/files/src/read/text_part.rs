@@ -36,7 +36,7 @@ pub(super) struct PartSplitter {
     uncounted: u64,
     /// Where the next part starts, unless it must start exactly at a record.
     next_start: Option<u64>,
-    /// For the last part of a file in a strict table.
+    /// For the last part of a file.
     footer: Option<FooterCheck>,
 }
 
@@ -61,8 +61,7 @@ impl PartSplitter {
         let Some(head) = head else { return Ok(None) };
         let splitter = BlockSplitter::for_part(format, limits, &head, range.clone(), task.lines_before);
         Ok(Some(Self {
-            footer: FooterCheck::new(spec)
-                .filter(|_| spec.contract.is_strict() && task.range_end >= task.size),
+            footer: FooterCheck::new(spec).filter(|_| task.range_end >= task.size),
             uncounted: range.end.min(task.size).saturating_sub(range.start),
             next_start: (!has_quoted_line_breaks(format)).then_some(range.end.min(task.size)),
             splitter: match has_footer {
