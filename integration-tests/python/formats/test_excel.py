@@ -159,6 +159,19 @@ def test_formulas_merged_cells_and_long_numbers_get_notes(loads):
     assert all(text in notes for text in ["result, such as B2", "such as B3 are exact", "such as B3:B4"]), notes
 
 
+@pytest.mark.parametrize(("awaits_calculation", "other", "is_held"), [(1, 0, True), (1, 4, False), (0, 0, False)])
+def test_a_strict_table_holds_formulas_that_were_never_calculated(loads, awaits_calculation, other, is_held):
+    parts = parts_of([("id", "n"), (1, 77), (2, 88)])
+    for placeholder, result in [(77, 0), (88, other)]:
+        parts[SHEET] = parts[SHEET].replace(f"<v>{placeholder}</v>", f"<f>A2*2</f><v>{result}</v>")
+    book = parts["xl/workbook.xml"].replace('fullCalcOnLoad="1"', f'fullCalcOnLoad="{awaits_calculation}"')
+    loads.write({"a.xlsx": zip_of(parts | {"xl/workbook.xml": book})})
+    if is_held:
+        assert "held for uncalculated_formulas: formulas such as B2" in loads.failed("--strict")
+    else:
+        assert "never calculated" not in loads.loaded("--strict")
+
+
 def test_value_formats_apply_only_to_text_cells(loads):
     loads.write({"a.xlsx": workbook(Orders=[(1.234, date(2024, 5, 1)), ("1.234,5", "02.05.2024")])})
     loads.create("amount DOUBLE, day DATE")

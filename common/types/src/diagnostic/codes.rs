@@ -109,6 +109,7 @@ impl Code {
     pub const SHORT_ROWS: Self = Self::new("short_rows");
     pub const TEXT_COMPARISON: Self = Self::new("text_comparison");
     pub const REWRITTEN_DELIVERY: Self = Self::new("rewritten_delivery");
+    pub const UNCALCULATED_FORMULAS: Self = Self::new("uncalculated_formulas");
     pub const UNFINISHED_FILE: Self = Self::new("unfinished_file");
     pub const UNDONE_DELETE: Self = Self::new("undone_delete");
     pub const UNRELATED_CORRECTION: Self = Self::new("unrelated_correction");

@@ -45,6 +45,7 @@ const OF_LEVEL_4: &[Code] = &[
     Code::ROUNDED_FLOATS,
     Code::SHORT_ROWS,
     Code::TEXT_COMPARISON,
+    Code::UNCALCULATED_FORMULAS,
     Code::UNDONE_DELETE,
     Code::UNFINISHED_FILE,
     Code::UNRELATED_CORRECTION,

@@ -5,6 +5,7 @@ use std::iter::repeat_n;
 use std::ops::ControlFlow;
 
 use calamine::{CellErrorType, DataRef};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{CellRange, DecimalSeparator, FileFormat};
 use stevedore_types::{Error, Result};
 
@@ -29,6 +30,9 @@ pub(crate) struct Remarks {
     pub(crate) errors: BTreeSet<String>,
     formula_without_result: Option<(u32, u32)>,
     inexact_integer: Option<(u32, u32)>,
+    formula_with_zero: Option<(u32, u32)>,
+    /// Whether a formula has a stored result other than 0.
+    has_calculated_formula: bool,
 }
 
 impl Remarks {
@@ -42,6 +46,31 @@ impl Remarks {
             }
             _ => {}
         }
+    }
+
+    fn add_formula(&mut self, position: (u32, u32), result: &DataRef<'_>) {
+        let is_zero = match result {
+            DataRef::Empty => return,
+            DataRef::Int(number) => *number == 0,
+            DataRef::Float(number) => *number == 0.0,
+            DataRef::DateTime(time) => time.as_f64() == 0.0,
+            _ => false,
+        };
+        if is_zero {
+            self.formula_with_zero.get_or_insert(position);
+        } else {
+            self.has_calculated_formula = true;
+        }
+    }
+
+    /// For a workbook that awaits calculation. XlsxWriter stores 0 as the result of every formula.
+    pub(super) fn uncalculated_note(&self) -> Option<Note> {
+        let cell = cell_name(self.formula_with_zero.filter(|_| !self.has_calculated_formula)?);
+        let text = format!(
+            "formulas such as {cell} were never calculated, and store 0 as their result; recalculate and save the \
+             workbook in a spreadsheet program"
+        );
+        Some(Note::new(Code::UNCALCULATED_FORMULAS, text))
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
@@ -153,6 +182,9 @@ impl<'a> Layout<'a> {
             let start = line.len();
             self.values.write(cell, line);
             remarks.add((row.index, *column), cell, &line[start..]);
+        }
+        for (column, result) in row.formulas.iter().filter_map(|index| row.cells.get(*index)) {
+            remarks.add_formula((row.index, *column), result);
         }
         line.extend(repeat_n('\t', (last - current) as usize));
         line.push('\n');

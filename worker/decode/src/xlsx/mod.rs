@@ -38,6 +38,7 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     splitter.report_to(spec.findings.clone(), &spec.selection);
     splitter.count_input(package.file_bytes);
 
+    let awaits_calculation = package.awaits_calculation;
     let mut workbook = Workbook::open(package)?;
     let sheet = workbook.select(&format.sheet)?;
     let member: Arc<str> = label(&sheet).into();
@@ -58,6 +59,10 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);
     notes.iter().for_each(|text| spec.report_note(Note::new(Code::CELL_VALUES, text)));
+    if awaits_calculation && let Some(note) = remarks.uncalculated_note() {
+        notes.push(note.text.clone());
+        spec.report_note(note);
+    }
     if let Some(mut others) = workbook.other_sheets_note(&sheet) {
         notes.extend(format.sheet.is_empty().then(|| others.text.clone()));
         others.diagnostic.code =

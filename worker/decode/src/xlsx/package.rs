@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::io::{BufReader, Cursor, Read};
 
 use quick_xml::Reader;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesStart, Event};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 use zip::{ZipArchive, ZipWriter};
@@ -64,6 +64,8 @@ pub struct Package {
     pub(super) limits: WorkbookLimits,
     pub(super) file_bytes: u64,
     pub(super) has_merged_cells: bool,
+    /// The workbook asks to be calculated when it is opened, as those of libraries that cannot calculate do.
+    pub(super) awaits_calculation: bool,
     memory_bytes: u64,
 }
 
@@ -98,8 +100,15 @@ impl Package {
                 .diagnosed(Code::CONTAINER_ERROR));
         }
         let archive = copy.finish().map_err(damaged)?.into_inner();
-        let has_merged_cells = usage.has_merged_cells;
-        Ok(Self { archive, limits, file_bytes, has_merged_cells, memory_bytes: usage.total() })
+        let Usage { has_merged_cells, awaits_calculation, .. } = usage;
+        Ok(Self {
+            archive,
+            limits,
+            file_bytes,
+            has_merged_cells,
+            awaits_calculation,
+            memory_bytes: usage.total(),
+        })
     }
 
     /// The estimated memory that is held while a sheet is read.
@@ -160,6 +169,7 @@ struct Usage {
     sheets: u64,
     largest_relationship: u64,
     has_merged_cells: bool,
+    awaits_calculation: bool,
 }
 
 impl Usage {
@@ -190,6 +200,7 @@ impl Usage {
                     return Err(damaged("an element is nested too deeply, or its name is too long"));
                 }
                 Event::Start(tag) => {
+                    self.awaits_calculation |= requests_calculation(&tag);
                     open_cells += usize::from(is_cell(tag.local_name().as_ref()));
                     starts.push(start);
                 }
@@ -198,7 +209,10 @@ impl Usage {
                     open_cells -= usize::from(is_cell(name.as_ref()));
                     self.add_element(name.as_ref(), end - starts.pop().unwrap_or(start));
                 }
-                Event::Empty(tag) => self.add_element(tag.local_name().as_ref(), end - start),
+                Event::Empty(tag) => {
+                    self.awaits_calculation |= requests_calculation(&tag);
+                    self.add_element(tag.local_name().as_ref(), end - start);
+                }
                 Event::Eof if starts.is_empty() => return Ok(()),
                 Event::Eof => return Err(damaged("the XML is truncated")),
                 _ => {}
@@ -220,6 +234,14 @@ impl Usage {
         let is_small = matches!(name, b"si" | b"mergeCell");
         self.bytes += bytes + if is_small { SMALL_ENTRY_BYTES } else { LARGE_ENTRY_BYTES };
     }
+}
+
+fn requests_calculation(tag: &BytesStart<'_>) -> bool {
+    if !matches!(tag.local_name().as_ref(), b"calcPr") {
+        return false;
+    }
+    let attribute = tag.try_get_attribute("fullCalcOnLoad").ok().flatten();
+    attribute.is_some_and(|attribute| matches!(&*attribute.value, b"1" | b"true"))
 }
 
 /// Whether an element is a cell or a shared string.

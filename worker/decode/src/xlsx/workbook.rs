@@ -26,6 +26,8 @@ pub(super) struct Row<'a> {
     pub(super) index: u32,
     /// The cells with their zero-based columns, ascending. An empty cell is a formula without a stored result.
     pub(super) cells: Vec<(u32, DataRef<'a>)>,
+    /// The indexes of the `cells` that have a formula.
+    pub(super) formulas: Vec<usize>,
     text_bytes: usize,
 }
 
@@ -160,6 +162,7 @@ impl Workbook {
                     return Ok(());
                 }
                 row.cells.clear();
+                row.formulas.clear();
                 row.text_bytes = 0;
             }
             let Some(cell) = cell else { return Ok(()) };
@@ -168,6 +171,9 @@ impl Workbook {
             }
             row.index = cell.pos.0;
             if contains(range, cell.pos) && (cell.value != DataRef::Empty || cell.formula.is_some()) {
+                if cell.formula.is_some() {
+                    row.formulas.push(row.cells.len());
+                }
                 row.text_bytes += text_bytes(&cell.value);
                 row.cells.push((cell.pos.1, cell.value));
             }
