@@ -31,6 +31,8 @@ const MIN_READ_BYTES: u64 = 1 << 20;
 const MAX_OWN_NOTES: usize = 2;
 /// A larger file is assumed to have rows.
 const MAX_EMPTY_BYTES: u64 = 64 << 10;
+/// `[]` with some white space.
+const MAX_EMPTY_ARRAY_BYTES: u64 = 8;
 
 pub(super) struct Duplicates<'a> {
     replica: &'a Replica,
@@ -53,7 +55,7 @@ pub(super) struct Duplicates<'a> {
     pub(super) moves: Vec<(FileIndex, FileIndex)>,
     /// The paths of loaded files whose rows this load removes with their delivery.
     pub(super) superseded: HashSet<String>,
-    /// If set, files without rows do not count as copies of each other.
+    /// Files without rows do not count as copies of each other. Without a sampler, only `[]` is known to have none.
     pub(super) sampler: Option<&'a RowSampler<'a>>,
     has_rows: HashMap<Content, bool>,
     notes: Vec<Note>,
@@ -178,18 +180,27 @@ impl<'a> Duplicates<'a> {
         content: Content,
     ) -> Option<(FileIndex, String)> {
         let original = self.remember(index, file, content)?;
-        let Some(sampler) = self.sampler.filter(|_| file.version.size <= MAX_EMPTY_BYTES) else {
-            return Some(original);
-        };
         let has_rows = match self.has_rows.get(&content) {
             Some(known) => *known,
-            None => !sampler
-                .first_rows(file, 1)
-                .await
-                .is_ok_and(|rows| rows.iter().all(|batch| batch.num_rows() == 0)),
+            None => !self.is_empty(file).await,
         };
         self.has_rows.insert(content, has_rows);
         has_rows.then_some(original)
+    }
+
+    /// Whether a file certainly has no rows.
+    async fn is_empty(&self, file: &FileEntry) -> bool {
+        match self.sampler {
+            Some(sampler) if file.version.size <= MAX_EMPTY_BYTES => {
+                let rows = sampler.first_rows(file, 1).await;
+                rows.is_ok_and(|rows| rows.iter().all(|batch| batch.num_rows() == 0))
+            }
+            None if file.version.size <= MAX_EMPTY_ARRAY_BYTES => {
+                let text = hash(&self.source.store, file, Vec::<u8>::new(), Vec::extend_from_slice).await;
+                text.is_ok_and(|text| matches!(text.trim_ascii(), b"[]"))
+            }
+            _ => false,
+        }
     }
 
     /// Returns the earlier file of this load that has the content.
