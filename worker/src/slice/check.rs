@@ -412,7 +412,7 @@ fn match_columns(
     };
     let index = NameIndex::new(inferred.iter().map(|found| found.name.as_str()));
     let find_by_name = |column: &Column| {
-        let mut wanted = std::iter::once(&column.name).chain(names.rules.aliases.of_column(&column.name));
+        let mut wanted = names.rules.aliases.names_of(&column.name);
         wanted.find_map(|name| index.find(name, names.case_sensitive).first().copied())
     };
     // ORC files from old Hive versions load by position.
@@ -448,8 +448,7 @@ fn match_columns(
                 used[at] = true;
                 if !by_place && !names.case_sensitive {
                     // A different spelling of the name in other files or records maps to the same column.
-                    let spellings =
-                        std::iter::once(&column.name).chain(names.rules.aliases.of_column(&column.name));
+                    let spellings = names.rules.aliases.names_of(&column.name);
                     spellings.flat_map(|name| index.in_any_case(name)).for_each(|other| used[*other] = true);
                 }
                 row.source = Some(source_name(at, source));

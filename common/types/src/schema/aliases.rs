@@ -63,6 +63,11 @@ impl Aliases {
         self.0.get(&column.to_lowercase()).map_or(&[], Vec::as_slice)
     }
 
+    /// The names that the field of a column may have, in order of precedence.
+    pub fn names_of<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a str> {
+        std::iter::once(column).chain(self.of_column(column).iter().map(String::as_str))
+    }
+
     /// The properties that replace the aliases of these columns in a table with the `current` properties.
     ///
     /// # Errors

@@ -71,7 +71,7 @@ impl Contract {
 
     /// The names that the field of a column may have, in order of precedence.
     pub fn names_of<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a str> {
-        std::iter::once(column).chain(self.rules.aliases.of_column(column).iter().map(String::as_str))
+        self.rules.aliases.names_of(column)
     }
 
     pub fn column(&self, name: &str) -> Option<&Column> {
