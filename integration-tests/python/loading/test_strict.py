@@ -75,6 +75,11 @@ def test_a_file_without_a_header_needs_a_flag(feed):
     assert feed.sql("SELECT sum(n) FROM {t}") == [(6,)]
 
 
+def test_a_watch_refuses_markers(feed):
+    feed.sql("CREATE TABLE {t} (id INT) STRICT = TRUE")
+    assert "use a pipe with MARKER_FILE" in feed.load("--watch", "--marker-file", "_SUCCESS", succeeds=False)
+
+
 def test_a_padded_header_is_not_a_row(feed):
     feed.put("1.csv", "site,day,n,,,,,\n" + "".join(f"mill,2026-03-0{n},{n},,,,,\n" for n in range(1, 6)))
     feed.load()
