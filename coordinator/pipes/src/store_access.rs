@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use stevedore_state::pipes::PipeId;
 use stevedore_storage::{ListOptions, StorageSpec};
 use stevedore_tables::stores::ResolvedSource;
-use stevedore_types::{Error, Result};
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::{Error, ErrorKind, Result};
 
 /// The events of other pipes wait for the response.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,13 +25,17 @@ struct Probe {
 }
 
 #[derive(Default)]
-pub(crate) struct StoreAccess(Mutex<HashMap<PipeId, Probe>>);
+pub(crate) struct StoreAccess {
+    probes: Mutex<HashMap<PipeId, Probe>>,
+    /// For the pipes that cannot list.
+    last_readable_files: Mutex<HashMap<PipeId, (StoreIdentity, String)>>,
+}
 
 impl StoreAccess {
     /// Those of the paths that the pipe must not learn from events.
     ///
     /// # Errors
-    /// Transient, if the store is unavailable.
+    /// Transient, if the store is unavailable or has stopped accepting the credentials.
     pub(crate) async fn hidden_paths(
         &self,
         pipe: PipeId,
@@ -41,13 +46,34 @@ impl StoreAccess {
             return Ok(HashSet::new());
         }
         // Credentials that can only read are enough for a pipe with events.
-        let checks = stream::iter(paths).map(|path| path_if_unreadable(source, path));
+        let checks = stream::iter(paths.clone()).map(|path| path_if_unreadable(source, path));
         let hidden: Vec<Option<String>> = checks.buffer_unordered(HEAD_CONCURRENCY).try_collect().await?;
-        Ok(hidden.into_iter().flatten().collect())
+        let hidden: HashSet<String> = hidden.into_iter().flatten().collect();
+        let readable = paths.into_iter().find(|path| !hidden.contains(path));
+        if let Some(path) = readable {
+            self.last_readable_files.lock().insert(pipe, (source.identity.clone(), path));
+        } else {
+            self.check_credentials(pipe, source).await?;
+        }
+        Ok(hidden)
+    }
+
+    /// Distinguishes a file that is hidden from credentials that have stopped working, as during a rotation of keys.
+    async fn check_credentials(&self, pipe: PipeId, source: &ResolvedSource) -> Result<()> {
+        let last_readable = self.last_readable_files.lock().get(&pipe).cloned();
+        let Some((_, path)) = last_readable.filter(|(store, _)| *store == source.identity) else {
+            return Ok(());
+        };
+        match with_timeout(source.store.head(&path)).await {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(Error::unavailable("the store of a pipe no longer accepts its credentials"))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn may_list(&self, pipe: PipeId, source: &ResolvedSource) -> Result<bool> {
-        if let Some(probe) = self.0.lock().get(&pipe)
+        if let Some(probe) = self.probes.lock().get(&pipe)
             && probe.time.elapsed() < LIFETIME
             && probe.spec == source.spec
             && probe.prefix == source.prefix
@@ -66,7 +92,7 @@ impl StoreAccess {
             time: Instant::now(),
             may_list: may_list.clone(),
         };
-        let mut probes = self.0.lock();
+        let mut probes = self.probes.lock();
         probes.retain(|_, probe| probe.time.elapsed() < LIFETIME);
         probes.insert(pipe, probe);
         may_list

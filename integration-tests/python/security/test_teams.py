@@ -201,9 +201,12 @@ def test_withheld_events_reveal_no_names_and_lose_no_files(server, admin, a, b, 
 
 
 def test_events_name_only_files_that_the_keys_of_a_stage_can_see(server, admin, a, bucket) -> None:
-    def announce(name: str) -> str:
+    def is_accepted(name: str) -> bool:
         bucket.put(name, b"2\n")
-        assert Http(server, None).send("POST", f"/v1/events/{a}?token={TOKEN}", data=object_created(BUCKET, name)).ok
+        return Http(server, None).send("POST", f"/v1/events/{a}?token={TOKEN}", data=object_created(BUCKET, name)).ok
+
+    def announce(name: str) -> str:
+        assert is_accepted(name)
         return str(a.sql("SELECT * FROM system.pipe_files") + a.sql(f"SELECT SYSTEM$PIPE_STATUS('{a}')"))
 
     # The keys cannot list, and can read only some files.
@@ -218,6 +221,13 @@ def test_events_name_only_files_that_the_keys_of_a_stage_can_see(server, admin, 
         GRANT OWNERSHIP ON PIPE {a} TO ROLE {a}""")
     assert "private.csv" not in announce("private.csv")
     assert "readable.csv" in announce("readable.csv")
+    assert "private_too.csv" not in announce("private_too.csv")
+
+    # While the keys do not work at all, the sender keeps the event, because no listing would find the file.
+    bucket.denied.add("")
+    assert not is_accepted("late.csv")
+    bucket.denied.remove("")
+    assert "late.csv" in announce("late.csv")
 
 
 def test_a_failed_refresh_quotes_values_only_to_readers_of_the_changes(a, b) -> None:
