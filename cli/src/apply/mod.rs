@@ -89,7 +89,15 @@ async fn check_consequences<'s>(client: &Client, changes: &[Change<'s>]) -> Resu
     let mut warnings = global_names::check_overloads(client, changes).await?;
     warnings.extend(global_names::check_other_databases(client, &inventory, changes).await?);
     let dependents = dependents::find_dependents(&inventory, changes).await;
-    for (dependent, error) in rehearsal::rehearse(client, changes, &dependents).await? {
+    let has_deferred = changes.iter().any(|change| change.is_deferred);
+    let rehearsed = rehearsal::rehearse(client, changes, &dependents).await;
+    // The server has checked every step, so a read-only TMPDIR must not stop the deployment.
+    if !has_deferred && let (Err(error), Some(first)) = (&rehearsed, dependents.first()) {
+        let text = format!("the objects that depend on the changes were not checked: {error}");
+        warnings.push(Warning { step: first.cause, code: Code::default(), text });
+        return Ok(warnings);
+    }
+    for (dependent, error) in rehearsed? {
         let cause = dependent.cause;
         let error = error.without_position();
         if let Some(step) = dependent.failing_step {

@@ -23,10 +23,11 @@ TABLE = "CREATE OR ALTER TABLE t (id INT NOT NULL, v VARCHAR)"
 
 @pytest.fixture
 def apply(server, tmp_path):
-    def apply(statements, *arguments):
+    def apply(statements, *arguments, **environment):
         (tmp_path / "a.sql").write_text(";\n".join(statements))
         command = [binary(), "apply", "a.sql", "--addr", server.address, "--json", "--secret=s=env:S", *arguments]
-        done = subprocess.run(command, cwd=tmp_path, env={"S": SECRET}, capture_output=True, text=True, timeout=120)
+        environment["S"] = SECRET
+        done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120)
         assert "hunter2" not in done.stdout + done.stderr
         result = json.loads(done.stdout)
         assert result["ok"] == (done.returncode == 0)
@@ -224,6 +225,14 @@ def test_bodies_and_dependents_outside_the_script_get_warnings(apply, connection
     script[2] = TABLE.replace("VARCHAR", "VARCHAR, added INT")
     assert broken(script) == ["by_position", "fill", "wide.joined"]
     assert broken(["DROP VIEW IF EXISTS wide.everything"]) == ["wide.joined"]
+
+
+def test_dependents_need_no_temporary_directory(apply, connection, tmp_path) -> None:
+    script = in_database("read_only", TABLE, "CREATE OR ALTER VIEW ids AS SELECT id FROM t")
+    assert apply(script)["ok"]
+    script[2] = TABLE.replace("VARCHAR", "VARCHAR, added INT")
+    result = apply(script, TMPDIR=str(tmp_path / "missing"))
+    assert "alter" in actions(result) and "were not checked" in result["warnings"][0]["message"]
 
 
 def test_a_changed_signature_is_reported_with_its_remedy(apply, connection) -> None:
