@@ -125,8 +125,10 @@ fn probe_sql(sql: String, statement: &Statement) -> Option<String> {
             ))
         }
         Statement::Mutation(_) => Some(format!("EXPLAIN {sql}")),
-        // It has no EXPLAIN, but the tables of a rehearsal are empty.
-        Statement::Insert(_) => Some(format!("SETTINGS (statement_timeout = 10) {sql}")),
+        // They have no EXPLAIN, but the tables of a rehearsal are empty.
+        Statement::Insert(_) | Statement::Replace(_) => {
+            Some(format!("SETTINGS (statement_timeout = 10) {sql}"))
+        }
         _ => None,
     }
 }

@@ -127,9 +127,16 @@ pub(super) fn body_statements(definition: &Statement) -> Vec<(String, Statement)
         }
         _ => return Vec::new(),
     };
-    let texts = script.iter().flat_map(scripting::statements);
+    let Ok(script) = script else { return Vec::new() };
+    let texts =
+        scripting::statements(&script).into_iter().zip(scripting::statements_with_value(&script, "NULL"));
     texts
-        .filter_map(|sql| stevedore_sql::task::parse(&sql).ok().map(|statement| (sql, statement)))
+        .filter_map(|(with_strings, with_nulls)| {
+            let statement = stevedore_sql::task::parse(&with_strings).ok()?;
+            // As the value of a variable, NULL fits every type, but not an option such as PATTERN.
+            let sql = if stevedore_sql::task::parse(&with_nulls).is_ok() { with_nulls } else { with_strings };
+            Some((sql, statement))
+        })
         .take_while(|(_, statement)| {
             statement.defined().is_none() && !matches!(statement, Statement::Use { .. })
         })
@@ -243,6 +250,10 @@ impl References {
             Statement::Insert(insert) => {
                 self.table(&insert.table);
                 self.relations(&insert.source.query().relations);
+            }
+            Statement::Replace(replace) => {
+                self.table(&replace.insert.table);
+                self.relations(&replace.insert.source.query().relations);
             }
             Statement::Mutation(mutation) => {
                 self.table(&mutation.table);

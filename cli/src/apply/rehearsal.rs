@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use stevedore_sql::ast::{CreateStage, FileFormatRef, ObjectKind as Kind, PipeStatement, Statement};
 use stevedore_types::error::ResultExt;
-use stevedore_types::{Error, Result, quote};
+use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use super::dependents::{Dependent, changes_shape};
 use super::objects::{Definition, Object, References};
@@ -115,7 +115,11 @@ impl Rehearsal<'_> {
 
     async fn probe(&mut self, dependent: &Dependent<'_>) -> Option<Result<()>> {
         self.prepare(&dependent.database, &dependent.uses).await?;
-        Some(self.scratch.query(&dependent.probe).await.map(drop))
+        match self.scratch.query(&dependent.probe).await {
+            // Variables and aggregates are NULL here, so a rejected value says nothing about a real run.
+            Err(error) if error.kind() != ErrorKind::BadData => Some(Err(error)),
+            _ => Some(Ok(())),
+        }
     }
 
     /// Provides what a statement may use, and enters its database. `None` if something cannot be reproduced.

@@ -227,6 +227,21 @@ def test_bodies_and_dependents_outside_the_script_get_warnings(apply, connection
     assert broken(["DROP VIEW IF EXISTS wide.everything"]) == ["wide.joined"]
 
 
+def test_bodies_with_variables_are_checked(apply, connection) -> None:
+    bodies = {
+        "inserts": "INSERT INTO t VALUES (:n, 'a')",
+        "computes": "INSERT INTO t SELECT id + :n, v FROM t WHERE id > :n",
+        "replaces": "REPLACE INTO t ON (id) VALUES (:n, 'a')",
+        "names_columns": "INSERT INTO t (id, v) VALUES (:n, 'a')",
+    }
+    procedures = [f"CREATE OR ALTER PROCEDURE {name}(n INT) RETURNS INT AS $$ {sql} $$" for name, sql in bodies.items()]
+    script = in_database("variables", TABLE, *procedures)
+    assert apply(script)["ok"]
+    script[2] = TABLE.replace("VARCHAR", "VARCHAR, added INT")
+    warnings = warned(apply(script, "--dry-run"), "broken_dependent")
+    assert [text.split("'")[1] for text in warnings] == ["computes", "inserts", "replaces"]
+
+
 def test_dependents_need_no_temporary_directory(apply, connection, tmp_path) -> None:
     script = in_database("read_only", TABLE, "CREATE OR ALTER VIEW ids AS SELECT id FROM t")
     assert apply(script)["ok"]

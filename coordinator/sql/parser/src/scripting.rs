@@ -17,10 +17,16 @@ pub fn compile(text: &str, parameters: &[&str]) -> Result<Script> {
 
 /// The ordinary statements of a script, for finding the objects that it names. Variables become empty strings.
 pub fn statements(script: &Script) -> Vec<String> {
+    statements_with_value(script, "''")
+}
+
+/// The ordinary statements of a script, with the constant `value` in place of each variable.
+#[doc(hidden)]
+pub fn statements_with_value(script: &Script, value: &str) -> Vec<String> {
     let texts = script.instructions.iter().filter_map(|(_, instruction)| {
         let Instruction::Run { statement, .. } = instruction else { return None };
         let values: Variables =
-            statement.bindings.iter().map(|binding| (binding.name.clone(), "''".to_owned())).collect();
+            statement.bindings.iter().map(|binding| (binding.name.clone(), value.to_owned())).collect();
         Some(inline(&statement.text, &values).unwrap_or_else(|| statement.text.clone()))
     });
     texts.collect()
