@@ -8,11 +8,12 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 use super::Warning;
-use super::inventory::{Inventory, text_rows};
-use super::objects::Object;
+use super::inventory::{Inventory, list_procedures};
 use super::plan::{Action, Change};
 use super::script::{DEFAULT_DATABASE, Step};
 use crate::client::Client;
+
+const REMEDY: &str = "names are global, so use one for each environment, such as name_${env}";
 
 /// Other parameter types create an overload, and calls may keep choosing the old one.
 pub(super) async fn check_overloads<'s>(client: &Client, changes: &[Change<'s>]) -> Result<Vec<Warning<'s>>> {
@@ -21,12 +22,9 @@ pub(super) async fn check_overloads<'s>(client: &Client, changes: &[Change<'s>])
         let Some(new) = change.step.object().filter(|object| object.kind == Kind::Procedure) else {
             continue;
         };
-        // Each has the form `p(INT) RETURN (VARCHAR)`.
-        for listed in text_rows(client, "SHOW PROCEDURES", &["arguments"]).await?.concat() {
-            let rest = listed.strip_prefix(&new.name.name).filter(|rest| rest.starts_with('('));
-            let Some((signature, _)) = rest.and_then(|rest| rest.split_once(" RETURN ")) else { continue };
-            let old = Object { signature: signature.to_owned(), ..new.clone() };
-            if changes.iter().all(|other| other.step.object() != Some(&old)) {
+        for old in list_procedures(client).await? {
+            if old.name == new.name && changes.iter().all(|other| other.step.object() != Some(&old)) {
+                let signature = &old.signature;
                 let name = new.name.in_sql();
                 let text = format!(
                     "{name}{} does not replace {name}{signature}, whose old body still runs for the calls that match it; \
@@ -43,7 +41,7 @@ pub(super) async fn check_overloads<'s>(client: &Client, changes: &[Change<'s>])
 /// Warns if a script for some databases changes what the pipes and tasks of another one use.
 ///
 /// # Errors
-/// If a task of another database would work on this script's tables instead of its own.
+/// If a task or procedure of another environment would work on this script's tables instead of its own.
 pub(super) async fn check_other_databases<'s>(
     client: &Client,
     inventory: &Inventory<'_>,
@@ -58,24 +56,39 @@ pub(super) async fn check_other_databases<'s>(
     for change in changes.iter().filter(|change| matches!(change.action, Action::Alter | Action::Drop)) {
         let step = change.step;
         let Some(object) = step.object().filter(|object| !object.kind.is_in_database()) else { continue };
-        let mut reported = BTreeSet::new();
-        for (user, definition) in inventory.users_of(object).await {
-            let database = definition.database;
-            if own.contains(database.as_str()) || !reported.insert(database.clone()) {
-                continue;
-            }
-            let usage = format!(
-                "{object} is also used by {} '{}' of database '{database}'",
-                user.kind, user.object.name
-            );
-            let remedy = "names are global, so use one for each environment, such as name_${env}";
-            if let Some(target) = redirection(client, step, &database, &own).await {
-                let error = Error::invalid(format!("{usage}, which would then work on database '{target}'"))
-                    .diagnosed(Code::UNSAFE_CHANGE)
-                    .hint(format!("{remedy}; if the change is intended, run it with stevedore sql"));
+        let users = inventory.users_of(object).await;
+        if let Some(Redirection { from, to }) =
+            find_redirection(client, step, &inventory.databases, &own).await
+        {
+            let effect = format!("{object} would work on database '{to}' instead of '{from}'");
+            // All environments share the default database.
+            let caller = users.iter().find(|(_, definition)| {
+                definition.database == DEFAULT_DATABASE || !own.contains(definition.database.as_str())
+            });
+            if let Some((caller, _)) = caller {
+                let error =
+                    Error::invalid(format!("{effect}, also for {} '{}'", caller.kind, caller.object.name))
+                        .diagnosed(Code::UNSAFE_CHANGE)
+                        .hint(format!("{REMEDY}; if the change is intended, run it with stevedore sql"));
                 return Err(step.locate(error));
             }
-            let text = format!("{usage}, which this change affects too; {remedy}");
+            let text = format!("{effect}, for every client that calls it; {REMEDY}");
+            warnings.push(Warning { step, code: Code::OTHER_DATABASE, text });
+        }
+        let mut reported = BTreeSet::new();
+        for (user, definition) in users {
+            let database = definition.database;
+            // A procedure belongs to no database.
+            if user.kind == Kind::Procedure
+                || own.contains(database.as_str())
+                || !reported.insert(database.clone())
+            {
+                continue;
+            }
+            let text = format!(
+                "{object} is also used by {} '{}' of database '{database}', which this change affects too; {REMEDY}",
+                user.kind, user.object.name
+            );
             warnings.push(Warning { step, code: Code::OTHER_DATABASE, text });
         }
     }
@@ -87,14 +100,25 @@ fn script_databases<'a>(changes: &'a [Change<'_>]) -> BTreeSet<&'a str> {
     objects.filter(|object| object.kind == Kind::Database).map(|object| object.name.name.as_str()).collect()
 }
 
-/// The one of the script's databases that a procedure will name in place of `other`.
-async fn redirection(client: &Client, step: &Step, other: &str, own: &BTreeSet<&str>) -> Option<String> {
+/// A procedure will name one of the script's databases in place of another database.
+struct Redirection {
+    from: String,
+    to: String,
+}
+
+async fn find_redirection(
+    client: &Client,
+    step: &Step,
+    databases: &[String],
+    own: &BTreeSet<&str>,
+) -> Option<Redirection> {
     let qualifiers = |statement: &Statement| match statement {
         Statement::Procedure(ProcedureStatement::Create(create)) => Some(mentions(&create.body).qualifiers),
         _ => None,
     };
     let new = qualifiers(&step.statement)?;
     let old = qualifiers(&step.object()?.definition(Kind::Procedure, client).await?.statement)?;
-    let leaves_other = old.contains(other) && !new.contains(other);
-    new.difference(&old).find(|name| leaves_other && own.contains(name.as_str())).cloned()
+    let from = old.difference(&new).find(|name| databases.contains(name) && !own.contains(name.as_str()))?;
+    let to = new.difference(&old).find(|name| own.contains(name.as_str()))?;
+    Some(Redirection { from: from.clone(), to: to.clone() })
 }

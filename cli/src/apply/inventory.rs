@@ -1,4 +1,4 @@
-//! Finds the pipes, tasks and views on the server that use an object, as far as the user may see them.
+//! Finds the pipes, tasks, procedures, views and streams on the server that use an object, as far as the user may see them.
 
 use stevedore_sql::ast::{ObjectKind as Kind, ObjectRef};
 use stevedore_types::{Error, Result, quote};
@@ -20,11 +20,12 @@ pub(super) struct Listed {
 pub(super) struct Inventory<'a> {
     client: &'a Client,
     listed: Vec<Listed>,
+    pub(super) databases: Vec<String>,
 }
 
 impl<'a> Inventory<'a> {
     pub(super) async fn read(client: &'a Client, changes: &[Change<'_>]) -> Result<Self> {
-        let mut inventory = Self { client, listed: Vec::new() };
+        let mut inventory = Self { client, listed: Vec::new(), databases: Vec::new() };
         if !changes.iter().any(|change| matches!(change.action, Action::Alter | Action::Drop)) {
             return Ok(inventory);
         }
@@ -32,14 +33,28 @@ impl<'a> Inventory<'a> {
             .add(Kind::Pipe, "", "SHOW PIPES", &["name", "definition", "integration", "error_integration"])
             .await?;
         inventory.add(Kind::Task, "", "SHOW TASKS", &["name", "definition", "error_integration"]).await?;
-        for database in text_rows(client, "SHOW DATABASES", &["name"]).await?.concat() {
-            let sql = format!("SHOW VIEWS FROM {}", quote::name(&database));
-            match inventory.add(Kind::View, &database, &sql, &["name", "view_query"]).await {
-                Err(error) if error.is_transient() => return Err(error),
-                // The database may have been dropped in the meantime.
-                _ => {}
+        for object in list_procedures(client).await? {
+            let Some(definition) = object.definition(Kind::Procedure, client).await else { continue };
+            inventory.listed.push(Listed {
+                kind: Kind::Procedure,
+                object,
+                text: definition.sql.to_lowercase(),
+            });
+        }
+        let databases = text_rows(client, "SHOW DATABASES", &["name"]).await?.concat();
+        for database in &databases {
+            for (kind, plural, column) in
+                [(Kind::View, "VIEWS", "view_query"), (Kind::Stream, "STREAMS", "table_on")]
+            {
+                let sql = format!("SHOW {plural} FROM {}", quote::name(database));
+                match inventory.add(kind, database, &sql, &["name", column]).await {
+                    Err(error) if error.is_transient() => return Err(error),
+                    // The database may have been dropped in the meantime.
+                    _ => {}
+                }
             }
         }
+        inventory.databases = databases;
         for change in changes {
             if let Effect::Define { object, may_alter: true, .. } | Effect::Drop { object, .. } =
                 &change.step.effect
@@ -79,7 +94,22 @@ impl<'a> Inventory<'a> {
     }
 }
 
-pub(super) async fn text_rows(client: &Client, sql: &str, columns: &[&str]) -> Result<Vec<Vec<String>>> {
+/// One object for each overload.
+pub(super) async fn list_procedures(client: &Client) -> Result<Vec<Object>> {
+    let mut procedures = Vec::new();
+    for row in text_rows(client, "SHOW PROCEDURES", &["name", "arguments"]).await? {
+        let [name, arguments] = row.as_slice() else { continue };
+        // The arguments have the form `p(INT) RETURN (VARCHAR)`.
+        let after_name = arguments.strip_prefix(name.as_str()).unwrap_or_default();
+        if let Some((signature, _)) = after_name.split_once(" RETURN ") {
+            procedures
+                .push(Object { signature: signature.to_owned(), ..Object::global(Kind::Procedure, name) });
+        }
+    }
+    Ok(procedures)
+}
+
+async fn text_rows(client: &Client, sql: &str, columns: &[&str]) -> Result<Vec<Vec<String>>> {
     let mut rows = Vec::new();
     for batch in client.query(sql).await? {
         let indexes = columns.iter().map(|name| batch.schema_ref().index_of(name).map_err(Error::from));

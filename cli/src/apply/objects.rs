@@ -13,6 +13,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::script::DEFAULT_DATABASE;
 use crate::client::Client;
 use crate::shell::cells;
 
@@ -29,7 +30,7 @@ pub(super) struct Object {
 pub(super) struct Definition {
     pub(super) sql: String,
     pub(super) statement: Statement,
-    /// The database of its unqualified names, if it can have any.
+    /// The database of its unqualified names. For a procedure, whose caller decides that, the default one.
     pub(super) database: String,
 }
 
@@ -80,7 +81,8 @@ impl Object {
         let columns = cells(rows.iter().find(|batch| batch.num_rows() == 1)?).ok()?;
         let mut values = columns.into_iter().flatten().skip(1);
         let sql = values.next()?;
-        let database = self.name.database.clone().or(values.next()).unwrap_or_default();
+        let database =
+            self.name.database.clone().or(values.next()).unwrap_or_else(|| DEFAULT_DATABASE.to_owned());
         let statement = match stevedore_sql::task::parse(&sql).ok()? {
             Statement::WithSettings { statement, .. } => *statement,
             statement => statement,

@@ -215,15 +215,20 @@ def test_bodies_and_dependents_outside_the_script_get_warnings(apply, connection
         "CREATE PIPE by_name AS COPY INTO wide.t (id, v) FROM (SELECT $1, $2 FROM @wide/other/)",
         "CREATE VIEW wide.everything AS SELECT * FROM t",
         "CREATE VIEW wide.joined AS SELECT * FROM everything UNION ALL SELECT 1, 'a'",
+        "CREATE STREAM wide.news ON TABLE wide.t",
+        "CREATE TABLE wide.copy (id INT, v VARCHAR)",
+        "CREATE TASK copy_news AS INSERT INTO wide.copy SELECT * "
+        "EXCLUDE (change$action, change$is_update, change$row_id) FROM wide.news",
+        "CREATE PROCEDURE outside() RETURNS INT AS 'INSERT INTO wide.copy SELECT * FROM wide.t'",
         "CREATE TASK already_broken AS INSERT INTO wide.t SELECT 1",
     ]:
         run(connection, sql)
 
     def broken(statements: list[str]) -> list[str]:
-        return [text.split("'")[1] for text in warned(apply(statements, "--dry-run"), "broken_dependent")]
+        return sorted(text.split("'")[1] for text in warned(apply(statements, "--dry-run"), "broken_dependent"))
 
     script[2] = TABLE.replace("VARCHAR", "VARCHAR, added INT")
-    assert broken(script) == ["by_position", "fill", "wide.joined"]
+    assert broken(script) == ["by_position", "copy_news", "fill", "outside", "wide.joined"]
     assert broken(["DROP VIEW IF EXISTS wide.everything"]) == ["wide.joined"]
 
 
@@ -274,6 +279,27 @@ def test_a_second_environment_cannot_redirect_a_procedure(apply, connection) -> 
     script = [statement.replace("clean()", "clean_${env}()") for statement in script]
     [warning] = warned(apply(script, "--var=env=trial"), "other_database")
     assert "'hook' is also used by task 'clean_live'" in warning
+
+
+@pytest.mark.parametrize(
+    ("name", "caller"),
+    [
+        ("by_task", "CREATE OR ALTER TASK caller_${env} AS CALL PROCEDURE by_task()"),
+        ("nested", "CREATE OR ALTER PROCEDURE caller_${env}() RETURNS INT AS 'CALL PROCEDURE nested()'"),
+        ("by_client", None),
+    ],
+)
+def test_a_script_with_qualified_names_does_not_redirect_silently(apply, connection, name, caller) -> None:
+    script = [
+        "CREATE DATABASE IF NOT EXISTS ${env}",
+        "CREATE OR ALTER TABLE ${env}.t (id INT)",
+        f"CREATE OR ALTER PROCEDURE {name}() RETURNS INT AS $$ DELETE FROM ${{env}}.t $$",
+        *([caller] if caller else []),
+    ]
+    assert apply(script, f"--var=env={name}_prod")["warnings"] == []
+    result = apply(script, f"--var=env={name}_dev", "--dry-run")
+    [found] = [result["error"]] if caller else result["warnings"]
+    assert f"'{name}_dev' instead of '{name}_prod'" in found["message"]
 
 
 def test_random_values_arrive_unchanged(apply, connection):
