@@ -30,7 +30,7 @@ pub(super) enum Event {
         /// With MAX_BATCH_SIZE.
         is_partial: bool,
     },
-    /// `None` if the table is unknown.
+    /// `None` for files, or if the table is unknown.
     Write(Option<TableId>),
     Begin,
     /// COMMIT or ROLLBACK.
@@ -109,7 +109,13 @@ impl<'a> Trace<'a> {
             scope.branches.extend(jumps.iter().map(|(number, _)| *number));
             match instruction {
                 Instruction::Run { statement, .. } => self.add_fragment("", statement, &mut scope)?,
-                Instruction::Assign { value, .. } => self.add_fragment("SELECT ", value, &mut scope)?,
+                Instruction::Assign { value: expression, .. }
+                | Instruction::JumpUnless { condition: expression, .. } => {
+                    self.add_fragment("SELECT ", expression, &mut scope)?;
+                }
+                _ => {}
+            }
+            match instruction {
                 Instruction::Jump { to } | Instruction::JumpUnless { to, .. } if *to > index => {
                     jumps.push((self.visited_instructions, *to));
                 }
@@ -168,7 +174,10 @@ impl<'a> Trace<'a> {
                 self.add_script(scripting::compile(script.expose(), &[]), scope)?;
             }
             Statement::Query(query) => self.add_relations(&query.relations, false, scope)?,
-            Statement::Unload(unload) => self.add_relations(&unload.query.relations, true, scope)?,
+            Statement::Unload(unload) => {
+                self.add_relations(&unload.query.relations, true, scope)?;
+                self.add(Event::Write(None), scope);
+            }
             Statement::ConsumeStream { stream } => {
                 self.add_relation(stream, StreamOptions { consume: true, max_batch_size: None }, scope)?;
             }
@@ -194,6 +203,11 @@ impl<'a> Trace<'a> {
     }
 
     fn add_call(&mut self, call: &Call, scope: &Scope) -> Result<()> {
+        for argument in &call.arguments {
+            if let Ok(Statement::Query(query)) = task::parse(&format!("SELECT {argument}")) {
+                self.add_relations(&query.relations, false, scope)?;
+            }
+        }
         let mut candidates = overloads(self.view, &call.name)?;
         candidates.retain(|known| known.definition.parameters.len() == call.arguments.len());
         match candidates.as_slice() {
