@@ -12,7 +12,8 @@ use crate::results::Value;
 /// Renders the only value of an array as a constant expression.
 pub fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
     if array.logical_null_count() > 0 {
-        let ty = SqlType::from_arrow_field(field).ok().filter(|_| !field.data_type().is_null());
+        // In a result, a NULL without a type is a VARCHAR. It must still fit every type.
+        let ty = SqlType::from_arrow_field(field).ok().filter(|ty| *ty != SqlType::String);
         return Ok(null_literal(ty.as_ref()));
     }
     let shown = || {
@@ -118,6 +119,7 @@ mod tests {
             ("DECIMAL(6, 2)", Arc::new(decimal), "to_decimal(6, 2)('12.30')", "DECIMAL(6, 2)"),
             ("TIMESTAMP", Arc::new(time), "to_timestamp('1970-01-01T00:00:01.500Z')", "TIMESTAMP"),
             ("INT", Arc::new(arrow::array::Int32Array::from(vec![None::<i32>])), "to_int64(NULL)", "NULL"),
+            ("VARCHAR", Arc::new(StringArray::from(vec![None::<&str>])), "NULL", "NULL"),
             ("FLOAT", Arc::new(arrow::array::Float32Array::from(vec![0.1])), "to_float32('0.1')", "FLOAT"),
         ] {
             let field = SqlType::parse(ty).unwrap().to_field("x", true);
