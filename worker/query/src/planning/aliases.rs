@@ -121,7 +121,7 @@ impl<'a> Expander<'a> {
         })
     }
 
-    fn copy(&mut self, name: &str, definition: &Expr, is_filter: bool) -> Result<Expr> {
+    pub(super) fn copy(&mut self, name: &str, definition: &Expr, is_filter: bool) -> Result<Expr> {
         match walk(definition, &mut CopyCheck { expander: self, is_filter, depth: 0 }) {
             ControlFlow::Continue(()) => Ok(Expr::Nested(Box::new(definition.clone()))),
             ControlFlow::Break(why) => {

@@ -26,6 +26,12 @@ pub(super) fn find_alias(items: &[SelectItem], name: &str) -> Option<usize> {
     })
 }
 
+/// The index of the item that a key such as `2` refers to.
+pub(super) fn item_index(key: &Expr) -> Option<usize> {
+    let Expr::Value(position) = key else { return None };
+    position.to_string().parse::<usize>().ok()?.checked_sub(1)
+}
+
 /// Whether DataFusion takes a name for the alias, although this column has it too.
 pub(super) fn planner_prefers_alias(clause: Clause, column: &Column) -> bool {
     match clause {
@@ -100,9 +106,7 @@ impl GroupKeys {
                 }
                 Expr::Tuple(keys) => pending.extend(keys),
                 Expr::Nested(key) => pending.push(key),
-                Expr::Value(position) => {
-                    item = position.to_string().parse().ok().and_then(|n: usize| n.checked_sub(1))
-                }
+                Expr::Value(_) => item = item_index(key),
                 Expr::Identifier(name) if !has_column(scope, &name.value) => {
                     item = find_alias(items, &name.value)
                 }

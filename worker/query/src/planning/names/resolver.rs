@@ -15,7 +15,7 @@ use super::clauses::{Renamed, number_sort_keys};
 use super::from::FromClause;
 use super::references::{Node, visit_nodes};
 use super::scope::{Column, Origin, Role, find_columns, has_column, with_alias};
-use super::{Relations, synonyms, wildcards};
+use super::{Relations, distinct_on, synonyms, wildcards};
 use crate::planning::aliases::Expander;
 use crate::planning::relational::syntax::{self, quoted};
 use crate::planning::values::align_variants;
@@ -154,6 +154,7 @@ impl<'a> Resolver<'a> {
         let is_column = |name: &str| self.scopes.iter().chain([&scope]).any(|scope| has_column(scope, name));
         if let Some(expander) = &mut self.expander {
             expander.select(select, &is_column)?;
+            distinct_on::expand_aliases(select, sort_keys, expander)?;
         }
         select.projection.iter_mut().for_each(|item| synonyms::prepare_item(item, &is_column));
 
