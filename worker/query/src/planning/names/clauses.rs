@@ -153,10 +153,17 @@ fn clause_expressions<'a>(
         expressions.extend(keys.iter_mut().map(|key| (Clause::GroupBy, key)));
     }
     for key in order {
-        let is_name = matches!(key.expr, Expr::Identifier(_));
-        expressions.push((if is_name { Clause::SortName } else { Clause::SortExpression }, &mut key.expr));
+        let clause = if is_unqualified_name(&key.expr) { Clause::SortName } else { Clause::SortExpression };
+        expressions.push((clause, &mut key.expr));
     }
     expressions
+}
+
+fn is_unqualified_name(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_unqualified_name(inner),
+        _ => matches!(expr, Expr::Identifier(_)),
+    }
 }
 
 /// In `SELECT b.id … ORDER BY id`, the sort key is the select item, even if other tables have that column.
