@@ -45,7 +45,12 @@ pub(super) fn planner_prefers_alias(clause: Clause, column: &Column) -> bool {
 pub(super) fn prefers_alias(clause: Clause, alias: &str, column: &Column) -> bool {
     // Released queries rely on both `monthname(d) AS D … ORDER BY month(D)` and `length(s) AS s … ORDER BY -s`.
     let keeps_column = column.origin == Origin::Relation && alias.contains(char::is_uppercase);
-    clause == Clause::SortName || !keeps_column && planner_prefers_alias(clause, column)
+    match clause {
+        Clause::GroupBy => false,
+        Clause::Filter => column.role != Role::Plain && !keeps_column,
+        Clause::SortName => true,
+        Clause::SortExpression => !keeps_column,
+    }
 }
 
 /// What an expression reads.

@@ -31,14 +31,24 @@ pub(super) fn output_columns(item: &SelectItem, scope: &[Column]) -> Vec<Column>
             }
         }
         SelectItem::Wildcard(options) => {
-            scope.iter().filter(|column| is_selected(column, options)).map(Column::selected).collect()
+            let selected = scope.iter().filter(|column| is_selected(column, options));
+            selected.map(|column| wildcard_output(column, options)).collect()
         }
         SelectItem::QualifiedWildcard(Kind::ObjectName(table), options) => {
             let table = last_part(table).unwrap_or_default();
             let columns = scope.iter().filter(|column| is_same_name(&column.table, &table));
-            columns.filter(|column| !is_excluded(column, options)).map(Column::selected).collect()
+            let selected = columns.filter(|column| !is_excluded(column, options));
+            selected.map(|column| wildcard_output(column, options)).collect()
         }
         SelectItem::QualifiedWildcard(Kind::Expr(_), _) => Vec::new(),
+    }
+}
+
+/// A column as `*` returns it. One that REPLACE computes no longer belongs to its table.
+fn wildcard_output(column: &Column, options: &Options) -> Column {
+    match replacement(column, options) {
+        Some(_) => Column::new(&column.name, Origin::Unqualified),
+        None => column.selected(),
     }
 }
 
