@@ -136,6 +136,7 @@ pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder
 
 /// Optimizes an analyzed plan. The result must not be analyzed or optimized again.
 pub(crate) fn optimize(state: &SessionState, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    plan.apply_with_subqueries(window_calls::reject_nested)?;
     let plan = state.optimize(&plan.transform_up_with_subqueries(grouping_sets::complete)?.data)?;
     let implemented = plan.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Aggregate(aggregate) => {

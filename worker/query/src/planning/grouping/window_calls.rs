@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::FunctionRegistry;
@@ -20,6 +21,7 @@ use stevedore_compute::error::to_datafusion;
 use stevedore_compute::functions::CAST;
 use stevedore_compute::functions::aggregates::adapted;
 use stevedore_compute::functions::aggregates::window::{self, Evaluators};
+use stevedore_types::Error;
 use stevedore_types::sql_type::SqlType;
 
 use super::{aggregate_calls, range_frames};
@@ -27,6 +29,23 @@ use crate::planning::relational::nodes;
 
 /// The window functions, other than aggregates, whose result depends on the frame.
 const USING_FRAME: &[&str] = &["first_value", "last_value", "nth_value"];
+
+/// Rejects a window function inside another, as in `QUALIFY lag(running_total) OVER w > 0`. DataFusion 53's optimizer panics on it.
+pub(super) fn reject_nested(node: &LogicalPlan) -> DfResult<TreeNodeRecursion> {
+    let LogicalPlan::Window(window) = node else { return Ok(TreeNodeRecursion::Continue) };
+    for call in &window.window_expr {
+        let mut window_functions = 0usize;
+        call.apply(|expr| {
+            window_functions += usize::from(matches!(expr, Expr::WindowFunction(_)));
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if window_functions > 1 {
+            let error = Error::invalid("window functions are not allowed here, inside another one");
+            return Err(to_datafusion(error.hint("compute them in a subquery: (SELECT …)")));
+        }
+    }
+    Ok(TreeNodeRecursion::Continue)
+}
 
 pub(super) fn implement(window: Window, state: &SessionState) -> DfResult<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
