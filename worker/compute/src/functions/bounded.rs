@@ -3,7 +3,7 @@
 //!
 //! Takes any function and, if it is one of these, wraps it. The wrapper checks the arguments first and rejects a call whose
 //! results would exceed [`RESULT_BYTES`] for the current rows. The size may be overestimated, but only by assuming the maximum
-//! size of a character or element.
+//! size of a character or element. The same wrapper hides the errors of some functions about their output's order.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -33,6 +33,10 @@ const RESULT_BYTES: usize = 8 * DecodeSpec::BATCH_BYTES;
 /// The size of a list element, excluding variable-length data.
 const ELEMENT_BYTES: usize = 8;
 const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
+/// In DataFusion 53, `output_ordering` of these fails unless the argument's range is known, and with it `ORDER BY sqrt(x)` over
+/// several partitions: "does not satisfy order requirements".
+const FAIL_TO_STATE_ORDER: [&str; 10] =
+    ["abs", "acos", "acosh", "asin", "atanh", "cosh", "ln", "log10", "log2", "sqrt"];
 
 /// Estimates the size of the results for the current rows.
 type SizeEstimator = fn(&Arguments<'_>) -> DfResult<usize>;
@@ -47,6 +51,7 @@ pub fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
         "array_replace_all" => replaced_elements,
         "array_to_string" => joined,
         "range" | "generate_series" => series,
+        name if FAIL_TO_STATE_ORDER.contains(&name) => |_| Ok(0),
         _ => return function,
     };
     Arc::new(ScalarUDF::new_from_impl(Bounded { function, weigh }))
@@ -327,7 +332,7 @@ impl ScalarUDFImpl for Bounded {
     }
 
     fn output_ordering(&self, inputs: &[ExprProperties]) -> DfResult<SortProperties> {
-        self.function.output_ordering(inputs)
+        Ok(self.function.output_ordering(inputs).unwrap_or(SortProperties::Unordered))
     }
 
     fn documentation(&self) -> Option<&Documentation> {
