@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use stevedore_compute::expand::ElementColumn;
-use stevedore_compute::functions::variant::paths::for_each_read;
+use stevedore_compute::functions::variant::paths::{for_each_read, is_column_path};
 use stevedore_decode::binding::{Read, Selection, Step};
 use stevedore_decode::spec::ColumnSource;
 use stevedore_decode::variant::PathStep;
@@ -29,15 +29,22 @@ pub(super) fn selection_of(select: &Select, sources: &Sources, targets: &[&Colum
                 continue;
             }
         };
-        collector
-            .roots
-            .insert(name.clone(), Read { is_column: !path.is_empty(), path, target: None, group: None });
+        collector.roots.insert(
+            name.clone(),
+            Read { is_column: !path.is_empty(), path, is_direct: true, target: None, group: None },
+        );
     }
     for level in &select.levels {
         let value = level.expansion.outputs.iter().position(|output| *output == ElementColumn::Value);
         if let Some((value, array)) = value.zip(level.arguments.first())
             && let [array] = collector.reads_in(array).as_mut_slice()
         {
+            let is_plain = level
+                .expansion
+                .json
+                .as_ref()
+                .is_some_and(|options| !options.recursive && options.path.is_empty());
+            array.is_direct &= is_plain && level.arguments.iter().all(is_unchanged);
             array.path.push(Step::Element);
             collector.roots.insert(level.fields[value].name().clone(), array.clone());
         }
@@ -97,6 +104,11 @@ impl Collector {
             Ok(TreeNodeRecursion::Jump)
         });
     }
+}
+
+/// Whether an expression is a column or a path of one.
+fn is_unchanged(expr: &Expr) -> bool {
+    matches!(expr, Expr::Column(_)) || is_column_path(expr)
 }
 
 /// Whether an expression returns the first of its operands that is not NULL.

@@ -33,6 +33,7 @@ pub(crate) enum Mismatch {
     MissingColumns(Vec<String>),
     UnknownFields(Vec<String>),
     MissingRead { read: Read, unread: Vec<String> },
+    OtherShape(Read),
 }
 
 impl Unbound {
@@ -70,7 +71,7 @@ impl Unbound {
             found.retain(|mismatch| match mismatch {
                 Mismatch::ProbableRename { .. } => stops_rename || (spec.evolves && !has_missing_columns),
                 Mismatch::MissingColumns(_) | Mismatch::UnknownFields(_) => false,
-                Mismatch::MissingRead { .. } => true,
+                Mismatch::MissingRead { .. } | Mismatch::OtherShape(_) => true,
             });
         } else if stops_rename
             && matches!(found.first(), Some(Mismatch::ProbableRename { .. }))
@@ -143,7 +144,7 @@ impl Unbound {
             let column = read.as_column().map(|name| lacking.get(name).filter(|_| !spec.of_table));
             let unread: Vec<&String> = match (column, self.paths.get(index)) {
                 (Some(Some(_)), _) => self.fields.iter().take(MAX_COMPARED_NAMES).collect(),
-                (None, Some(Sighting { is_present: false, is_absent: true, unread })) => {
+                (None, Some(Sighting { is_present: false, is_absent: true, unread, .. })) => {
                     unread.iter().collect()
                 }
                 (None, Some(Sighting { is_present: false, .. })) => continue,
@@ -157,11 +158,16 @@ impl Unbound {
                 Some(column) if column.has_default || !column.nullable => column.has_default,
                 _ => tolerates_missing_fields(spec),
             };
-            if !unread.is_empty() || !may_lack {
-                candidates.push((read, unread));
+            let has_other_shape = self.paths.get(index).is_some_and(|sighting| sighting.has_other_shape);
+            if !unread.is_empty() || !may_lack || has_other_shape {
+                candidates.push((read, unread, has_other_shape));
             }
         }
-        let (read, unread) = candidates.into_iter().find(|(read, _)| !satisfied.contains(&read.group))?;
+        let (read, unread, has_other_shape) =
+            candidates.into_iter().find(|(read, ..)| !satisfied.contains(&read.group))?;
+        if has_other_shape {
+            return Some(Mismatch::OtherShape(read.clone()));
+        }
         Some(Mismatch::MissingRead { read: read.clone(), unread: unread.into_iter().cloned().collect() })
     }
 }
@@ -217,6 +223,12 @@ impl Mismatch {
                 &read.to_string(),
                 describe_missing_read(read, unread, spec),
             ),
+            Self::OtherShape(read) => {
+                let text = format!(
+                    "the file lacks '{read}', which the SELECT reads, because a value on that path has another shape, such as an array in place of an object; adapt the SELECT, or select both shapes with coalesce"
+                );
+                about(Code::MISSING_SELECTED_FIELDS, &read.to_string(), text)
+            }
         }
     }
 }

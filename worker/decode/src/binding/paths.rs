@@ -21,6 +21,8 @@ pub(crate) struct Sighting {
     pub(super) is_present: bool,
     /// Some object lacks the next step.
     pub(super) is_absent: bool,
+    /// Some value on the way cannot have the next step, such as a number in place of an object. Only for a strict table.
+    pub(super) has_other_shape: bool,
     /// The fields of those objects that the SELECT does not read.
     pub(super) unread: BTreeSet<String>,
 }
@@ -29,6 +31,7 @@ impl Sighting {
     pub(crate) fn merge(&mut self, other: Self) {
         self.is_present |= other.is_present;
         self.is_absent |= other.is_absent;
+        self.has_other_shape |= other.has_other_shape;
         self.unread.extend(other.unread);
         while self.unread.len() > MAX_UNREAD_NAMES {
             self.unread.pop_last();
@@ -39,16 +42,35 @@ impl Sighting {
     fn follow<'a>(&mut self, node: impl Node<'a>, read: &Read, depth: usize, spec: &DecodeSpec) {
         match read.path.get(depth) {
             None => self.is_present = true,
-            Some(Step::Element) => {
+            Some(Step::Element) if node.is_array() => {
                 node.elements().for_each(|element| self.follow(element, read, depth + 1, spec))
             }
+            Some(Step::Element) if checks_shape(read, spec) => {
+                // FLATTEN also takes the values of an object.
+                let Some(members) = node.members() else {
+                    return self.add_other_shape(node, read, depth, spec);
+                };
+                members.for_each(|(_, value)| self.follow(value, read, depth + 1, spec));
+            }
+            Some(Step::Element) => {}
             Some(Step::Field(_)) => {
-                let Some(mut members) = node.members() else { return };
+                let Some(mut members) = node.members() else {
+                    return self.add_other_shape(node, read, depth, spec);
+                };
                 match members.find(|(name, _)| is_step(name, read, depth, spec)) {
                     Some((_, value)) => self.follow(value, read, depth + 1, spec),
                     None => self.add_absence(node, &read.path[..depth], spec),
                 }
             }
+        }
+    }
+
+    fn add_other_shape<'a>(&mut self, node: impl Node<'a>, read: &Read, depth: usize, spec: &DecodeSpec) {
+        // An expression that also reads the value itself expects several shapes.
+        let reads_value = |other: &Read| other.target == read.target && other.path[..] == read.path[..depth];
+        if checks_shape(read, spec) && node.shows_shape() && !spec.selection.reads.iter().any(reads_value) {
+            self.is_absent = true;
+            self.has_other_shape = true;
         }
     }
 
@@ -64,6 +86,10 @@ impl Sighting {
         let unread = object.members().into_iter().flatten().filter(|(name, _)| !is_read(name));
         self.unread.extend(unread.take(MAX_UNREAD_NAMES).map(|(name, _)| name.into_owned()));
     }
+}
+
+fn checks_shape(read: &Read, spec: &DecodeSpec) -> bool {
+    read.is_direct && spec.contract.is_strict()
 }
 
 fn is_step(name: &str, read: &Read, depth: usize, spec: &DecodeSpec) -> bool {
@@ -82,6 +108,11 @@ trait Node<'a>: Copy {
     fn members(self) -> Option<impl Iterator<Item = (Cow<'a, str>, Self)>>;
 
     fn elements(self) -> impl Iterator<Item = Self>;
+
+    fn is_array(&self) -> bool;
+
+    /// False for what stands for a missing value, and for a type that may hold any value.
+    fn shows_shape(self) -> bool;
 }
 
 impl<'a> Node<'a> for &'a str {
@@ -91,6 +122,14 @@ impl<'a> Node<'a> for &'a str {
 
     fn elements(self) -> impl Iterator<Item = Self> {
         scan::elements(self)
+    }
+
+    fn is_array(&self) -> bool {
+        self.starts_with('[')
+    }
+
+    fn shows_shape(self) -> bool {
+        !matches!(self.trim_end(), "null" | "\"\"" | "[]")
     }
 }
 
@@ -106,6 +145,14 @@ impl<'a> Node<'a> for &'a DataType {
             _ => None,
         };
         element.into_iter()
+    }
+
+    fn is_array(&self) -> bool {
+        matches!(**self, DataType::List(_) | DataType::LargeList(_))
+    }
+
+    fn shows_shape(self) -> bool {
+        self.is_numeric() || matches!(self, DataType::List(_) | DataType::LargeList(_))
     }
 }
 

@@ -24,6 +24,8 @@ pub struct Read {
     pub path: Vec<Step>,
     /// Whether the first step is a decoded column, which ignores case and has aliases. Otherwise it is a key of `$1`.
     pub is_column: bool,
+    /// Whether no function or option of a FLATTEN reshapes a value on the way.
+    pub is_direct: bool,
     /// The table column that it feeds; `None` in a WHERE.
     pub target: Option<String>,
     /// A file needs one of the reads with the same number, such as the arguments of `coalesce`. `None` if it may lack this one.
