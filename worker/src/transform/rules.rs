@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chrono::Utc;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use stevedore_compute::functions::cast_with_epochs;
@@ -49,10 +50,14 @@ impl LoadRules {
         contract: Contract,
     ) -> Self {
         let stated = Epochs::stated(format.epoch_unit);
+        let new_unit = || match contract.is_strict() {
+            true => InferredUnit::strict(Utc::now().timestamp_micros()),
+            false => InferredUnit::default(),
+        };
         let rules = |column: &Column| ColumnRules {
             name: column.name.clone(),
             is_inferred: properties.get(&inferred_type_property(column.id)) == Some(&column.ty.to_string()),
-            unit: (stated.is_none() && !has_fields(&column.ty)).then(Arc::default),
+            unit: (stated.is_none() && !has_fields(&column.ty)).then(|| Arc::new(new_unit())),
         };
         let columns = table.columns.iter().map(rules).collect();
         let checks = properties.iter().filter(|(key, _)| key.starts_with(checks::PREFIX));

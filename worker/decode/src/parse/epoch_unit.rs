@@ -13,13 +13,16 @@ use stevedore_types::file_format::EpochUnit;
 
 use super::Reason;
 use super::datetime::{INSTANTS, MICROS_PER_DAY, OUT_OF_YEARS, Zone};
-use super::epoch::{Moment, moment, timestamp_from_integer, timestamp_from_millionths};
+use super::epoch::{Moment, calendar_day, moment, timestamp_from_integer, timestamp_from_millionths};
 
 /// 1980-01-01. Dates up to the year 9999 in one unit look like earlier times in the next finer one.
 const FIRST_TYPICAL: i64 = 3_652 * MICROS_PER_DAY;
 
 /// A number in another unit is accepted if it is this close to the column's latest time.
 const NEARBY: u64 = 366 * MICROS_PER_DAY as u64;
+
+const DOUBTFUL: Reason = "as a count since 1970, this number is an unlikely time, so it may be a date without separators; \
+     set TIMESTAMP_FORMAT or EPOCH_UNIT in the file format";
 
 macro_rules! readings {
     ($($name:literal),*) => {
@@ -122,6 +125,8 @@ pub struct InferredUnit {
     latest: AtomicI64,
     has_numbers: AtomicBool,
     tallies: [Tally; READINGS.len()],
+    /// The time of the load, if doubtful numbers are rejected.
+    strict_at: Option<i64>,
 }
 
 /// Statistics for the numbers of one reading.
@@ -159,6 +164,7 @@ impl Default for InferredUnit {
             latest: AtomicI64::new(0),
             has_numbers: AtomicBool::new(false),
             tallies: Default::default(),
+            strict_at: None,
         }
     }
 }
@@ -178,6 +184,19 @@ impl Hash for InferredUnit {
 }
 
 impl InferredUnit {
+    /// For a strict table, which rejects the numbers that may not be counts since 1970. `now` is in microseconds.
+    #[doc(hidden)]
+    pub fn strict(now: i64) -> Self {
+        Self { strict_at: Some(now), ..Self::default() }
+    }
+
+    /// Day serials and most dates without separators give times before 1980. YYYYMMDDHH gives one from 2030 onward.
+    fn is_doubtful(&self, whole: i64, micros: i64) -> bool {
+        let Some(now) = self.strict_at else { return false };
+        let is_far_ahead = micros > now + NEARBY as i64;
+        micros < FIRST_TYPICAL || (is_far_ahead && whole % 100 < 24 && calendar_day(whole / 100).is_some())
+    }
+
     #[inline]
     fn check(&self, whole: i64, micros: i64) -> Result<i64, Reason> {
         // Zero is the same in all units.
@@ -188,6 +207,9 @@ impl InferredUnit {
             Some(Moment::Since1970 { per_second }) => 1 + per_second.ilog10() as usize / 3,
             _ => CALENDAR,
         };
+        if reading != CALENDAR && self.is_doubtful(whole, micros) {
+            return Err(DOUBTFUL);
+        }
         let tally = &self.tallies[reading];
         if self.decided.load(SeqCst) == UNDECIDED {
             tally.earliest.fetch_min(micros, SeqCst);
@@ -279,6 +301,20 @@ mod tests {
         assert!(epochs.of_integer(20_100_501, Zone::Utc).is_err());
         assert_eq!(epochs.of_integer(0, Zone::Utc), Ok(0));
         assert_eq!(epochs.of_integer(-400_000_000_000, Zone::Utc), Ok(-400_000_000_000_000));
+    }
+
+    #[test]
+    fn a_strict_table_rejects_numbers_that_may_be_dates() {
+        let read_at = |seconds: i64, value: i64| {
+            Epochs::Inferred(Arc::new(InferredUnit::strict(seconds * 1_000_000))).of_integer(value, Zone::Utc)
+        };
+        for value in [202_603_010_615, 2_026_030_106, 1_032_026, 46_082] {
+            assert_eq!(read_at(1_772_000_000, value), Err(DOUBTFUL), "{value}");
+        }
+        for value in [0, 1_772_000_000, 1_772_000_000_000, 2_026_039_999, 19_700_301, 20_260_301_061_500] {
+            assert!(read_at(1_772_000_000, value).is_ok(), "{value}");
+        }
+        assert!(read_at(2_026_000_000, 2_026_030_106).is_ok());
     }
 
     #[test]
