@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, Result};
 
 use super::skipped_values::SkippedValues;
@@ -72,6 +73,8 @@ pub(crate) struct ElementSplitter {
     before: u64,
     input_bytes: u64,
     skipped: Option<SkippedValues>,
+    /// Where to report the first wrapper that has `null` or `{}` in place of its records.
+    missing_records: Option<Arc<Findings>>,
 }
 
 impl ElementSplitter {
@@ -93,6 +96,7 @@ impl ElementSplitter {
             before: 0,
             input_bytes: 0,
             skipped: None,
+            missing_records: None,
         }
     }
 
@@ -103,6 +107,10 @@ impl ElementSplitter {
 
     pub(crate) fn reporting_to(self, findings: Option<Arc<Findings>>) -> Self {
         Self { skipped: findings.map(SkippedValues::new), ..self }
+    }
+
+    pub(crate) fn reporting_missing_records_to(self, findings: Option<Arc<Findings>>) -> Self {
+        Self { missing_records: findings, ..self }
     }
 
     /// Adds stored input bytes, which are attributed to the next block.
@@ -216,6 +224,9 @@ impl ElementSplitter {
                     return Ok(());
                 }
                 self.within = None;
+                if self.missing_records.is_some() && self.outline.is_under_path_key() {
+                    self.report_missing_records();
+                }
                 if let Some(skipped) = &mut self.skipped {
                     match self.role {
                         Role::Record => skipped.count_record(self.at - self.start),
@@ -250,6 +261,21 @@ impl ElementSplitter {
             // Skip the opening quote, so that it is not taken for the closing one.
             self.at += usize::from(byte == b'"');
         }
+    }
+
+    /// Judges the value that has just ended under a key of the path. There, only `null` is skipped.
+    fn report_missing_records(&mut self) {
+        let value = match self.role {
+            Role::Skipped => "null",
+            Role::Record if is_empty_object(&self.buffer[self.start..self.at]) => "{}",
+            Role::Record | Role::Key => return,
+        };
+        let Some(findings) = self.missing_records.take() else { return };
+        let text = format!(
+            "RECORD_PATH '{}' leads to {value} instead of records, so the file may be an error response",
+            self.outline.path()
+        );
+        findings.add_note(Note::new(Code::UNREAD_RECORDS, text));
     }
 
     /// The offset of the first byte that must stay in the buffer.
@@ -421,6 +447,10 @@ impl ElementSplitter {
 /// Counts line breaks.
 pub(crate) fn lines(bytes: &[u8]) -> u64 {
     memchr::memchr_iter(b'\n', bytes).count() as u64
+}
+
+fn is_empty_object(value: &[u8]) -> bool {
+    matches!(value, [b'{', inner @ .., b'}'] if inner.trim_ascii().is_empty())
 }
 
 fn display_byte(byte: u8) -> String {

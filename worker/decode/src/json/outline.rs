@@ -67,6 +67,11 @@ impl Outline {
         self.key.strip_suffix(b".").unwrap_or_default()
     }
 
+    /// Whether the current value belongs to a key of the path.
+    pub(crate) fn is_under_path_key(&self) -> bool {
+        self.matched_by_key.is_some() && self.open.last().is_some_and(|inner| inner.is_object)
+    }
+
     /// The kind of the outermost open container.
     pub(crate) fn unclosed(&self) -> Option<&'static str> {
         self.open.first().map(|outer| if outer.is_object { "object" } else { "array" })

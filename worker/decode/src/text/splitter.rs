@@ -43,7 +43,8 @@ pub(super) fn splitter(spec: &DecodeSpec, limits: TextLimits) -> Box<dyn Splitte
         kind if kind == FormatKind::Json || !format.record_path.is_empty() => Box::new(
             ElementSplitter::new(limits)
                 .with_record_path(&format.record_path)
-                .reporting_to(spec.findings.clone()),
+                .reporting_to(spec.findings.clone())
+                .reporting_missing_records_to(spec.findings.clone().filter(|_| spec.contract.is_strict())),
         ),
         _ => {
             let mut splitter = Box::new(BlockSplitter::new(format, limits));
