@@ -111,6 +111,10 @@ impl Unbound {
         let contract = &spec.contract;
         let mut missing = missing.to_vec();
         missing.retain(|name| contract.column(name).is_some() && contract.need(name) != Need::Generated);
+        // The statement expects unknown fields, and the table expects files without a column that has a DEFAULT.
+        if !spec.evolves && contract.rules.on_warning.except.contains(&Code::UNMATCHED_FIELDS) {
+            missing.retain(|name| contract.column(name).is_some_and(|column| column.default.is_none()));
+        }
         missing.sort_by_key(|name| contract.need(name));
         let oldest = contract.need(missing.first()?);
         // As if the files of a load had arrived one by one, a new column can only be the new name of an earlier one.
@@ -245,7 +249,7 @@ fn describe_missing_read(read: &Read, unread: &[String], spec: &DecodeSpec) -> S
         text += &format!("; if '{field}' is its new name, {remedy}");
     }
     if let Some(target) = &read.target {
-        text += &format!("; {}", allow_missing(target, spec));
+        text += &format!("; {}; it is then NULL in a file that renames it", allow_missing(target, spec));
     }
     text
 }

@@ -83,3 +83,12 @@ fn a_field_is_misplaced_only_if_its_column_takes_another() {
     let headers = [["Net", "tax"], ["a", "b"], ["tax", "NET"]];
     assert_eq!(headers.map(|fields| selection.misplaced_field(&fields).is_some()), [false, false, true]);
 }
+
+#[test]
+fn an_accepted_unknown_field_does_not_rename_a_column_with_a_default() {
+    let mut spec = spec(FormatKind::Csv, &[]);
+    let except = &mut Arc::make_mut(&mut spec.contract).rules.on_warning.except;
+    except.push(stevedore_types::diagnostic::Code::UNMATCHED_FIELDS);
+    assert_eq!(mismatches("id,net,junk", &spec).unwrap(), [Mismatch::UnknownFields(vec!["junk".to_owned()])]);
+    assert!(matches!(mismatches("id,junk", &spec).unwrap()[0], Mismatch::ProbableRename { .. }));
+}
