@@ -210,6 +210,8 @@ pub(crate) struct Tokeniser<'a> {
     at: usize,
     line: u64,
     has_several_fields: bool,
+    /// Whether a line of only delimiters counts as blank.
+    skips_empty_rows: bool,
     /// The number of runs until [`Tokeniser::even`] is tried again.
     uneven_runs: u8,
     header: Option<&'a Header>,
@@ -227,6 +229,7 @@ impl<'a> Tokeniser<'a> {
             at: 0,
             line,
             has_several_fields,
+            skips_empty_rows: false,
             uneven_runs: 0,
             header: None,
             changed_header: None,
@@ -236,6 +239,31 @@ impl<'a> Tokeniser<'a> {
     /// Sets the header that later lines may repeat.
     pub(crate) fn below(self, header: Option<&'a Header>) -> Self {
         Self { header, ..self }
+    }
+
+    /// Treats lines of only delimiters as blank, if the dialect skips blank lines.
+    pub(crate) fn skipping_empty_rows(self, is_wanted: bool) -> Self {
+        let has_delimiters = self.has_several_fields && !self.dialect.delimiter.is_empty();
+        Self { skips_empty_rows: is_wanted && has_delimiters && !self.dialect.has_blank_records, ..self }
+    }
+
+    /// Whether a line, without its last byte, has only delimiters and is skipped for that.
+    fn is_empty_row(&self, line: &[u8]) -> bool {
+        let delimiter = self.dialect.delimiter.as_slice();
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        self.skips_empty_rows
+            && !line.is_empty()
+            && line.chunks(delimiter.len()).all(|part| part == delimiter)
+    }
+
+    fn has_empty_row(&self, tokens: &Tokens) -> bool {
+        let Dialect { delimiter, record_end, .. } = self.dialect;
+        (0..tokens.rows()).any(|row| {
+            let (start, _) = tokens.field(row, 0, delimiter.len());
+            let rest = &self.bytes[start..];
+            rest.first() == delimiter.first()
+                && self.is_empty_row(&rest[..memchr::memchr(*record_end, rest).unwrap_or(rest.len())])
+        })
     }
 
     /// Whether a record with only this field is a blank line to skip.
@@ -267,8 +295,17 @@ impl<'a> Tokeniser<'a> {
 
     /// Replaces `tokens` with up to `rows` next records. Leaves it empty at the end of the block.
     pub(crate) fn fill(&mut self, tokens: &mut Tokens, rows: usize) {
+        let start = (self.at, self.line, self.changed_header);
+        self.fill_run(tokens, rows, self.dialect.needs_walking());
+        // Only walking skips empty rows, so that the fast paths need not look for them.
+        if self.skips_empty_rows && self.has_empty_row(tokens) {
+            (self.at, self.line, self.changed_header) = start;
+            self.fill_run(tokens, rows, true);
+        }
+    }
+
+    fn fill_run(&mut self, tokens: &mut Tokens, rows: usize, needs_walking: bool) {
         tokens.clear();
-        let needs_walking = self.dialect.needs_walking();
         if !needs_walking && self.fill_even(tokens, rows) {
             return;
         }
@@ -420,10 +457,13 @@ impl<'a> Tokeniser<'a> {
         record_start < bytes.len()
     }
 
-    /// Whether a record is a rule or a repeated header that the format skips.
+    /// Whether a record is an empty row, a rule or a repeated header that is skipped.
     fn skips(&mut self, record: Range<usize>, tokens: &mut Tokens) -> bool {
         let (dialect, text) = (self.dialect, &self.bytes[record.clone()]);
         let text = text.strip_suffix(&[dialect.record_end]).unwrap_or(text);
+        if self.is_empty_row(text) {
+            return true;
+        }
         let repeats = || self.header.is_some_and(|header| header.is_repeated_by(text));
         if self.header.is_some() && dialect.after_header_prefix(text).is_some() {
             self.changed_header = (!repeats()).then_some(self.line);

@@ -196,7 +196,8 @@ impl BlockDecoder for CsvDecoder {
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields)
-            .below(block.header.as_deref());
+            .below(block.header.as_deref())
+            .skipping_empty_rows(self.plan.spec.contract.is_strict());
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
