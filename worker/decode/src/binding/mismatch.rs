@@ -10,7 +10,7 @@ use stevedore_types::schema::aliases;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Need, Read, Sighting};
-use crate::errors::some_names;
+use crate::errors::{cut, some_names};
 use crate::spec::DecodeSpec;
 
 /// On each side, when the two names of a renamed field are guessed.
@@ -186,6 +186,13 @@ impl Mismatch {
         let about = |code, name: &str, text| Note::new(Diagnostic::from(code).with_column(name), text);
         match self {
             Self::ProbableRename { missing, new } => {
+                if let Some(cause) = explain_false_names(new) {
+                    return about(
+                        Code::PROBABLE_RENAME,
+                        &missing[0],
+                        format!("the file lacks {}; {cause}", list(missing)),
+                    );
+                }
                 let (column, field) = closest_pair(missing, new);
                 let mut remedies = [
                     format!(
@@ -214,12 +221,9 @@ impl Mismatch {
                 about(Code::MISSING_COLUMNS, &names[0], text)
             }
             Self::UnknownFields(names) => {
-                let text = format!(
-                    "the table has no column for {}; to load '{}', {}",
-                    list(names),
-                    names[0],
-                    add_column(&names[0], spec)
-                );
+                let remedy = explain_false_names(names)
+                    .unwrap_or_else(|| format!("to load '{}', {}", names[0], add_column(&names[0], spec)));
+                let text = format!("the table has no column for {}; {remedy}", list(names));
                 about(Code::UNMATCHED_FIELDS, &names[0], text)
             }
             Self::MissingRead { read, unread } => about(
@@ -239,6 +243,9 @@ impl Mismatch {
 
 fn describe_missing_read(read: &Read, unread: &[String], spec: &DecodeSpec) -> String {
     let mut text = format!("the file lacks '{read}', which the SELECT reads");
+    if let Some(cause) = explain_false_names(unread) {
+        return format!("{text}; {cause}");
+    }
     if !unread.is_empty() {
         let missing = [read.to_string()];
         let (name, field) = closest_pair(&missing, unread);
@@ -252,6 +259,23 @@ fn describe_missing_read(read: &Read, unread: &[String], spec: &DecodeSpec) -> S
         text += &format!("; {}; it is then NULL in a file that renames it", allow_missing(target, spec));
     }
     text
+}
+
+/// The cause and remedy if a file's names show that it was misread, so that no change to the table would help.
+fn explain_false_names(fields: &[String]) -> Option<String> {
+    const PAGE_STARTS: [&str; 3] = ["<html", "<!doctype", "<?xml"];
+    fields.iter().find_map(|field| {
+        let lower_case = field.trim_start().to_lowercase();
+        let name = cut(field);
+        if PAGE_STARTS.iter().any(|start| lower_case.starts_with(start)) {
+            return Some(format!(
+                "it starts with '{name}', so it may be an error page; replace or remove it"
+            ));
+        }
+        field.contains(char::REPLACEMENT_CHARACTER).then(|| {
+            format!("the name '{name}' is garbled; state the file's ENCODING, such as 'windows-1252'")
+        })
+    })
 }
 
 fn list(names: &[String]) -> String {

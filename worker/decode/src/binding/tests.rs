@@ -92,3 +92,12 @@ fn an_accepted_unknown_field_does_not_rename_a_column_with_a_default() {
     assert_eq!(mismatches("id,net,junk", &spec).unwrap(), [Mismatch::UnknownFields(vec!["junk".to_owned()])]);
     assert!(matches!(mismatches("id,junk", &spec).unwrap()[0], Mismatch::ProbableRename { .. }));
 }
+
+#[test]
+fn no_alias_is_proposed_for_a_misread_name() {
+    let spec = spec(FormatKind::Csv, &[]);
+    for (header, remedy) in [("id,n\u{fffd}t", "ENCODING"), ("id,<HTML>", "error page")] {
+        let text = mismatches(header, &spec).unwrap()[0].note(&spec).text;
+        assert!(text.contains(remedy) && !text.contains("ALTER TABLE"), "{text}");
+    }
+}
