@@ -274,6 +274,20 @@ def test_load_aborts_for_a_possible_total_and_for_a_copy(loads):
     assert "duplicate_content" in loads.failed("--on-warning", "abort", path="b.csv")
 
 
+@pytest.mark.parametrize("is_uploaded_first", [False, True])
+def test_a_strict_table_compares_uploads_with_files_in_place(loads, tmp_path, is_uploaded_first):
+    first, second = (tmp_path, loads.folder) if is_uploaded_first else (loads.folder, tmp_path)
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, v VARCHAR) STRICT = TRUE")
+    loads.folder = first
+    loads.write({"a.csv": GOOD})
+    loads.loaded(path="a.csv")
+    loads.folder = second
+    loads.write({"copy.csv": GOOD, "other.csv": "id,v\n2,b\n"})
+    assert "held for duplicate_content" in loads.failed(path="copy.csv")
+    loads.loaded(path="other.csv")
+    assert loads.rows() == [(1, "a"), (2, "b")]
+
+
 @pytest.mark.parametrize(
     ("code", "value", "option"),
     [("ambiguous_dates", "01/02/2025", "DATE_ORDER = DMY"), ("ambiguous_numbers", "1.840", "DECIMAL_SEPARATOR = ','")],

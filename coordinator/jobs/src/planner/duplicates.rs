@@ -4,6 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use sha2::{Digest, Sha256};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::jobs::deliveries::Members;
 use stevedore_state::ledger::TableLedger;
@@ -17,7 +18,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
-use stevedore_types::uploaded_file::split_upload_path;
+use stevedore_types::uploaded_file::{split_upload_path, upload_path};
 
 use super::content::hash;
 use super::row_sample::RowSampler;
@@ -40,6 +41,8 @@ pub(super) struct Duplicates<'a> {
     /// `None` if it has no indexed file.
     ledger: Option<TableLedger>,
     replaces: bool,
+    /// Whether uploads of `stevedore load` are compared with files that are read in place.
+    compares_routes: bool,
     /// `None` in a validation.
     job: Option<JobId>,
     read_budget: u64,
@@ -76,6 +79,9 @@ impl<'a> Duplicates<'a> {
             source,
             ledger: ledger.has_contents(&*replica.local())?.then_some(ledger),
             replaces: on_change == Some(OnChange::Replace),
+            compares_routes: is_local
+                && on_warning.is_strict
+                && on_warning.applies_to(&Code::DUPLICATE_CONTENT),
             read_budget: match on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
                 true => u64::MAX,
                 false if is_local => READ_BUDGET,
@@ -103,7 +109,13 @@ impl<'a> Duplicates<'a> {
     /// Takes the load's next file, and returns a note if it is a duplicate.
     pub(super) async fn check(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Note>> {
         let Some(content) = self.content_of(index, file).await? else { return Ok(None) };
-        let original = match self.loaded_original(index, file, content)? {
+        let mut loaded = self.loaded_original(index, file, content)?;
+        if loaded.is_none()
+            && let Some(content) = self.content_on_other_route(file).await?
+        {
+            loaded = self.loaded_original(index, file, content)?;
+        }
+        let original = match loaded {
             Some(Original { path, is_reverted: true, .. }) => {
                 format!("'{}', which was reverted without FORGET", self.shown(&path))
             }
@@ -242,11 +254,39 @@ impl<'a> Duplicates<'a> {
         self.read(file).await
     }
 
+    /// The ledger indexes an upload by its hash, and a file that is read in place by its checksum. Returns the one that the file's
+    /// own route does not use, or `None` if no loaded file can have it.
+    async fn content_on_other_route(&mut self, file: &FileEntry) -> Result<Option<Content>> {
+        let Some(ledger) = self.ledger.filter(|_| self.compares_routes) else { return Ok(None) };
+        let is_size_loaded = ledger.has_content_of_size(&*self.replica.local(), file.version.size)?;
+        if !is_size_loaded {
+            return Ok(None);
+        }
+        if split_upload_path(&file.path).is_some() {
+            return self.read(file).await;
+        }
+        let sha256 = self.read_into(file, Sha256::new(), |hash, bytes| hash.update(bytes)).await?;
+        let Some(sha256) = sha256 else { return Ok(None) };
+        let as_upload = upload_path(&file.path, &sha256.finalize());
+        Ok(Content::of_listed(&as_upload, &file.version))
+    }
+
     async fn read(&mut self, file: &FileEntry) -> Result<Option<Content>> {
-        let (size, is_needed) = (file.version.size, self.read_budget > READ_BUDGET);
-        self.read_budget = self.read_budget.saturating_sub(size.max(MIN_READ_BYTES));
-        match hash(&self.source.store, file, Checksum::default(), Checksum::update).await {
-            Ok(checksum) => Ok(Some(Content { size, digest: checksum.value() })),
+        let checksum = self.read_into(file, Checksum::default(), Checksum::update).await?;
+        Ok(checksum.map(|checksum| Content { size: file.version.size, digest: checksum.value() }))
+    }
+
+    /// Feeds a file to a hash, and charges the budget. Returns `None` if the file cannot be read.
+    async fn read_into<H: Send + 'static>(
+        &mut self,
+        file: &FileEntry,
+        hasher: H,
+        update: fn(&mut H, &[u8]),
+    ) -> Result<Option<H>> {
+        let is_needed = self.read_budget > READ_BUDGET;
+        self.read_budget = self.read_budget.saturating_sub(file.version.size.max(MIN_READ_BYTES));
+        match hash(&self.source.store, file, hasher, update).await {
+            Ok(hasher) => Ok(Some(hasher)),
             Err(error) if is_needed && error.is_retryable() => {
                 Err(error.with_file(self.source.name_of(&file.path)))
             }
