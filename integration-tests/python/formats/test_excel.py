@@ -172,6 +172,14 @@ def test_a_strict_table_holds_formulas_that_were_never_calculated(loads, awaits_
         assert "never calculated" not in loads.loaded("--strict")
 
 
+def test_a_strict_table_explains_how_to_load_every_sheet(loads):
+    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    assert "load this file once for each, with FORCE" in loads.copy_error("TYPE = XLSX")
+    loads.copied("TYPE = XLSX SHEET = 'Orders'")
+    assert loads.copied("TYPE = XLSX SHEET = 'More'", "FORCE = TRUE") == [(1, 7), (2, 8)]
+
+
 def test_value_formats_apply_only_to_text_cells(loads):
     loads.write({"a.xlsx": workbook(Orders=[(1.234, date(2024, 5, 1)), ("1.234,5", "02.05.2024")])})
     loads.create("amount DOUBLE, day DATE")

@@ -122,7 +122,8 @@ impl Workbook {
             Code::OTHER_SHEETS,
             format!("SHEET = {}", quoted(others.first()?)),
             format!(
-                "only {} is read, not {}; select another with SHEET = {}",
+                "only {} is read, not {}; SHEET = {} reads only that sheet instead; to load several sheets, load \
+                 this file once for each, with FORCE after the first",
                 label(read),
                 some_names(others.iter().map(String::as_str)),
                 quoted(others.first()?)
