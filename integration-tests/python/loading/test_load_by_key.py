@@ -171,3 +171,16 @@ def test_an_external_table(loads, server, database, tmp_path):
             result = loader.load(loads.folder, "--into", f"lake.{loads.table}", *flags)
             assert result.returncode == 0 and f"into lake_{database}_t_changes" in result.stdout, result.stderr
     assert loads.rows() == [(1, 3, "U")]
+
+
+def test_a_strict_change_table_proposes_one_wider_type(loads):
+    flags = ("--strict", "--key", "id", "--sequence-by", "day")
+    loads.write({"1.csv": "id,day,n\n1,1,1\n"})
+    loads.loaded(*flags)
+    loads.write({"2.csv": "id,day,n\n1,2,1.5\n"})
+    error = loads.failed(*flags)
+    assert error.count("ALTER TABLE") == 1 and "drop any keyed table" in error
+    loads.sql("DROP TABLE t")
+    loads.sql(error[error.index("ALTER TABLE") :].splitlines()[0].split(";")[0])
+    loads.loaded(*flags)
+    assert loads.rows() == [(1, 2, 1.5)]

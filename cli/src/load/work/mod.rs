@@ -346,8 +346,8 @@ impl<'a> Work<'a> {
             plan::save_format(self.client, &plan).await;
         }
         match (ended, known) {
-            // The server has already proposed a type, but does not know what a keyed table needs.
-            (ended, _) if plan.is_strict && self.keyed.is_none() => ended,
+            // The server has already proposed a type.
+            (ended, _) if plan.is_strict => ended,
             (Err(error), Some(known)) if error.kind() == ErrorKind::BadData && !is_external => {
                 let widening = Widening {
                     server: &self.server(),
