@@ -95,6 +95,13 @@ async fn statements_name_the_pipes_that_they_affect() {
     assert_eq!(pipe("u FROM @s").await + &pipe("u FROM @s/us/ PURGE = TRUE").await, "");
     assert_contains(notes("TRUNCATE TABLE t").await, "pipe 'p' will load all files");
     assert_eq!(notes("TRUNCATE TABLE u").await, "");
+
+    let add_column = "ALTER TABLE u ADD COLUMN note VARCHAR";
+    site.run("CREATE PIPE listed AS COPY INTO u (id, v) FROM (SELECT $1, $2 FROM @s/us/)").await;
+    assert_eq!(notes(add_column).await, "");
+    site.run("CREATE PIPE unlisted AS COPY INTO u FROM (SELECT $1, $2 FROM @s/asia/)").await;
+    assert_contains(notes(add_column).await, "pipe 'unlisted' will stall");
+    assert_contains(notes(add_column).await, "(id, v) FROM");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,12 +1,12 @@
 //! Warns about statements that affect a pipe in a way that their user may not expect. Names only pipes that the user can see.
 
-use stevedore_parser::ast::{CreatePipe, ObjectRef, PipeOption, PipeStatement, Statement};
+use stevedore_parser::ast::{CopySource, CreatePipe, ObjectRef, PipeOption, PipeStatement, Statement};
 use stevedore_pipes::adoption;
 use stevedore_pipes::bound::BoundPipe;
 use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::{Result, quote};
 
 use super::copy::for_pipe::{bind_pipe, bind_pipe_copy};
 use crate::core::Engine;
@@ -17,6 +17,9 @@ pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: 
     let notes = match statement {
         Statement::Pipe(PipeStatement::Create(create)) => of_new_pipe(engine, handle, create).await,
         Statement::TruncateTable { table } => of_truncate(engine, handle, table).await,
+        Statement::AlterTableAddColumn { table, column, .. } => {
+            of_new_column(engine, handle, table, &column.name).await
+        }
         _ => Ok(Vec::new()),
     };
     // The statement itself reports what is wrong with it.
@@ -61,6 +64,51 @@ async fn of_truncate(engine: &Engine, handle: &StatementHandle, table: &ObjectRe
         )
     };
     Ok(visible_pipes(engine, handle).await?.into_iter().filter(reloads).map(note).collect())
+}
+
+/// Gives the same notes before and after the column is added.
+async fn of_new_column(
+    engine: &Engine,
+    handle: &StatementHandle,
+    table: &ObjectRef,
+    new_column: &str,
+) -> Result<Vec<String>> {
+    let uuid = existing_table(&*engine.replica.local(), handle, table)?.uuid;
+    let mut pipes = visible_pipes(engine, handle).await?;
+    pipes.retain(|pipe| pipe.scope.ledger.0 == uuid);
+    if pipes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let resolved = engine.tables.resolve_table(&*engine.replica.read().await?, handle, table).await?;
+    let schema = engine.tables.schema_of(&resolved).await?;
+    let old_columns: Vec<String> = schema
+        .columns
+        .iter()
+        .filter(|column| !column.name.eq_ignore_ascii_case(new_column))
+        .map(|column| quote::identifier(&column.name))
+        .collect();
+    pipes.retain(|pipe| expressions_without_column_list(pipe) == Some(old_columns.len()));
+    let note = |pipe: Pipe| {
+        format!(
+            "pipe '{}' will stall, because its SELECT has no expression for the new column; add one with CREATE OR \
+             ALTER PIPE, or list the columns: COPY INTO {} ({}) FROM (…)",
+            pipe.name,
+            table.in_sql(),
+            old_columns.join(", ")
+        )
+    };
+    Ok(pipes.into_iter().map(note).collect())
+}
+
+/// The number of expressions in a pipe's SELECT, if they must fill all columns of the table.
+fn expressions_without_column_list(pipe: &Pipe) -> Option<usize> {
+    let Ok(Statement::CopyIntoTable(copy)) = stevedore_parser::parse(&pipe.definition.statement) else {
+        return None;
+    };
+    match &copy.source {
+        CopySource::Transform(transform) if copy.columns.is_none() => transform.expression_count(),
+        _ => None,
+    }
 }
 
 async fn of_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<Vec<String>> {
