@@ -135,7 +135,7 @@ impl Engine {
             let mut needs = Needs::default();
             needs.relation(Privilege::Alter, &copy.table);
             self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
-                error.context("schema evolution adds new columns from the files to the table")
+                error.context("every load with schema evolution needs ALTER, even if its files add no column")
             })?;
         }
         Ok(BoundCopy {
