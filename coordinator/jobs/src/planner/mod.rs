@@ -25,7 +25,8 @@ pub mod readiness;
 pub mod relations;
 pub(crate) mod removal_slices;
 pub(crate) mod reruns;
-pub(crate) mod row_sample;
+#[doc(hidden)]
+pub mod row_sample;
 #[doc(hidden)]
 pub mod screening;
 pub mod slice_commands;

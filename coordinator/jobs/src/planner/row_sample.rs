@@ -3,22 +3,24 @@
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use iceberg::spec::TableMetadata;
-use stevedore_state::jobs::{ErrorMode, JobSpec, OnError};
+use stevedore_state::jobs::{ErrorMode, OnError};
 use stevedore_tables::context::Context;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::load_rules::WarningAction;
+use stevedore_types::worker_group::WorkerGroup;
 
 use super::copy_questions::{CopyQuestion, copy_check};
 use super::plan::CopyPlan;
 
-pub(crate) struct RowSampler<'a> {
-    pub(crate) context: &'a Context,
-    pub(crate) spec: &'a JobSpec,
-    pub(crate) plan: &'a CopyPlan,
-    pub(crate) source: &'a ResolvedSource,
-    pub(crate) metadata: &'a TableMetadata,
+pub struct RowSampler<'a> {
+    pub context: &'a Context,
+    pub group: &'a WorkerGroup,
+    pub table_name: &'a str,
+    pub plan: &'a CopyPlan,
+    pub source: &'a ResolvedSource,
+    pub metadata: &'a TableMetadata,
 }
 
 impl RowSampler<'_> {
@@ -36,13 +38,13 @@ impl RowSampler<'_> {
         let request = copy_check(
             self.source,
             self.metadata,
-            &self.spec.table_name,
+            self.table_name,
             &plan,
             files,
             &[],
             CopyQuestion::Rows(Some(limit)),
         )?;
-        let (_, batches) = self.context.directory.run(&self.spec.group, &request).await?;
+        let (_, batches) = self.context.directory.run(self.group, &request).await?;
         batches.try_collect().await
     }
 }

@@ -18,6 +18,7 @@ use stevedore_types::{Error, Result};
 
 use super::duplicates::Duplicates;
 use super::relations::MAX_QUERY_FILES;
+use super::row_sample::RowSampler;
 use super::screening::Screening;
 
 #[derive(Debug, Default)]
@@ -37,12 +38,14 @@ impl ValidatedFiles {
         rule: ClaimRule,
         options: &LoadOptions,
         on_warning: &OnWarning,
+        sampler: Option<&RowSampler<'_>>,
     ) -> Result<Self> {
         // Files whose rows were all rejected are read, to show why.
         let mut screening =
             Screening::open(replica, table, source, rule, options, async { Ok(None) }).await?;
         let mut duplicates =
             Duplicates::open(replica, TableLedger::of(table), source, options.on_change, on_warning)?;
+        duplicates.sampler = sampler;
         let (mut listing, mut selected) = (source.files_to_load(options.manifest)?, Self::default());
         while let Some(file) = listing.next().await? {
             if screening.holds_back(&file).await? {

@@ -46,7 +46,8 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 if rules.is_strict() { Some(columns::metadata_of(context, job).await?) } else { None };
             let sampler = metadata.as_deref().map(|metadata| RowSampler {
                 context,
-                spec: &spec,
+                group: &spec.group,
+                table_name: &spec.table_name,
                 plan: &plan,
                 source: &source,
                 metadata,

@@ -141,7 +141,8 @@ async fn check_corrections(
 ) -> Result<Vec<Note>> {
     let source = &context.stores.resolve(&*context.replica.local(), &plan.source)?;
     let metadata = &*columns::metadata_of(context, job.id).await?;
-    let sampler = RowSampler { context, spec, plan, source, metadata };
+    let sampler =
+        RowSampler { context, group: &spec.group, table_name: &spec.table_name, plan, source, metadata };
     let mut notes = corrections::undone_deletes(targets, removal);
     let successors = superseded.iter().map(|file| file.successor.as_str()).collect();
     notes.extend(corrections::unrelated_versions(&sampler, job, targets, removal, &successors).await?);

@@ -5,6 +5,7 @@
 
 use arrow::datatypes::SchemaRef;
 use stevedore_jobs::planner::copy_questions::{CopyQuestion, copy_check};
+use stevedore_jobs::planner::row_sample::RowSampler;
 use stevedore_jobs::planner::validation::ValidatedFiles;
 use stevedore_parser::ast::{CopyInto, ValidationMode};
 use stevedore_proto::v1;
@@ -39,7 +40,8 @@ impl Engine {
         // The rows also include the columns that the COPY would add.
         let columns = match mode {
             ValidationMode::ReturnRows(_) if bound.plan.evolution.is_some() => {
-                self.new_columns(handle, &bound, &self.validated_files(&bound, false).await?.files).await?
+                self.new_columns(handle, &bound, &self.validated_files(handle, &bound, false).await?.files)
+                    .await?
             }
             _ => Vec::new(),
         };
@@ -50,7 +52,7 @@ impl Engine {
     pub(crate) async fn validate(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<Execution> {
         let bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
-        let selected = self.validated_files(&bound, mode == ValidationMode::ReturnAllErrors).await?;
+        let selected = self.validated_files(handle, &bound, mode == ValidationMode::ReturnAllErrors).await?;
         let columns = self.new_columns(handle, &bound, &selected.files).await?;
         let check = self.check_of(&bound, &selected.files, &columns, question_of(mode)).await?;
         self.relay(handle, &selected.annotate(check)).await
@@ -69,7 +71,12 @@ impl Engine {
         copy_check(&source, &metadata, &bound.table_name, &bound.plan, files, columns, question)
     }
 
-    async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<ValidatedFiles> {
+    async fn validated_files(
+        &self,
+        handle: &StatementHandle,
+        bound: &BoundCopy,
+        all: bool,
+    ) -> Result<ValidatedFiles> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
         let options = LoadOptions {
@@ -78,6 +85,19 @@ impl Engine {
             ..selection_options(&bound.options)
         };
         let on_warning = bound.plan.rules()?.on_warning;
-        ValidatedFiles::select(&self.replica, &bound.table, &source, rule, &options, &on_warning).await
+        let context = self.context();
+        let group = handle.group()?;
+        let metadata = self.tables.metadata_of(&bound.table).await?;
+        let sampler = RowSampler {
+            context: &context,
+            group: &group,
+            table_name: &bound.table_name,
+            plan: &bound.plan,
+            source: &source,
+            metadata: &metadata,
+        };
+        let sampler = on_warning.is_strict.then_some(&sampler);
+        ValidatedFiles::select(&self.replica, &bound.table, &source, rule, &options, &on_warning, sampler)
+            .await
     }
 }
