@@ -172,6 +172,15 @@ def test_a_strict_table_holds_formulas_that_were_never_calculated(loads, awaits_
         assert "never calculated" not in loads.loaded("--strict")
 
 
+@pytest.mark.parametrize("footer", ["SKIP_FOOTER = 1", "FOOTER_PATTERN = '^Total'"])
+def test_a_strict_table_ignores_formulas_in_a_skipped_footer(loads, footer):
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7), (2, "=B2"), ("Total", "=SUM(B2:B3)")])})
+    assert "such as B3" in loads.copy_error(f"TYPE = XLSX {footer}")
+    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7), (2, 8), ("Total", "=SUM(B2:B3)")])})
+    assert loads.copied(f"TYPE = XLSX {footer}") == [(1, 7), (2, 8)]
+
+
 def test_a_strict_table_explains_how_to_load_every_sheet(loads):
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
     loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")

@@ -63,6 +63,14 @@ impl Remarks {
         }
     }
 
+    /// Forgets the cells below the 1-based `last_row`, which are not loaded.
+    pub(super) fn forget_below(&mut self, last_row: u64) {
+        let is_loaded = |position: &(u32, u32)| u64::from(position.0) < last_row;
+        self.formula_without_result = self.formula_without_result.filter(is_loaded);
+        self.inexact_integer = self.inexact_integer.filter(is_loaded);
+        self.formula_with_zero = self.formula_with_zero.filter(is_loaded);
+    }
+
     /// For a workbook that awaits calculation. XlsxWriter stores 0 as the result of every formula.
     pub(super) fn uncalculated_note(&self) -> Option<Note> {
         let cell = cell_name(self.formula_with_zero.filter(|_| !self.has_calculated_formula)?);

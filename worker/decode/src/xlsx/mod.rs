@@ -43,7 +43,11 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
     let sheet = workbook.select(&format.sheet)?;
     let member: Arc<str> = label(&sheet).into();
     let mut footer = if spec.contract.is_strict() { FooterCheck::new(&Arc::new(spec.clone())) } else { None };
+    let mut last_row = 0;
     let mut each = |block: TextBlock| {
+        if !block.bytes.is_empty() {
+            last_row = block.last_line;
+        }
         footer.iter_mut().for_each(|footer| footer.push(&block));
         each(MemberBlock { block, member: Some(Arc::clone(&member)) })
     };
@@ -52,9 +56,12 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
         splitter.push(line.as_bytes(), &mut each).map(ControlFlow::Continue)
     });
     // If `each` failed, it fails again. The first error is the one to report.
-    let remarks = read.inspect_err(|_| drop(splitter.rescue(&mut each)))?;
+    let mut remarks = read.inspect_err(|_| drop(splitter.rescue(&mut each)))?;
     splitter.finish(&mut each)?;
     footer.into_iter().for_each(FooterCheck::finish);
+    if format.has_footer() {
+        remarks.forget_below(last_row);
+    }
 
     let mut notes = remarks.notes();
     notes.extend(workbook.merged_cells_note(&sheet, layout.data())?);
