@@ -1,5 +1,7 @@
 """ADBC: what a client of Flight SQL sees."""
 
+import datetime
+
 import adbc_driver_manager
 import pyarrow as pa
 import pytest
@@ -80,6 +82,17 @@ def test_parameters_are_bound(connection, database):
         cursor.executemany("INSERT INTO t VALUES (?, ?)", [(2, "b"), (3, None)])
     assert run(connection, "SELECT id FROM t WHERE id > ? AND id < ? ORDER BY id", [1, 10]) == [{"id": 2}, {"id": 3}]
     assert run(connection, "SELECT name FROM t WHERE name = ?", ["it's"]) == [{"name": "it's"}]
+
+
+def test_a_parameter_has_the_type_of_its_value(connection, database):
+    run(connection, "CREATE TABLE t (due DATE, ts TIMESTAMP)")
+    run(connection, "INSERT INTO t VALUES ('2026-01-01', '2026-01-01')")
+    run(connection, "UPDATE t SET due = due + ?, ts = ts + ?", [30, datetime.timedelta(days=3)])
+    found = run(connection, "SELECT due + ? AS later, ts::DATE AS sent FROM t", [1])
+    assert found == [{"later": datetime.date(2026, 2, 1), "sent": datetime.date(2026, 1, 4)}]
+    assert run(connection, "SELECT due IS NULL OR nvl(?, ?) AS b FROM t", [True, True]) == [{"b": True}]
+    with pytest.raises(adbc_driver_manager.Error, match="cannot coerce"):
+        run(connection, "SELECT due + ? FROM t", [datetime.date(2026, 1, 1)])
 
 
 def test_a_prepared_statement_runs_again_with_other_parameters(connection, database):

@@ -92,9 +92,15 @@ impl Engine {
     /// # Errors
     /// If the statement is invalid.
     pub async fn describe(&self, handle: &StatementHandle) -> Result<Description> {
+        self.describe_with(handle, false).await
+    }
+
+    /// With `may_defer`, a statement that cannot be planned without the values of its parameters is described without columns.
+    #[doc(hidden)]
+    pub async fn describe_with(&self, handle: &StatementHandle, may_defer: bool) -> Result<Description> {
         // Execution writes its own audit record; this one covers statements that fail earlier.
         let mut entry = begin_entry(&self.audit, handle).only_failure();
-        let described = self.describe_for(handle, &mut entry).await;
+        let described = self.describe_for(handle, may_defer, &mut entry).await;
         entry.end(described)
     }
 
@@ -118,6 +124,7 @@ impl Engine {
     fn describe_for<'a>(
         &'a self,
         handle: &'a StatementHandle,
+        may_defer: bool,
         entry: &'a mut Entry,
     ) -> BoxFuture<'a, Result<Description>> {
         Box::pin(async move {
@@ -127,7 +134,10 @@ impl Engine {
                 return self.describe_statement(handle, &statement).boxed().await;
             }
             let (statement, handle) = self.enter(handle, parsed).await?;
-            let described = self.describe_statement(&handle, &statement).boxed().await;
+            let described = match self.describe_statement(&handle, &statement).boxed().await {
+                Err(error) if may_defer => statements::parameter_types::defer_error(&statement, error),
+                described => described,
+            };
             let mut described =
                 self.or_fail(&handle, described.map_err(|error| with_name_position(error, &handle))).await?;
             let refined =

@@ -482,8 +482,10 @@ impl FlightSqlService for FlightSql {
     ) -> Result<ActionCreatePreparedStatementResult> {
         let handle = self.prepare(query, request.metadata(), &caller_of(request.extensions())).await?;
         let described = ok_or_status(for_description(handle.clone(), request.metadata()))?;
-        let description = ok_or_status(self.engine.describe(&described).await)?;
         let driver = Driver::from_headers(request.metadata());
+        // JDBC would run a query without announced columns as an update, and cannot bind other types than the announced ones.
+        let may_defer = driver != Driver::Jdbc;
+        let description = ok_or_status(self.engine.describe_with(&described, may_defer).await)?;
         let dataset_schema = match advertised_schema(&description) {
             Some(schema) => ok_or_status(schema_bytes(schema))?,
             None => bytes::Bytes::new(),

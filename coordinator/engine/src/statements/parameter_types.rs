@@ -1,6 +1,8 @@
 //! Infers the parameter types of statements that are not queries, by describing the query that each of them contains.
 
-use arrow::datatypes::DataType;
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Schema};
 use stevedore_parser::ast::{
     AnalyzedQuery, Call, Change, Insert, InsertSource, ProcedureStatement, Statement,
 };
@@ -8,12 +10,28 @@ use stevedore_state::procedures;
 use stevedore_types::parameter_types::{INFER_SETTING, encode_targets};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::mutate::Changes;
 use crate::core::Engine;
 use crate::names::target_columns;
-use crate::session::handle::StatementHandle;
+use crate::session::handle::{Description, StatementHandle, StatementKind};
+
+/// Leaves an error to the execution if the values of parameters may resolve it. They cannot resolve an error about a name.
+pub(crate) fn defer_error(statement: &Statement, error: Error) -> Result<Description> {
+    if statement.parameters() == 0 || error.kind() != ErrorKind::InvalidInput || error.subject().is_some() {
+        return Err(error);
+    }
+    Ok(Description {
+        // No columns are announced for this kind. The statement is described again when it has its values.
+        kind: StatementKind::Dml,
+        schema: Arc::new(Schema::empty()),
+        parameters: vec![DataType::Utf8; statement.parameters()],
+        pins: Default::default(),
+        is_job: false,
+        notes: Vec::new(),
+    })
+}
 
 /// Replaces the strings among `types` with inferred types, if the client asks for that.
 pub(crate) async fn refine(

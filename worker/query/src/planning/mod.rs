@@ -123,7 +123,7 @@ pub(crate) async fn analyze(
         .map(|rows| coercion::time::with_instants(rows, &options))
         .transpose()?;
     let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
-    let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
+    let plan = plan_with_parameters(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
     SQLOptions::new()
         .with_allow_ddl(false)
         .with_allow_dml(false)
@@ -215,6 +215,22 @@ pub fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Res
     catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
     state.register_catalog_list(Arc::new(catalogs));
     Ok(state)
+}
+
+/// DataFusion 53 guesses a parameter's type from its neighbour, and so rejects `due + ?` as a sum of two dates. If planning
+/// fails, it is repeated with the types of the values. The guess comes first, because the types of results depend on it.
+async fn plan_with_parameters(
+    state: &SessionState,
+    mut statement: Statement,
+    parameters: Option<RecordBatch>,
+) -> DfResult<LogicalPlan> {
+    let Some(rows) = parameters else { return logical_plan(state, statement, None).await };
+    let error = match logical_plan(state, statement.clone(), Some(rows.clone())).await {
+        Ok(plan) => return Ok(plan),
+        Err(error) => error,
+    };
+    row_parameters::declare_types(&mut statement, &rows);
+    logical_plan(state, statement, Some(rows)).await.map_err(|_| error)
 }
 
 async fn logical_plan(

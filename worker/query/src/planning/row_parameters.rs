@@ -3,6 +3,7 @@
 //! Takes a plan with `$1`, `$2`, … and the rows, and returns the plan with the values bound. Multiple rows become a relation,
 //! which replaces the single input row of VALUES or of a SELECT without FROM.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -13,6 +14,9 @@ use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Values};
+use datafusion::sql::sqlparser::ast::{self, Statement, Value, visit_expressions_mut};
+
+use super::calls::call;
 
 /// The name of the relation that holds the parameter rows.
 const ROWS: &str = "__parameters";
@@ -24,6 +28,24 @@ pub(crate) fn types(plan: &LogicalPlan) -> Result<Vec<DataType>> {
     let count = found.keys().filter_map(number).max().unwrap_or_default();
     let ty = |number: usize| found.get(&format!("${number}")).cloned().flatten().unwrap_or(DataType::Utf8);
     Ok((1..=count).map(ty).collect())
+}
+
+/// Casts each parameter to the type of its value, so that the planner does not guess one.
+pub(super) fn declare_types(statement: &mut Statement, rows: &RecordBatch) {
+    let type_of = |name: &str| {
+        let number = name.strip_prefix('$')?.parse::<usize>().ok()?;
+        let field = rows.schema_ref().fields().get(number.checked_sub(1)?)?;
+        Some(field.data_type().to_string())
+    };
+    let _: ControlFlow<()> = visit_expressions_mut(statement, |expr: &mut ast::Expr| {
+        if let ast::Expr::Value(literal) = &*expr
+            && let Value::Placeholder(name) = &literal.value
+            && let Some(ty) = type_of(name.as_str())
+        {
+            *expr = call("arrow_cast", [expr.clone(), ast::Expr::value(Value::SingleQuotedString(ty))]);
+        }
+        ControlFlow::Continue(())
+    });
 }
 
 /// Binds the values into the plan.
