@@ -306,6 +306,18 @@ def test_rows_are_ingested_into_a_named_database(connection, database):
     assert "temporary tables" in ingest_error(connection, "t", rows, mode="create", temporary=True)
 
 
+def test_an_upper_case_name_falls_back_or_gets_a_warning(connection, database):
+    run(connection, "CREATE TABLE T (id BIGINT)")
+    rows = pa.table({"id": [1]})
+    with connection.cursor() as cursor:
+        cursor.adbc_ingest("T", rows, mode="append", db_schema_name=database.upper())
+        cursor.adbc_ingest("T", rows, mode="create_append")
+        cursor.adbc_ingest("T", rows, mode="append")
+    assert run(connection, "SELECT count(*) AS n FROM T") == [{"n": 1}]
+    assert run(connection, 'SELECT count(*) AS n FROM "T"') == [{"n": 2}]
+    assert run(connection, "SELECT code FROM system.load_warnings WHERE code = 'similar_table'")
+
+
 def test_ingested_columns_match_by_name_and_are_cast(connection, database):
     run(
         connection,

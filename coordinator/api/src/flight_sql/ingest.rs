@@ -55,6 +55,8 @@ impl FlightSql {
         let rows = rows.map_err(|status| error_of_status(&status));
         let rows =
             self.engine.ingest_with(&handle, &request, &schema, rows, is_manual).await.map_err(status_of)?;
+        let notes = crate::notes::of_job(&self.engine, &handle);
+        self.sessions.update_notes(&handle, |last| *last = notes);
         Ok(i64::try_from(rows).unwrap_or(i64::MAX))
     }
 }

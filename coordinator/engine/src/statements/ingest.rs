@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::create_table::columns_of_query;
+use super::ingest_names;
 use crate::access::{Need, Needs, On};
 use crate::audited::begin_entry;
 use crate::class::Joins;
@@ -161,11 +162,19 @@ impl Engine {
         may_create: bool,
         entry: &mut Entry,
     ) -> Result<u64> {
-        let needs = self.needs_of_ingest(handle, request).await?;
+        let (request, note) = ingest_names::resolve(self, handle, request).await?;
+        let needs = self.needs_of_ingest(handle, &request).await?;
         let handle = &self.access.require(handle, &needs, entry).await?;
-        let (handle, request) = &self.join_ingest(handle, request, schema, may_create).await?;
+        let (handle, request) = &self.join_ingest(handle, &request, schema, may_create).await?;
         let rows = self.ingest_rows(handle, request, schema, rows).await;
-        self.or_fail(handle, rows).await
+        let rows = self.or_fail(handle, rows).await?;
+        // The rows are written, so the ingestion must not fail any more.
+        if let Some(note) = note
+            && let Err(error) = self.replica.propose(Command::add_notes(JobId(handle.id), vec![note])).await
+        {
+            tracing::warn!(job = %handle.id, %error, "failed to store the note of an ingestion");
+        }
+        Ok(rows)
     }
 
     /// A bulk ingestion requires the same privileges as the equivalent statements.

@@ -14,6 +14,7 @@ pub(crate) mod external_catalogs;
 mod external_tables;
 mod files;
 pub(crate) mod ingest;
+mod ingest_names;
 mod insert;
 pub(crate) mod keyed;
 mod keyed_external;
