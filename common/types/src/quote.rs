@@ -25,6 +25,14 @@ pub fn identifier(text: &str) -> String {
     if is_plain(text) && !AMBIGUOUS.contains(&text) { text.to_owned() } else { name(text) }
 }
 
+/// The hint for a name that does not exist, if its case may be the reason.
+#[doc(hidden)]
+pub fn case_hint(name: &str) -> Option<String> {
+    let folded = name.to_lowercase();
+    (folded != name)
+        .then(|| format!("names in quotes and in a client's options are case-sensitive: try '{folded}'"))
+}
+
 /// A name of several parts, such as `catalog.database.table`.
 pub fn qualified<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
     parts.into_iter().map(identifier).collect::<Vec<_>>().join(".")

@@ -51,10 +51,11 @@ pub fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
 }
 
 pub fn no_database(name: &str) -> Error {
+    let hint = Kind::Database.hint_for(name).map(str::to_owned).or_else(|| quote::case_hint(name));
     Error::not_found(format!("database '{name}' does not exist"))
         .diagnosed(Code::MISSING_DATABASE)
         .about(name)
-        .hint(Kind::Database.hint_for(name).unwrap_or("SHOW DATABASES lists them"))
+        .hint(hint.as_deref().unwrap_or("SHOW DATABASES lists them"))
 }
 
 /// Looks up a table by name, as the handle's transaction sees it.
@@ -284,6 +285,12 @@ mod tests {
         assert_eq!(of("@landing"), stage("landing", ""));
         assert_eq!(of("@~/x/"), LocationRef::UserStage { path: "x/".into() });
         assert_eq!(of("s3://b/x"), LocationRef::Uri { url: "s3://b/x".into(), connection: None });
+    }
+
+    #[test]
+    fn missing_database_in_upper_case_gets_a_hint() {
+        assert!(no_database("SF").to_string().contains("try 'sf'"));
+        assert!(no_database("sf").to_string().contains("SHOW DATABASES"));
     }
 
     #[test]

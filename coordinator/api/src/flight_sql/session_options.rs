@@ -80,10 +80,15 @@ impl FlightSql {
                     Some(catalog) if is_relative => format!("{catalog}.{schema}"),
                     _ => schema.to_owned(),
                 };
-                if !self.engine.has_database(&who, &database).await? {
+                // The protocol's error has no text in which a hint could point out the case.
+                let folded = database.to_lowercase();
+                if self.engine.has_database(&who, &database).await? {
+                    database
+                } else if self.engine.has_database(&who, &folded).await? {
+                    folded
+                } else {
                     return Err(Error::not_found(format!("database '{database}' does not exist")));
                 }
-                database
             }
             _ => {
                 self.engine.check_setting(&who, name, value.as_deref()).await?;

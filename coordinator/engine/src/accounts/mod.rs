@@ -19,7 +19,7 @@ use stevedore_state::event_sources::event_source;
 use stevedore_state::result::CommandResult;
 use stevedore_tables::stores::Stores;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use crate::access::{Authorizer, granted_object};
 use crate::execution::{Execution, SessionChange};
@@ -257,7 +257,8 @@ impl AccountStatements {
         let rights = self.access.rights(&handle.who).await?;
         // Roles that the user does not have are treated as nonexistent.
         if !rights.has_role(&role) || !role_exists(&**rights.view(), &role)? {
-            return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists your roles"));
+            let hint = quote::case_hint(&role).unwrap_or_else(|| "SHOW ROLES lists your roles".to_owned());
+            return Err(missing_grantee(&Grantee::Role(role)).hint(hint));
         }
         Ok(Execution::changing(SessionChange::Role(role)))
     }
