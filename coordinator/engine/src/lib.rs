@@ -169,6 +169,7 @@ impl Engine {
         let of_names =
             statements::name_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
         let of_power = statements::power_note::note(self, handle, statement).boxed().await;
+        let of_case = accounts::case_note::note(&*self.replica.local(), statement)?;
         Ok(tuned
             .into_iter()
             .chain(own)
@@ -176,6 +177,7 @@ impl Engine {
             .chain(of_pipes)
             .chain(of_names)
             .chain(of_power)
+            .chain(of_case)
             .chain(formats::option_warnings(statement))
             .collect())
     }

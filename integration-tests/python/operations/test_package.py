@@ -137,6 +137,14 @@ print(json.dumps([stevedore_load.sql(statement).notes for statement in statement
     assert created == selected == [] and "no file matches" in copied[0]
 
 
+def test_if_exists_reports_a_role_that_differs_in_case(script):
+    created, skipped, dropped = script("""
+statements = "CREATE ROLE CLERK", "DROP ROLE IF EXISTS 'CLERK'", "DROP ROLE IF EXISTS CLERK"
+print(json.dumps([stevedore_load.sql(statement).notes for statement in statements]))
+""")
+    assert created == dropped == [] and "role 'clerk' is not affected" in skipped[0]
+
+
 def test_a_load_returns_notes_and_rejected_counts(script, tmp_path):
     (tmp_path / "wide.csv").write_text("id,customer,vip\n5,Ada,yes\n")
     for name in ("tolerated", "skipped"):
