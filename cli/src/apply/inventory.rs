@@ -74,13 +74,22 @@ impl<'a> Inventory<'a> {
         Ok(())
     }
 
+    /// The objects whose text contains `name` anywhere.
+    pub(super) async fn mentioning(&self, name: &str) -> Vec<(&Listed, Definition)> {
+        let name = name.to_lowercase();
+        let mut found = Vec::new();
+        for listed in self.listed.iter().filter(|listed| listed.text.contains(&name)) {
+            let Some(definition) = listed.object.definition(listed.kind, self.client).await else { continue };
+            found.push((listed, definition));
+        }
+        found
+    }
+
     pub(super) async fn users_of(&self, used: &Object) -> Vec<(&Listed, Definition)> {
         // Calls name no overload.
         let used = Object { signature: String::new(), ..used.clone() };
-        let name = used.name.name.to_lowercase();
         let mut users = Vec::new();
-        for listed in self.listed.iter().filter(|listed| listed.text.contains(&name)) {
-            let Some(definition) = listed.object.definition(listed.kind, self.client).await else { continue };
+        for (listed, definition) in self.mentioning(&used.name.name).await {
             let body = body_statements(&definition.statement);
             let mut statements =
                 body.iter().map(|(_, statement)| statement).chain(std::iter::once(&definition.statement));

@@ -2,6 +2,7 @@
 //!
 //! Statements commit one by one. Each is safe to repeat, so the remedy for any failure is to apply again.
 
+mod calls;
 mod dependents;
 mod global_names;
 mod inventory;
@@ -88,6 +89,7 @@ async fn check_consequences<'s>(client: &Client, changes: &[Change<'s>]) -> Resu
     let inventory = Inventory::read(client, changes).await?;
     let mut warnings = global_names::check_overloads(client, changes).await?;
     warnings.extend(global_names::check_other_databases(client, &inventory, changes).await?);
+    warnings.extend(calls::check_calls(client, &inventory, changes).await?);
     let dependents = dependents::find_dependents(&inventory, changes).await;
     let has_deferred = changes.iter().any(|change| change.is_deferred);
     let rehearsed = rehearsal::rehearse(client, changes, &dependents).await;

@@ -121,6 +121,15 @@ impl Object {
 
 /// The statements of a task or procedure with their texts, up to the first that can change what later names refer to.
 pub(super) fn body_statements(definition: &Statement) -> Vec<(String, Statement)> {
+    all_body_statements(definition)
+        .into_iter()
+        .take_while(|(_, statement)| {
+            statement.defined().is_none() && !matches!(statement, Statement::Use { .. })
+        })
+        .collect()
+}
+
+pub(super) fn all_body_statements(definition: &Statement) -> Vec<(String, Statement)> {
     let script = match definition {
         Statement::CreateTask(task) => scripting::compile(&task.body, &[]),
         Statement::Procedure(ProcedureStatement::Create(create)) => {
@@ -138,9 +147,6 @@ pub(super) fn body_statements(definition: &Statement) -> Vec<(String, Statement)
             // As the value of a variable, NULL fits every type, but not an option such as PATTERN.
             let sql = if stevedore_sql::task::parse(&with_nulls).is_ok() { with_nulls } else { with_strings };
             Some((sql, statement))
-        })
-        .take_while(|(_, statement)| {
-            statement.defined().is_none() && !matches!(statement, Statement::Use { .. })
         })
         .collect()
 }

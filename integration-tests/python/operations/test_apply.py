@@ -264,6 +264,24 @@ def test_a_changed_signature_is_reported_with_its_remedy(apply, connection) -> N
     assert run(connection, "CALL PROCEDURE typed(1000)") == [{"Result": "2"}]
 
 
+def test_calls_are_checked_against_the_procedures_that_remain(apply, connection) -> None:
+    old = "CREATE OR ALTER PROCEDURE taxed(rate DECIMAL(5, 4)) RETURNS INT AS 'RETURN 1'"
+    new = old.replace("(rate", "(days INT, rate")
+    drop = "DROP PROCEDURE IF EXISTS taxed(DECIMAL(5, 4))"
+    task = "CREATE OR ALTER TASK taxes AS CALL taxed(0.075)"
+    assert apply([old, task])["ok"]
+    for script, problem in [([drop, new, task], "wrong number of arguments"), ([drop, task], "the script drops")]:
+        error = apply(script)["error"]
+        assert error["line"] == len(script) and problem in error["message"]
+    assert actions(apply([old, task])) == ["unchanged", "unchanged"]
+
+    run(connection, "CREATE TASK other_taxes AS BEGIN USE default; CALL taxed(0.19); END")
+    warnings = warned(apply([drop], "--dry-run"), "broken_dependent")
+    assert [text.split("'")[1] for text in warnings] == ["other_taxes", "taxes"]
+    [warning] = warned(apply([drop, new, task.replace("(0.075", "(30, 0.075")]), "broken_dependent")
+    assert "task 'other_taxes' will fail" in warning
+
+
 def test_a_second_environment_cannot_redirect_a_procedure(apply, connection) -> None:
     webhook = "TYPE = WEBHOOK ENABLED = FALSE WEBHOOK = (URL = 'http://127.0.0.1:1/${env}')"
     script = in_database(
