@@ -4,7 +4,9 @@
 //! The options of file formats depend on their values, and are translated in `file_format::snowflake`.
 
 use Answer::{Alias, Hint};
-use Kind::{Aggregate, Column, Database, Feature, Function, OptionName, Syntax, TableFunction, Type};
+use Kind::{
+    Aggregate, Column, Database, Feature, Function, OptionName, Syntax, TableFunction, Type, Variable,
+};
 
 use crate::Error;
 
@@ -16,11 +18,13 @@ pub enum Kind {
     TableFunction,
     /// A keyword that is taken for a column.
     Column,
+    /// A built-in variable of a script.
+    Variable,
     /// A schema that is taken for a database.
     Database,
-    /// An option of a stage, a table or COPY INTO.
+    /// An option of a stage, a table, a task or COPY INTO.
     OptionName,
-    /// What a "not supported yet" error names.
+    /// What a "not supported" or "not supported yet" error names.
     Feature,
     /// A pattern of tokens. Those before `…` start the statement, apart from OR REPLACE and OR ALTER. Those after it surround the
     /// syntax error, whose position `^` marks. `_` is any token.
@@ -48,6 +52,9 @@ const CLUSTERING: Answer =
     Hint("remove it; to let filters skip files, create the table with PARTITION BY (…)");
 const VACUUM: Answer = Hint("write OPTIMIZE TABLE t, or VACUUM DROP TABLE for the files of dropped tables");
 const CONNECTION: Answer = Hint("use CREATE CONNECTION, and put its CONNECTION_NAME in CONNECTION = (…)");
+const ROW_COUNT: Answer = Hint(
+    "keep the statement's result: LET r RESULTSET := UPDATE …; FOR c IN r DO n := c.\"number of rows updated\"; END FOR",
+);
 
 #[rustfmt::skip]
 const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
@@ -79,6 +86,7 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Function, &["try_to_timestamp_tz", "try_to_timestamp_ltz"], Alias("try_to_timestamp")),
     (Function, &["ucase"], Alias("upper")),
     (Function, &["charindex"], Hint("write locate(part, s)")),
+    (Function, &["current_role"], Hint("SHOW ROLES marks the current role in is_current")),
     (Function, &["current_schema"], Hint("write current_database()")),
     (Function, &["get_ddl"], Hint("write SHOW CREATE TABLE t, or the same for another kind of object")),
     (Function, &["getdate", "sysdate"], Hint("write now()")),
@@ -101,11 +109,13 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (TableFunction, &["generator"], Hint("write numbers(n)")),
     (TableFunction, &["information_schema.copy_history"], Hint("write copy_history('t'), and filter it with WHERE")),
     (TableFunction, &["information_schema.task_history"], Hint("write task_history()")),
-    (TableFunction, &["split_to_table"], Hint("write unnest(split(s, ','))")),
+    (TableFunction, &["split_to_table"], Hint("write unnest(split(s, ',')) AS parts (value)")),
     (TableFunction, &["validate", "validate_pipe_load"],
         Hint("COPY INTO lists bad rows with VALIDATION_MODE = RETURN_ERRORS, and keeps them with REJECTS = <table>")),
 
     (Column, &["all"], Hint("for ORDER BY ALL, list the columns or their positions: ORDER BY 1, 2")),
+    (Column, &["sqlrowcount"], ROW_COUNT),
+    (Variable, &["sqlrowcount"], ROW_COUNT),
 
     (Database, &["public"], Hint("a database has no schemas: omit PUBLIC from names, and remove USE SCHEMA PUBLIC")),
 
@@ -117,6 +127,9 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (OptionName, &["INCLUDE_METADATA"], Hint("load FROM (SELECT *, metadata$filename, metadata$file_row_number FROM …)")),
     (OptionName, &["SIZE_LIMIT"], Hint("MAX_FILES limits how much one statement loads")),
     (OptionName, &["STORAGE_INTEGRATION"], CONNECTION),
+    (OptionName, &["USER_TASK_MANAGED_INITIAL_WAREHOUSE_SIZE"], Hint("remove it; a task runs on the cluster's workers")),
+    (OptionName, &["USER_TASK_MINIMUM_TRIGGER_INTERVAL_IN_SECONDS"], Hint("remove it; to space out the runs, add a SCHEDULE")),
+    (OptionName, &["USER_TASK_TIMEOUT_MS"], Hint("write statement_timeout = <seconds>, which limits each statement")),
 
     (Feature, &["PRIMARY KEY", "PRIMARY KEY on a column", "UNIQUE", "UNIQUE on a column"], UNIQUE_KEY),
     (Feature, &["FOREIGN KEY", "REFERENCES on a column"], FOREIGN_KEY),
@@ -126,6 +139,9 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Feature, &["CREATE TEMPORARY STAGE"], Hint("write CREATE STAGE, or use your own stage @~")),
     (Feature, &["ATTACH TABLE"], Hint("for an Iceberg table, write CREATE TABLE t FROM ICEBERG '<metadata file>'")),
     (Feature, &["VACUUM"], VACUUM),
+    (Feature, &["SELECT INTO"], Hint("for a variable, write x := (SELECT …); for a table, write CREATE TABLE t AS SELECT …")),
+    (Feature, &["SEMI JOIN"], Hint("write LEFT SEMI JOIN")),
+    (Feature, &["ANTI JOIN"], Hint("write LEFT ANTI JOIN")),
     (Feature, &["ALTER TABLE UNSET OPTIONS"], Hint("SET the option to its default; SET COMMENT = '' removes a comment")),
     (Feature, &["ALTER TABLE SWAP WITH"],
         Hint("write INSERT OVERWRITE t SELECT * FROM other; or use RENAME TABLE, after which each table keeps its own load history")),
@@ -147,6 +163,11 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["CREATE … ^ COPY GRANTS"], Hint("remove it; CREATE OR ALTER changes an object and keeps its grants")),
     (Syntax, &["CREATE SCHEMA … ^ COMMENT", "CREATE DATABASE … ^ COMMENT", "CREATE TRANSIENT SCHEMA", "CREATE TRANSIENT DATABASE"],
         Hint("write only CREATE DATABASE and the name")),
+    (Syntax, &["CREATE SECURE VIEW"],
+        Hint("remove SECURE; readers need SELECT only on the view, but its definition is not hidden")),
+    (Syntax, &["CREATE PROCEDURE … ^ EXECUTE AS CALLER"], Hint("remove it; a procedure always runs with its caller's privileges")),
+    (Syntax, &["CREATE PROCEDURE … ^ EXECUTE AS OWNER"],
+        Hint("remove it, and grant the callers what the body needs; a procedure always runs with its caller's privileges")),
     (Syntax, &["CREATE STREAM … ^ INSERT_ONLY"], Hint("write APPEND_ONLY")),
     (Syntax, &["CREATE STREAM … ON ^ STAGE"], Hint("to load the new files of a stage, write CREATE PIPE")),
     (Syntax, &["CREATE STREAM … ^ SHOW_INITIAL_ROWS"],
@@ -162,6 +183,11 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["TRUNCATE … IF ^ EXISTS"], Hint("write TRUNCATE TABLE t, after CREATE TABLE IF NOT EXISTS if it may be missing")),
     (Syntax, &["INSERT … ^ ON CONFLICT", "INSERT … ^ ON DUPLICATE", "INSERT OR"], Hint("write REPLACE INTO t ON (key) …, or MERGE INTO")),
     (Syntax, &["INSERT … ^ BY NAME"], Hint("list the columns: INSERT INTO t (a, b) SELECT a, b …")),
+    (Syntax, &["… ^ RETURNING", "DELETE … RETURNING ^ _"], Hint("remove RETURNING, and read the rows with a separate SELECT")),
+    (Syntax, &["GRANT … ^ TABLES IN", "REVOKE … ^ TABLES IN"], Hint("write ON <database>.*, which covers existing and future tables")),
+    (Syntax, &["SHOW GRANTS TO"], Hint("write SHOW GRANTS FOR ROLE r, or FOR USER u")),
+    (Syntax, &["SET TIME ZONE"], Hint("write SET timezone = 'Europe/Berlin'")),
+    (Syntax, &["ELSIF"], Hint("write ELSEIF")),
     (Syntax, &["COPY … COPY ^ _"],
         Hint("load with COPY INTO t FROM 'fs:///dir/a.csv' FILE_FORMAT = (TYPE = CSV), and export with COPY INTO 'fs:///dir/' FROM (SELECT …)")),
     (Syntax, &["DESC SELECT", "DESCRIBE SELECT"],

@@ -50,7 +50,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
         DataFusionError::IoError(inner) => Error::storage(inner.to_string()),
         DataFusionError::SQL(inner, _) => Error::invalid(inner.to_string()),
         DataFusionError::NotImplemented(text) => {
-            misplaced(text).unwrap_or_else(|| Error::not_supported(text))
+            misplaced(text).or_else(|| unsupported_join(text)).unwrap_or_else(|| Error::not_supported(text))
         }
         DataFusionError::Internal(text) => signature(text)
             .or_else(|| regular_expression(text))
@@ -215,6 +215,14 @@ fn unknown_function(text: &str) -> Option<Error> {
     let (name, _) = text.strip_prefix("Invalid function '")?.split_once('\'')?;
     let Some(hint) = Kind::Function.hint_for(name) else { return Some(invalid(text).about(name)) };
     Some(Error::invalid(format!("invalid function '{name}'")).about(name).hint(hint))
+}
+
+/// DataFusion prints the syntax tree of the join's condition.
+fn unsupported_join(text: &str) -> Option<Error> {
+    let operator = text.strip_prefix("Unsupported JOIN operator ")?;
+    let kind = ["Semi", "Anti", "AsOf"].into_iter().find(|kind| operator.starts_with(*kind))?;
+    let feature = format!("{} JOIN", kind.to_uppercase());
+    Some(Kind::Feature.explain(&feature, Error::not_supported(feature.as_str())))
 }
 
 /// DataFusion reports a column that is missing from GROUP BY in terms of its own plan.

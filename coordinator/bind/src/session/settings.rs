@@ -163,7 +163,8 @@ pub fn check(name: &str, value: Option<&str>) -> Result<()> {
     }
     let setting = SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {
         let names: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
-        Error::invalid(format!("unknown setting '{name}'")).hint(format!("settings are {}", names.join(", ")))
+        Error::invalid(format!("unknown setting '{name}'"))
+            .hint(format!("settings are {}; for a variable, write SET VARIABLE", names.join(", ")))
     })?;
     match value {
         Some(value) => (setting.check)(value)

@@ -16,6 +16,7 @@ use stevedore_state::procedures;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::spellings::Kind;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -42,10 +43,11 @@ fn check_known(setting: &str) -> Result<()> {
     if settings::is_known(setting) || only_tunes(setting) {
         return Ok(());
     }
-    Err(Error::invalid(format!("a task has no option or setting {setting}")).about(setting).hint(
+    let error = Error::invalid(format!("a task has no option or setting {setting}")).about(setting).hint(
         "options are WAREHOUSE, SCHEDULE, AFTER, WHEN, SUSPEND_TASK_AFTER_NUM_FAILURES, \
          ERROR_INTEGRATION, COMMENT; SHOW SETTINGS lists the settings",
-    ))
+    );
+    Err(Kind::OptionName.explain(setting, error))
 }
 
 fn check_setting(name: &str, value: &str) -> Result<()> {

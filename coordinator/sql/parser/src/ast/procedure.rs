@@ -83,7 +83,8 @@ pub struct Call {
 pub struct Script {
     /// Each with its line.
     pub instructions: Vec<(u32, Instruction)>,
-    /// Those of its statements and expressions that use no variable, and can be checked before it runs.
+    /// Those of its statements and expressions that use no variable, and can be checked before it runs. A SELECT INTO
+    /// a variable is listed as an unsupported statement.
     pub constant_statements: Vec<(Position, Statement)>,
     /// Whether it is more than a list of ordinary statements.
     pub is_procedural: bool,

@@ -169,6 +169,13 @@ impl Compiler<'_> {
             self.script.constant_statements.push((start, statement));
             return Ok(());
         }
+        // Recorded instead of returned, so that a stored script which never reaches the statement still runs.
+        let is_query = first.is_word("SELECT") || first.is_word("WITH");
+        if is_query && tokens.windows(2).any(|pair| pair[0].is_word("INTO") && is_variable(&pair[1])) {
+            let refused = Statement::NotSupportedYet("SELECT INTO".to_owned());
+            self.script.constant_statements.push((start, refused));
+            return Ok(());
+        }
         // Parsing twice at every level of nesting would take exponential time.
         if self.parser.depth > 2 {
             return Ok(());

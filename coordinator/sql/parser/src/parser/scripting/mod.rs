@@ -5,7 +5,7 @@ mod loops;
 mod missing_colons;
 
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, spellings};
 
 use self::loops::Exit;
 use self::missing_colons::NameUses;
@@ -341,8 +341,9 @@ impl Compiler<'_> {
     }
 
     fn undeclared(&self, name: &str, token: Option<&Token>) -> Error {
-        let error = Error::invalid(format!("variable '{name}' is not declared"));
-        self.parser.at_token(error.hint(format!("declare it with LET {name} := …")), token)
+        let error = Error::invalid(format!("variable '{name}' is not declared"))
+            .hint(format!("declare it with LET {name} := …"));
+        self.parser.at_token(spellings::Kind::Variable.explain(name, error), token)
     }
 
     fn declare(&mut self, name: String, kind: Kind) -> Slot {

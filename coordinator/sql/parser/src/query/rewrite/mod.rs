@@ -21,6 +21,7 @@ use sqlparser::ast::{
     Expr, Ident, LimitClause, Offset, OffsetRows, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
     SetExpr, Statement, TableFactor, Value, VisitMut, VisitorMut,
 };
+use stevedore_types::spellings::Kind;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
@@ -238,7 +239,7 @@ impl Rewriter {
             (select.value_table_mode.is_some(), "SELECT AS STRUCT and AS VALUE"),
         ] {
             if is_there {
-                return Err(Error::not_supported(what));
+                return Err(Kind::Feature.explain(what, Error::not_supported(what)));
             }
         }
         select.optimizer_hint = if self.is_legacy { legacy::join_hint(select) } else { None };

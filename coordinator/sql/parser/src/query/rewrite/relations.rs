@@ -118,7 +118,9 @@ impl Rewriter {
                 Ok(())
             }
             TableFactor::Function { name, .. } => {
-                Err(Error::not_supported_yet(format!("LATERAL {}", name.to_string().to_uppercase())))
+                let function = name.to_string().to_uppercase();
+                let error = Error::not_supported_yet(format!("LATERAL {function}"));
+                Err(Kind::TableFunction.explain(&function, error))
             }
             TableFactor::TableFunction { .. } => Err(Error::not_supported("TABLE(…) of this expression")),
             TableFactor::Pivot { .. } => Err(Error::not_supported_yet("PIVOT")),
