@@ -7,11 +7,14 @@ use futures::FutureExt;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
 use stevedore_parser::ast::{
-    AlterTaskAction, CopySource, PipeStatement, RelationRef, RelationTarget, Statement,
+    AlterTaskAction, CopySource, PipeStatement, ProcedureStatement, RelationRef, RelationTarget, Statement,
 };
 use stevedore_parser::calls::{called_functions, source_query};
-use stevedore_parser::task;
+use stevedore_parser::{scripting, task};
+use stevedore_scripts::definition::script_of;
+use stevedore_state::procedures::overloads;
 use stevedore_state::tasks::require_task;
+use stevedore_state::view::ReadView;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::access::missing_objects;
@@ -55,6 +58,8 @@ pub(crate) async fn notes(
     if engine.workers.size(&handle.group()?).await?.0 == 0 {
         return Ok(Vec::new());
     }
+    let view = engine.access.seen(&handle.who).await?;
+    let texts = with_called_statements(&*view, texts)?;
     let session = StatementHandle { database, ..handle.clone() };
     let mut errors = Vec::new();
     // A check that cannot finish keeps what it has found.
@@ -69,6 +74,23 @@ pub(crate) async fn notes(
     let note =
         |error: Error| format!("the {kind} will fail: {}", error.without_position()).replace('\n', " ");
     Ok(errors.into_iter().map(note).collect())
+}
+
+/// Puts the statements of each called procedure before its call. They run in the caller's database.
+fn with_called_statements(view: &dyn ReadView, texts: Vec<String>) -> Result<Vec<String>> {
+    let mut expanded = Vec::new();
+    for sql in texts {
+        if let Ok(Statement::Procedure(ProcedureStatement::Call(call))) = task::parse(&sql) {
+            let mut candidates = overloads(view, &call.name)?;
+            candidates.retain(|known| known.definition.parameters.len() == call.arguments.len());
+            // Among several, the types of the arguments decide.
+            if let [only] = candidates.as_slice() {
+                expanded.extend(scripting::statements(&script_of(&only.definition)?));
+            }
+        }
+        expanded.push(sql);
+    }
+    Ok(expanded)
 }
 
 async fn find_errors(
