@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use stevedore_compute::error::{from_datafusion, of_spilling};
 use stevedore_compute::execution::control::StopOnDrop;
 use stevedore_compute::execution::memory_guard::MemoryGuard;
+use stevedore_compute::execution::order_watch::OrderNotes;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::execution::runtime::{CpuRuntime, CpuThreads};
 use stevedore_compute::functions;
@@ -52,7 +53,6 @@ use crate::parameter_types;
 use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
 use crate::planning::column_lists::ColumnLists;
-use crate::planning::fields::OrderNotes;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{CATALOG, Edit, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, run};
@@ -164,7 +164,7 @@ impl PlannedQuery {
     pub fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
         self.state.config_mut().set_extension(Arc::clone(progress));
         if let Some(notes) = self.state.config().get_extension::<OrderNotes>() {
-            notes.0.get_or_init(|| Arc::clone(progress));
+            notes.send_to(progress);
         }
         self
     }

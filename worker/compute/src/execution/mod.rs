@@ -4,6 +4,7 @@ pub mod allocator;
 pub mod control;
 pub mod interrupts;
 pub mod memory_guard;
+pub mod order_watch;
 pub mod progress;
 pub mod repeated_values;
 pub mod runtime;

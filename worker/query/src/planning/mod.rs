@@ -46,6 +46,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::execution::control::Control;
 use stevedore_compute::execution::interrupts::interruptible;
+use stevedore_compute::execution::order_watch::OrderNotes;
 use stevedore_compute::execution::{repeated_values, window_partitions, window_ranks};
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::FieldFormat;
@@ -138,7 +139,7 @@ pub(crate) async fn analyze(
         state.config_mut().set_extension(Arc::new(extremes::Wanted));
     }
     let schema = natural_schema(&spelling.output(plan.schema(), &result_aliases));
-    state.config_mut().set_extension(Arc::new(fields::OrderNotes::default()));
+    state.config_mut().set_extension(Arc::new(OrderNotes::default()));
     let (plan, formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
     Ok((state, plan, schema, formats))
 }

@@ -19,13 +19,13 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, TableScan};
 use stevedore_compute::execution::control::check_planning;
+use stevedore_compute::execution::order_watch::OrderNotes;
 use stevedore_compute::expand::ElementColumn;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 
 use self::conversions::Conversions;
 pub use self::origin::Origin;
 use self::origin::Scope;
-pub(crate) use self::text_order::OrderNotes;
 use self::text_order::TextOrder;
 use super::recursive_cte::is_work_table;
 use super::rewriting::rewrite_expressions;
