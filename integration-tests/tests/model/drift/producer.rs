@@ -21,7 +21,7 @@ pub enum Drift {
     Nothing,
     Reorder,
     UpperCase,
-    /// A byte order mark, CRLF and a blank line.
+    /// A byte order mark, CRLF and a blank line. In CSV, also a line of only delimiters.
     WindowsText,
     QuoteNumbers,
     /// The file is compressed under its usual name.
@@ -114,7 +114,12 @@ impl Producer {
             value => value.clone(),
         };
         let header = line(&|field| field.name.clone());
-        [header].into_iter().chain(rows.iter().map(|row| line(&|field| value(row, field)))).collect()
+        let mut lines = vec![header];
+        lines.extend(rows.iter().map(|row| line(&|field| value(row, field))));
+        if drift == Drift::WindowsText {
+            lines.push(line(&|_| String::new()));
+        }
+        lines
     }
 
     fn json_line(&self, row: &TrueRow) -> String {
