@@ -137,7 +137,7 @@ def damaged(kind, random):
             yield f"is-{other}", good(other), "error"
         elif other != kind and other not in TEXT:
             yield f"is-{other}", good(other), "error"
-    yield "is-gzip", gzip.compress(whole), "rows" if text else "error"
+    yield "is-gzip", gzip.compress(whole), "rows" if text or kind == "parquet" else "error"
 
 
 def compressed(kind, random):
